@@ -155,7 +155,7 @@ impl Ownership<'_> {
     /// The bundle is open here, and none of its hooks runs.
     fn while_open(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want, stage: &Stage) {
         let may_serve = |row: &&Row| {
-            self.bundles.serves(bundle, row.fence) && !self.view.leaving.stops_serving()
+            self.bundles.serves_in(stage, bundle, row.fence) && !self.view.leaving.stops_serving()
         };
         match (want, row.filter(may_serve)) {
             // Even a leaving broker confirms: only an owner's release is waited for.

@@ -12,6 +12,10 @@ pub(crate) struct Touched {
 }
 
 impl Touched {
+    pub(crate) fn push(&mut self, bundle: BundleId) {
+        self.added.push(bundle);
+    }
+
     pub(crate) fn extend(&mut self, bundles: impl IntoIterator<Item = BundleId>) {
         self.added.extend(bundles);
     }
@@ -55,7 +59,9 @@ impl WaitList {
         }
     }
 
+    #[inline]
     pub(crate) fn pop(&mut self) -> Option<BundleId> {
+        self.order.front()?;
         let mut all =
             std::iter::from_fn(|| self.urgent.pop_front().or_else(|| self.order.pop_front()));
         all.find(|bundle| self.members.remove(bundle).is_some())

@@ -103,7 +103,7 @@ impl Stage {
 impl Bundles {
     /// Marks the bundle: it is reconciled before the step ends.
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
-        self.touched.extend([bundle.clone()]);
+        self.touched.push(bundle.clone());
     }
 
     /// Marks all open bundles.
@@ -131,7 +131,7 @@ impl Bundles {
             self.touched
                 .extend(self.awaited.remove(&bundle).unwrap_or_default());
         }
-        self.touched.extend([bundle]);
+        self.touched.push(bundle);
     }
 
     pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
@@ -199,8 +199,12 @@ impl Bundles {
 
     /// Whether the bundle is served with this fence.
     pub(crate) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
-        self.stage(bundle).and_then(Stage::fence) == Some(fence)
-            && self.backoff(bundle, fence).is_none()
+        (self.stage(bundle)).is_some_and(|stage| self.serves_in(stage, bundle, fence))
+    }
+
+    /// Like [`serves`](Self::serves), for a caller that has the stage.
+    pub(crate) fn serves_in(&self, stage: &Stage, bundle: &BundleId, fence: Fence) -> bool {
+        stage.fence() == Some(fence) && self.backoff(bundle, fence).is_none()
     }
 
     /// The backoff for the ownership with this fence.

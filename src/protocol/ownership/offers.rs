@@ -12,7 +12,7 @@ use crate::table::Destination;
 impl Ownership<'_> {
     /// Does this broker's part of the bundle's offer, or of its end.
     pub(super) fn follow_offer(&mut self, bundle: &BundleId, row: Option<&Row>) {
-        let offer = self.view.table.offer(bundle);
+        let offer = self.view.table.offer_for(bundle, row);
         if let (Some(offer), Some(row)) = (offer, row) {
             self.while_offered(bundle, row, offer);
         }

@@ -191,22 +191,30 @@ impl Preparations {
         bundle: &BundleId,
         row: Option<&Row>,
     ) {
-        let row_of = |other: &BundleId| match other == bundle {
-            true => row,
-            false => view.table.get(other),
-        };
         let is_over = |cause: &Cause| Row::version_of(row) != cause.version;
-        let is_over = self.causes.get(bundle).is_some_and(is_over);
-        let ended = is_over.then(|| self.causes.remove(bundle)).flatten();
-        let targets = ended.iter().flat_map(|cause| &cause.targets);
-        for bundle in targets.chain([bundle]) {
-            let is_wanted = |target: &Target| {
-                Row::version_of(row_of(&target.cause)) == target.version
-                    || target.run.is_none() && is_next_owner(view, row_of(bundle))
-            };
-            if !self.targets.get(bundle).is_none_or(is_wanted) {
-                self.cancel(output, bundle);
+        if self.causes.get(bundle).is_some_and(is_over)
+            && let Some(ended) = self.causes.remove(bundle)
+        {
+            for target in ended.targets.iter().filter(|target| *target != bundle) {
+                self.cancel_unless_wanted(view, output, target, view.table.get(target));
             }
+        }
+        self.cancel_unless_wanted(view, output, bundle, row);
+    }
+
+    fn cancel_unless_wanted(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        bundle: &BundleId,
+        row: Option<&Row>,
+    ) {
+        let is_wanted = |target: &Target| {
+            target.run.is_none() && is_next_owner(view, row)
+                || Row::version_of(view.table.get(&target.cause)) == target.version
+        };
+        if !self.targets.get(bundle).is_none_or(is_wanted) {
+            self.cancel(output, bundle);
         }
     }
 

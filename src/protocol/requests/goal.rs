@@ -84,7 +84,7 @@ pub(crate) enum Progress {
 impl Goal {
     /// The progress towards the goal, according to the table and the bundle's row.
     pub(crate) fn progress(&self, table: &Table, bundle: &BundleId, row: Option<&Row>) -> Progress {
-        match (self, table.offer(bundle)) {
+        match (self, table.offer_for(bundle, row)) {
             (Self::OwnedBy(broker), Some(Offer::Transfer { destination }))
                 if broker == destination =>
             {

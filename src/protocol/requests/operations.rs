@@ -27,6 +27,8 @@ pub(crate) struct Operations {
     by_ticket: IdMap<Ticket, OperationId>,
     /// Those that drain a broker, and how far each is.
     drains: BTreeMap<OperationId, Drain>,
+    /// The steering state of those that do not follow their row yet.
+    steered: IdMap<OperationId, Steering>,
     /// Those that wait for each bundle to be served.
     waits: IdMap<BundleId, Vec<Wait>>,
     /// Bundles whose operations are to be checked.
@@ -53,15 +55,21 @@ struct Operation {
     since: Option<Tick>,
     /// Whether it joined a change of unknown age.
     joined_late: bool,
-    steering: Option<Steering>,
-    finishing: Option<Finishing>,
+    finishing: Option<Box<Finishing>>,
+}
+
+impl Operation {
+    fn is_slow(&self, view: &BrokerView) -> bool {
+        let took = view.now.since(self.since.unwrap_or(view.now));
+        self.joined_late || view.config.may_have_confirmed_early(took)
+    }
 }
 
 impl Operations {
     /// Marks the operations of a bundle: they are checked before the step ends.
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle) {
-            self.touched.extend([bundle.clone()]);
+            self.touched.push(bundle.clone());
         }
     }
 
@@ -79,10 +87,7 @@ impl Operations {
 
     /// Whether an operation has taken so long that an `Owned` row may not be served yet.
     pub(crate) fn is_slow(&self, view: &BrokerView, id: OperationId) -> bool {
-        self.all.get(&id).is_some_and(|operation| {
-            let took = view.now.since(operation.since.unwrap_or(view.now));
-            operation.joined_late || view.config.may_have_confirmed_early(took)
-        })
+        (self.all.get(&id)).is_some_and(|operation| operation.is_slow(view))
     }
 
     pub(crate) fn subject(&self, id: OperationId) -> Option<&Subject> {
@@ -117,7 +122,7 @@ impl Operations {
             // One that is finishing has passed its goal, and the bundle may have changed since.
             self.all.get(id).is_some_and(|operation| {
                 operation.finishing.is_none()
-                    && operation.steering.is_none()
+                    && !self.steered.contains_key(id)
                     && matches!(&operation.subject, Subject::Bundle(_, goal) if is_match(goal))
             })
         });
@@ -142,7 +147,6 @@ impl Operations {
             tickets: BTreeSet::new(),
             since: None,
             joined_late: false,
-            steering: None,
             finishing: None,
         };
         self.all.insert(id, operation);
@@ -151,13 +155,12 @@ impl Operations {
 
     /// The steered operations of a bundle.
     pub(crate) fn steered(&self, bundle: &BundleId) -> Vec<(OperationId, Goal, Steering)> {
+        if self.steered.is_empty() {
+            return Vec::new();
+        }
         let ids = self.by_bundle.get(bundle).into_iter().flatten();
-        let steered = ids.filter_map(|id| match self.all.get(id)? {
-            Operation {
-                subject: Subject::Bundle(_, goal),
-                steering: Some(steering),
-                ..
-            } => Some((*id, goal.clone(), *steering)),
+        let steered = ids.filter_map(|id| match self.subject(*id)? {
+            Subject::Bundle(_, goal) => Some((*id, goal.clone(), *self.steered.get(id)?)),
             _ => None,
         });
         steered.collect()
@@ -167,7 +170,10 @@ impl Operations {
     /// on.
     pub(crate) fn set_steering(&mut self, id: OperationId, steering: Option<Steering>) {
         if let Some(operation) = self.all.get_mut(&id) {
-            let last = std::mem::replace(&mut operation.steering, steering);
+            let last = match steering {
+                Some(steering) => self.steered.insert(id, steering),
+                None => self.steered.remove(&id),
+            };
             operation.accepted = steering.is_none();
             operation.joined_late = last.is_some_and(|last| last.sent.is_none());
         }
@@ -188,7 +194,7 @@ impl Operations {
         let operation = self.all.get_mut(&id)?;
         operation.tickets.remove(&ticket);
         let subject = operation.subject.clone();
-        if operation.steering.is_some() || matches!(subject, Subject::Bundle(_, Goal::Served)) {
+        if self.steered.contains_key(&id) || matches!(subject, Subject::Bundle(_, Goal::Served)) {
             self.remove(id);
         }
         Some(subject)
@@ -199,6 +205,7 @@ impl Operations {
             return BTreeSet::new();
         };
         self.drains.remove(&id);
+        self.steered.remove(&id);
         if self.by_subject.get(&operation.subject) == Some(&id) {
             self.by_subject.remove(&operation.subject);
         }
@@ -290,20 +297,19 @@ impl Operations {
 
     /// Answers an operation if its bundle's row shows that it is complete or superseded.
     pub(crate) fn check(&mut self, view: &BrokerView, output: &mut Output, id: OperationId) {
-        if let Some(operation) = self
-            .all
-            .get_mut(&id)
-            .filter(|operation| operation.since.is_none())
-        {
+        let Some(operation) = self.all.get_mut(&id) else {
+            return;
+        };
+        if operation.since.is_none() {
             operation.since = Some(view.now);
             operation.joined_late = operation.accepted && operation.subject.bundle().is_some();
         }
-        let Some(Operation {
+        let Operation {
             subject: Subject::Bundle(bundle, goal),
             accepted: true,
             finishing: None,
             ..
-        }) = self.all.get(&id)
+        } = &*operation
         else {
             return;
         };
@@ -324,7 +330,7 @@ impl Operations {
                 let is_probed = || (view.table.destination(bundle)).is_some_and(|to| to.is_probe());
                 let opened = match goal {
                     Goal::OwnedBy(owner)
-                        if self.is_slow(view, id)
+                        if operation.is_slow(view)
                             || *owner == view.me && view.confirms_first()
                             || is_probed() =>
                     {

@@ -2,7 +2,7 @@
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position};
-use crate::state::{Facts, Offer, Row};
+use crate::state::{Facts, Offer, Row, State};
 use crate::table::index::Indexes;
 use crate::table::slots::SlotId;
 use std::ops::Bound;
@@ -47,6 +47,12 @@ impl Table {
     #[must_use]
     pub fn offer(&self, bundle: &BundleId) -> Option<&Offer> {
         self.offers.get(bundle)
+    }
+
+    /// Like [`offer`](Self::offer), for a caller that has the row.
+    #[inline]
+    pub(crate) fn offer_for(&self, bundle: &BundleId, row: Option<&Row>) -> Option<&Offer> {
+        (Row::state_of(row) == State::Owned).then(|| self.offer(bundle))?
     }
 
     pub(in crate::table) fn offer_count(&self) -> usize {

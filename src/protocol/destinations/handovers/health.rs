@@ -71,11 +71,11 @@ impl DestinationHealth {
         config: &Config,
         slowest: Option<Duration>,
     ) -> Option<Stall> {
-        if self.offers == 0 {
+        let (waited, longest) = (now.since(self.answered_at), config.prepare_limit / 4 * 3);
+        if self.offers == 0 || waited < config.hook_limit.min(longest) {
             return None;
         }
-        let has_waited =
-            |time: Duration| now.since(self.answered_at) >= time.min(config.prepare_limit / 4 * 3);
+        let has_waited = |time: Duration| waited >= time.min(longest);
         let is_hung = has_waited(config.hook_limit.saturating_mul(HUNG_FACTOR));
         let Some(slowest) = slowest.max(self.slowest_prepare) else {
             return is_hung.then_some(Stall::Unmeasured);

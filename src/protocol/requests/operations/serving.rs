@@ -50,14 +50,14 @@ impl Operations {
             return self.finish(output, id, &answer);
         };
         let missing = bundles.len();
-        operation.finishing = Some(Finishing { answer, missing });
+        operation.finishing = Some(Box::new(Finishing { answer, missing }));
         for bundle in bundles {
             let wait = Wait {
                 operation: id,
                 probed: None,
             };
             self.waits.entry(bundle.clone()).or_default().push(wait);
-            self.touched.extend([bundle]);
+            self.touched.push(bundle);
         }
     }
 
@@ -88,7 +88,7 @@ impl Operations {
             let Some(operation) = self.all.get_mut(&id) else {
                 return false;
             };
-            let Some(Finishing { answer, missing }) = &mut operation.finishing else {
+            let Some(Finishing { answer, missing }) = operation.finishing.as_deref_mut() else {
                 return false;
             };
             // These commands did not cause the `acquire`, so they need not wait for a later offer.
@@ -146,8 +146,8 @@ impl Operations {
             (&operation.subject, self.drains.get_mut(&id))
         {
             drain.outgoing.extend(bundles_at(view, broker));
-        } else if let Some(Finishing { answer, .. }) = finishing {
-            self.finish(output, id, &answer);
+        } else if let Some(finishing) = finishing {
+            self.finish(output, id, &finishing.answer);
         }
     }
 }
