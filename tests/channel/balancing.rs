@@ -465,6 +465,7 @@ fn by_count_balances_without_load_reports() {
     let cluster = Cluster::memory();
     let mut by_count = balance::ByCount::default();
     by_count.schedule.interval = Duration::from_millis(1);
+    by_count.schedule.roll_out_pause = Duration::ZERO;
     let brokers = ["a:1", "b:1", "c:1"].map(|name| {
         let builder = Channel::join(cluster.clone(), broker(name));
         let channel = builder.balance(by_count.clone()).start().unwrap();
