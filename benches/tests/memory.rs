@@ -45,7 +45,7 @@ const BUNDLES: [usize; 2] = [132_000, 1_000_000];
 /// The table is made from its rows, as from a snapshot. Memory that the rows already shared is
 /// counted as well, as only the table keeps it alive.
 #[test]
-fn a_bundle_takes_at_most_so_many_bytes() {
+fn table_memory_per_bundle_is_bounded() {
     let _alone = alone();
     for count in BUNDLES {
         let (before, resident) = (ALLOCATOR.current_usage(), resident_bytes());
@@ -93,7 +93,7 @@ const BUFFER_BYTES: usize = 3 << 20;
 /// For a log of any length, a compaction takes the memory of its table,
 /// twice the size of the snapshot, and buffers.
 #[test]
-fn a_compaction_takes_as_much_memory_whatever_the_length_of_the_log() {
+fn compaction_memory_is_independent_of_the_log_length() {
     let _alone = alone();
     for changes in [100_000, 800_000] {
         let (peak, snapshot, table) = compact(changes);
@@ -164,7 +164,7 @@ fn slow_subscribers_share_what_they_have_missed() {
 }
 
 #[test]
-fn a_known_route_allocates_nothing() {
+fn known_route_allocates_nothing() {
     let _alone = alone();
     // The clock stands still, so that the brokers have nothing to do meanwhile.
     let clock = Arc::new(ManualClock::default());

@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_string_overrides_its_service_which_overrides_the_variables() {
+    fn connection_string_overrides_service_file_and_environment() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let services = "[other]\nport=1\n[shop]\r\n# port=2\r\nhost=service\r\nuser=service\r\n\
                         [last]\nport=3\n";
@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn the_variable_pgrequiressl_forbids_plain_text() {
+    fn pgrequiressl_forbids_plain_text() {
         let address = parse("host=h", &[("PGREQUIRESSL", "1")]).unwrap();
         assert_eq!(address.tls.modes(), (SslMode::Require, None));
     }

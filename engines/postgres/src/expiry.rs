@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_or_a_stall_counts_as_one_step() {
+    fn outage_or_stall_counts_as_one_step() {
         let observer = &mut Observer::new(SECOND);
         left(observer, 0..0, 1);
         observer.note_failure();
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_runs_out_although_every_other_call_fails() {
+    fn lease_expires_although_every_other_call_fails() {
         let observer = &mut Observer::new(SECOND);
         let has_run_out = |round: u32| {
             observer.note_failure();

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_log_announces_only_its_first_writes() {
+    fn busy_log_notifies_only_for_its_first_writes() {
         assert_eq!(announced(QUIET / 2), BURST_MAX as usize);
         assert_eq!(announced(QUIET), 100);
     }

@@ -47,7 +47,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_matching_line_gives_the_password() {
+    fn password_comes_from_the_first_matching_line() {
         let file = "\u{feff}#db:5432:*:*:comment\r\ndb:5433:*:*:port\r\ndb:*:shop:app\r\n\
                     db:*:shop:app:a\\:b\\\\\r\n\\:\\:1:*:*:*:six\r\n*:*:*:app:any\r\n";
         let find = |config: &str| find(file, &format!("{config} port=5432").parse().unwrap());

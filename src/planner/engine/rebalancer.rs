@@ -296,14 +296,14 @@ impl<'a> Rebalancer<'a> {
         limit_points: f64,
         order: impl Iterator<Item = &'o (u64, usize)>,
     ) -> Result<(usize, AfterMove), KeepReason> {
-        let giver = self.participants.get(from).ok_or(KeepReason::NoData)?;
+        let source = self.participants.get(from).ok_or(KeepReason::NoData)?;
         let mut rule = KeepReason::WouldNotGain;
         let mut tried = 0;
         for &(key, index) in order {
-            let Some(taker) = self.participants.get(index).filter(|_| index != from) else {
+            let Some(destination) = self.participants.get(index).filter(|_| index != from) else {
                 continue;
             };
-            let hotter = self.rank == Rank::Score && f64::from_bits(key) >= giver.broker.score();
+            let hotter = self.rank == Rank::Score && f64::from_bits(key) >= source.broker.score();
             if hotter || tried == DESTINATIONS_TRIED {
                 break;
             }
@@ -314,7 +314,7 @@ impl<'a> Rebalancer<'a> {
             let checked = self
                 .draft
                 .guard
-                .check(movable, &giver.broker, &taker.broker);
+                .check(movable, &source.broker, &destination.broker);
             let refused = match checked {
                 Ok(after) if after.destination.scores().worst() < limit_points => {
                     return Ok((index, after));

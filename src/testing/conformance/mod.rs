@@ -75,101 +75,101 @@ macro_rules! conformance_tests {
         $crate::conformance_tests!($subject, $subject);
     };
     ($subject:expr, $expiring:expr) => {
-        use $crate::testing::conformance as promises;
+        use $crate::testing::conformance as conformance_suite;
 
         #[test]
-        fn positions_grow_and_none_is_given_twice() {
-            promises::positions_grow_and_none_is_given_twice(&$subject());
+        fn positions_strictly_increase() {
+            conformance_suite::positions_grow_and_none_is_given_twice(&$subject());
         }
 
         #[test]
-        fn an_append_that_is_repeated_is_the_same_append() {
-            promises::an_append_that_is_repeated_is_the_same_append(&$subject());
+        fn append_is_idempotent() {
+            conformance_suite::an_append_that_is_repeated_is_the_same_append(&$subject());
         }
 
         #[test]
-        fn a_batch_says_what_became_of_each_entry() {
-            promises::a_batch_says_what_became_of_each_entry(&$subject());
+        fn batch_reports_the_result_of_each_entry() {
+            conformance_suite::a_batch_says_what_became_of_each_entry(&$subject());
         }
 
         #[test]
-        fn a_reader_that_waits_is_woken() {
-            promises::a_reader_that_waits_is_woken(&$subject());
+        fn waiting_reader_is_woken() {
+            conformance_suite::a_reader_that_waits_is_woken(&$subject());
         }
 
         #[test]
-        fn a_guard_that_does_not_hold_is_refused() {
-            promises::a_guard_that_does_not_hold_is_refused(&$subject());
+        fn append_with_a_stale_guard_is_refused() {
+            conformance_suite::a_guard_that_does_not_hold_is_refused(&$subject());
         }
 
         #[test]
-        fn every_reader_sees_the_same() {
-            promises::every_reader_sees_the_same(&$subject());
+        fn readers_see_the_same_records() {
+            conformance_suite::every_reader_sees_the_same(&$subject());
         }
 
         #[test]
-        fn a_tail_says_when_it_has_caught_up() {
-            promises::a_tail_says_when_it_has_caught_up(&$subject());
+        fn tail_reports_when_it_has_caught_up() {
+            conformance_suite::a_tail_says_when_it_has_caught_up(&$subject());
         }
 
         #[test]
-        fn what_is_too_large_is_refused_and_the_largest_is_taken() {
-            promises::what_is_too_large_is_refused_and_the_largest_is_taken(&$subject());
+        fn size_limits_are_exact() {
+            conformance_suite::what_is_too_large_is_refused_and_the_largest_is_taken(&$subject());
         }
 
         #[test]
-        fn a_snapshot_is_read_as_it_was_written() {
-            promises::a_snapshot_is_read_as_it_was_written(&$subject());
+        fn snapshot_round_trips() {
+            conformance_suite::a_snapshot_is_read_as_it_was_written(&$subject());
         }
 
         #[test]
-        fn a_snapshot_that_is_not_committed_leaves_nothing_behind() {
-            promises::a_snapshot_that_is_not_committed_leaves_nothing_behind(&$subject());
+        fn uncommitted_snapshot_is_discarded() {
+            conformance_suite::a_snapshot_that_is_not_committed_leaves_nothing_behind(&$subject());
         }
 
         #[test]
-        fn the_horizon_only_moves_forward() {
-            promises::the_horizon_only_moves_forward(&$subject());
+        fn horizon_is_monotonic() {
+            conformance_suite::the_horizon_only_moves_forward(&$subject());
         }
 
         #[test]
-        fn a_reader_that_fell_behind_is_told_where_to_go_on() {
-            promises::a_reader_that_fell_behind_is_told_where_to_go_on(&$subject());
+        fn lagging_reader_gets_the_trim_horizon() {
+            conformance_suite::a_reader_that_fell_behind_is_told_where_to_go_on(&$subject());
         }
 
         #[test]
-        fn tokens_grow_and_a_new_session_ends_the_earlier_one() {
-            promises::tokens_grow_and_a_new_session_ends_the_earlier_one(&$subject());
+        fn new_session_replaces_the_previous_one_with_a_higher_token() {
+            conformance_suite::tokens_grow_and_a_new_session_ends_the_earlier_one(&$subject());
         }
 
         #[test]
-        fn a_session_lives_while_it_is_renewed_and_never_again() {
-            promises::a_session_lives_while_it_is_renewed_and_never_again(&$expiring());
+        fn session_expires_permanently_without_renewal() {
+            conformance_suite::a_session_lives_while_it_is_renewed_and_never_again(&$expiring());
         }
 
         #[test]
-        fn there_is_one_leader_at_a_time() {
-            promises::there_is_one_leader_at_a_time(&$subject());
+        fn leader_is_unique() {
+            conformance_suite::there_is_one_leader_at_a_time(&$subject());
         }
 
         #[test]
-        fn members_that_drain_or_leave_are_listed_so() {
-            promises::members_that_drain_or_leave_are_listed_so(&$subject());
+        fn member_list_shows_drains_and_departures() {
+            conformance_suite::members_that_drain_or_leave_are_listed_so(&$subject());
         }
 
         #[test]
-        fn members_stand_in_the_log() {
-            promises::members_stand_in_the_log(&$expiring());
+        fn membership_changes_are_logged() {
+            conformance_suite::members_stand_in_the_log(&$expiring());
         }
 
         #[test]
         fn writers_on_separate_connections_share_one_order() {
-            promises::writers_on_separate_connections_share_one_order(&$subject());
+            conformance_suite::writers_on_separate_connections_share_one_order(&$subject());
         }
 
         #[test]
-        fn an_outage_longer_than_a_session_loses_nothing() {
-            promises::an_outage_longer_than_a_session_loses_nothing(&$expiring());
+        fn outage_longer_than_a_session_loses_nothing() {
+            conformance_suite::an_outage_longer_than_a_session_loses_nothing(&$expiring());
         }
     };
 }

@@ -147,7 +147,7 @@ fn split_needs_consecutive_hits_and_names_the_first_exceeded_limit() {
     for _ in 0..3 {
         assert!(plan(hot(9)).splits.is_empty());
     }
-    let calm = BundleLoad {
+    let cool = BundleLoad {
         short_term: Traffic {
             throughput_out: 100.0 * MIB,
             ..messages(30_000.0)
@@ -157,7 +157,7 @@ fn split_needs_consecutive_hits_and_names_the_first_exceeded_limit() {
         consumers: 500,
         ..BundleLoad::default()
     };
-    assert_eq!(plan(calm), SplitPlan::default(), "limits may be reached");
+    assert_eq!(plan(cool), SplitPlan::default(), "limits may be reached");
     assert_eq!(
         plan(hot(9)).whole[&name],
         NoSplitReason::Hits { hits: 1, needed: 3 }
@@ -230,10 +230,10 @@ fn splits_are_ordered_by_excess() {
 #[test]
 fn bundle_that_is_reported_twice_counts_once() {
     let name = bundle("t/n/0x00000000_0x10000000");
-    let calm = bundle("t/n/0x10000000_0x20000000");
+    let cool = bundle("t/n/0x10000000_0x20000000");
     let quiet = BundleLoad::default();
-    let mut load = cluster(&[(name, hot(9)), (calm.clone(), quiet)]);
-    let twice = cluster(&[(calm, quiet)]).brokers.into_values();
+    let mut load = cluster(&[(name, hot(9)), (cool.clone(), quiet)]);
+    let twice = cluster(&[(cool, quiet)]).brokers.into_values();
     let second = BrokerId::new("broker-2").unwrap();
     load.brokers
         .extend(twice.map(|broker_load| (second.clone(), broker_load)));

@@ -27,7 +27,7 @@ impl Output {
             many => Some(format!("{many} bundles are too big and should be split")),
         };
         let moves = self.moves.len() + self.unloads.len();
-        let drained = self.what_is_drained(unit);
+        let drained = self.describe_drains(unit);
         let nothing = match &drained {
             Some(drained) => format!("{drained} Nothing else moves"),
             None => "Nothing moves".to_owned(),
@@ -40,7 +40,7 @@ impl Output {
             }
             (_, splits) => {
                 let splits = splits.map(|splits| format!("{splits}."));
-                let sentences = drained.into_iter().chain([self.what_moves(unit)]);
+                let sentences = drained.into_iter().chain([self.describe_moves(unit)]);
                 Vec::from_iter(sentences.chain(splits)).join(" ")
             }
         };
@@ -48,7 +48,7 @@ impl Output {
         self
     }
 
-    fn what_is_drained(&self, unit: &str) -> Option<String> {
+    fn describe_drains(&self, unit: &str) -> Option<String> {
         let moves = &self.drained.moves;
         if moves.is_empty() {
             return None;
@@ -103,7 +103,7 @@ impl Output {
         }
     }
 
-    fn what_moves(&self, unit: &str) -> String {
+    fn describe_moves(&self, unit: &str) -> String {
         let sources = self.moves.iter().map(|one| &one.from);
         let sources = sources.chain(self.unloads.iter().map(|one| &one.from));
         let sources: BTreeSet<&BrokerId> = sources.collect();

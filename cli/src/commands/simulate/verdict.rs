@@ -12,11 +12,11 @@ impl Output {
             "Ownership DIFFERS between the whole history and the compacted log: please report it."
                 .to_owned()
         });
-        let sentences = differs.into_iter().chain([self.what_moved()]);
+        let sentences = differs.into_iter().chain([self.describe_moves()]);
         Vec::from_iter(sentences.chain(self.how_even())).join(" ")
     }
 
-    fn what_moved(&self) -> String {
+    fn describe_moves(&self) -> String {
         let (strategy, moves) = (self.strategy, self.moves);
         let rounds = count(self.rounds.len(), "round");
         let splits = match self.splits {

@@ -35,8 +35,8 @@ impl TransferShedder {
 
     /// Sheds from one broker at a time while the cluster is uneven.
     fn even_out(&mut self, rebalancer: &mut Rebalancer<'_>) -> Option<Skip> {
-        let mut givers = rebalancer.hottest_first().into_iter().peekable();
-        let Some(first) = givers.peek() else {
+        let mut sources = rebalancer.hottest_first().into_iter().peekable();
+        let Some(first) = sources.peek() else {
             return Some(Skip::NoReports);
         };
         self.statistics = Some(statistics(rebalancer));
@@ -44,14 +44,14 @@ impl TransferShedder {
             return Some(Skip::NotForLong);
         }
         let mut served = 0;
-        while let Some(giver) = givers.next_if(|_| served < self.config.brokers_max)
-            && let Some(why) = self.uneven(rebalancer, &giver)
+        while let Some(source) = sources.next_if(|_| served < self.config.brokers_max)
+            && let Some(why) = self.uneven(rebalancer, &source)
         {
             let coldest = rebalancer.coldest();
             let coldest = coldest.map_or(0.0, |participant| participant.broker.score());
-            let half = (giver.points - coldest) / 2.0;
-            let demand = giver.demand(half, half);
-            let given = rebalancer.relieve(&giver, Trigger::Uneven(why), demand);
+            let half = (source.points - coldest) / 2.0;
+            let demand = source.demand(half, half);
+            let given = rebalancer.relieve(&source, Trigger::Uneven(why), demand);
             served += usize::from(given > 0.0);
         }
         if served == 0 {
@@ -62,13 +62,13 @@ impl TransferShedder {
     }
 
     /// Returns why the next source should shed.
-    fn uneven(&self, rebalancer: &Rebalancer<'_>, giver: &Participant<'_>) -> Option<Uneven> {
+    fn uneven(&self, rebalancer: &Rebalancer<'_>, source: &Participant<'_>) -> Option<Uneven> {
         let extreme = |participant: &Participant<'_>| Extreme {
             usage: participant.broker.score() / 100.0,
             throughput: participant.traffic.bytes(),
         };
         let bottom = rebalancer.coldest()?;
-        let (top, bottom) = (extreme(giver), extreme(bottom));
+        let (top, bottom) = (extreme(source), extreme(bottom));
         let is_slight = (top.usage - bottom.usage) * 100.0 < DIFFERENCE_POINTS_MIN;
         let uneven = statistics(rebalancer).uneven(top, bottom, &self.config);
         uneven.filter(|why| *why != Uneven::Underloaded || !is_slight)

@@ -48,10 +48,10 @@ pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {
                     span { (strip.namespace) }
                     svg role="img" aria-label={ "Owners of " (strip.namespace) } {
                         // What needs attention is drawn last, over its neighbours.
-                        @let (calm, urgent): (Vec<_>, Vec<_>) =
+                        @let (normal, urgent): (Vec<_>, Vec<_>) =
                             strip.segments.iter()
                                 .partition(|segment| segment.condition <= Condition::Free);
-                        @for one in calm.into_iter().chain(urgent) { (segment(one, &numbers)) }
+                        @for one in normal.into_iter().chain(urgent) { (segment(one, &numbers)) }
                     }
                 }
             }
