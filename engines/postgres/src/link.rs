@@ -13,6 +13,7 @@ use deedbook::ids::{LogId, Position};
 use deedbook::pending::{self, Abandoned, Pending};
 use deedbook::state::Entry;
 use parking_lot::Mutex;
+use std::fmt;
 use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -39,11 +40,17 @@ pub(crate) enum Lane {
 }
 
 /// The entries that one call has added to the log, at consecutive positions.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Batch {
     pub(crate) entries: Vec<(Position, Arc<Entry>)>,
     pub(crate) sent_at: Tick,
     pub(crate) duration: Duration,
+}
+
+impl fmt::Debug for Batch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Batch({} entries)", self.entries.len())
+    }
 }
 
 /// The schema of one log. Tasks hold this and not the [`Link`], so that they end with the link.

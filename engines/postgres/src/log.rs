@@ -76,11 +76,13 @@ async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queue
             entries.extend(added.map(|appended| (appended.position, entry)));
             results.push((completer, result));
         }
-        *database.last_batch.lock() = Batch {
-            entries,
-            sent_at,
-            duration: BootClock.now().since(sent_at),
-        };
+        if !entries.is_empty() {
+            *database.last_batch.lock() = Batch {
+                entries,
+                sent_at,
+                duration: BootClock.now().since(sent_at),
+            };
+        }
         for (completer, result) in results {
             completer.complete(result);
         }

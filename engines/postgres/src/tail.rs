@@ -1,5 +1,6 @@
 //! Follows the log by polling: often while it changes, and seldom while it is idle. A write
-//! of this process or a notification ends the wait for the next poll.
+//! of this process or a notification ends the wait for the next poll. A batch of this process that
+//! directly follows the last page is read from memory.
 
 use crate::error::{Error, code};
 use crate::hints::Activity;
@@ -19,8 +20,8 @@ use tokio::time::{sleep, timeout};
 /// The time between two polls of an idle log.
 const IDLE_INTERVAL: Duration = Duration::from_millis(140);
 
-/// After a page, nothing starts a poll for this long per change, up to a limit. The broker is still
-/// applying the page, and what arrives meanwhile shares one poll.
+/// The next poll is delayed by this much for each change of the last page, up to a limit. A broker
+/// applies the page meanwhile, and the records that arrive share one poll.
 const PAUSE_PER_CHANGE: Duration = Duration::from_micros(10);
 const PAUSE_MAX: Duration = Duration::from_millis(8);
 

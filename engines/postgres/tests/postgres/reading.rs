@@ -1,4 +1,4 @@
-//! A reader takes the entries of its own process from memory, if that skips and invents nothing.
+//! A reader takes the entries of its own process from memory, unless that would skip a record.
 
 use crate::faults::append;
 use crate::server::{PATIENCE, Postgres, options, until};
@@ -35,7 +35,7 @@ fn own_entry_needs_no_query_unless_another_precedes_it() {
 }
 
 #[test]
-fn own_entry_that_the_server_has_lost_is_not_read() {
+fn tail_opened_after_a_loss_does_not_read_the_lost_entry() {
     let server = Postgres::start();
     let cluster = server.connect(options());
     let lost = append(&cluster, 1).unwrap().position;
