@@ -18,6 +18,11 @@ jobs:
     # As root on Debian, scripts/verify installs the servers and tools that it needs.
     container: rust:1.95-bookworm
     timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        # The default checks, and the steps whose slowest parts run only if they are named.
+        steps: ["", "tools features test etcd shuttle"]
     steps:
       - uses: actions/checkout@v4
         with:
@@ -26,7 +31,7 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - run: scripts/verify
+      - run: scripts/verify ${{ matrix.steps }}
 
   minimum-rust:
     runs-on: ubuntu-latest
