@@ -19,7 +19,6 @@ const BEYOND_END: Position = Position::new(1 << 40);
 
 /// Every position is greater than all before it, also after the whole log was trimmed.
 #[doc(alias = "positions_strictly_increase")]
-#[doc(alias = "positions_strictly_increase")]
 pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let mut last = subject.must_append(9, 1);
@@ -44,7 +43,6 @@ pub fn positions_grow_and_none_is_given_twice(subject: &Subject) {
 
 /// Appends are idempotent: a repeated entry is not appended again, and gets its first position.
 #[doc(alias = "append_is_idempotent")]
-#[doc(alias = "append_is_idempotent")]
 pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     let positions: Vec<_> = (1..=10).map(|n| subject.must_append(9, n)).collect();
     for (counter, &position) in (1..).zip(&positions) {
@@ -62,7 +60,6 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
 
 /// A batch has one result for each entry, in order, and its entries succeed or fail independently.
 #[doc(alias = "batch_has_one_result_per_entry")]
-#[doc(alias = "batch_reports_the_result_of_each_entry")]
 pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
     subject.must_append(9, 3);
     let append = |counter| Append {
@@ -85,7 +82,6 @@ pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
 }
 
 /// A tail that takes a waker wakes it for the next entry.
-#[doc(alias = "waiting_reader_is_woken")]
 pub fn a_reader_that_waits_is_woken(subject: &Subject) {
     struct Signal(mpsc::Sender<()>);
 
@@ -117,7 +113,6 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
 /// An engine that checks guards refuses an entry whose session or epoch has ended. An entry that is
 /// already in the log stays there, and its append is acknowledged again.
 #[doc(alias = "stale_guard_is_refused")]
-#[doc(alias = "append_with_a_stale_guard_is_refused")]
 pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     if !subject.log.limits().guards {
         return;
@@ -159,7 +154,6 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
 
 /// All readers see the same payloads at the same positions, from wherever they begin.
 #[doc(alias = "readers_see_the_same_log")]
-#[doc(alias = "readers_see_the_same_records")]
 pub fn every_reader_sees_the_same(subject: &Subject) {
     (1..=3).for_each(|n| _ = subject.register(&broker(n)));
     (1..=30).for_each(|n| _ = subject.must_append(9, n));
@@ -180,7 +174,6 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
 /// A tail reports once that it has caught up after the last payload, and again after later
 /// payloads.
 #[doc(alias = "tail_reports_caught_up")]
-#[doc(alias = "tail_reports_when_it_has_caught_up")]
 pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     let first = subject.must_append(9, 1);
     let mut tail = expect_ok("a log can be read", subject.log.tail(first));
@@ -205,7 +198,6 @@ pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
 /// Each limit is exact: an entry beyond it is refused without a trace, and the largest one within
 /// it is accepted.
 #[doc(alias = "entry_limits_are_exact")]
-#[doc(alias = "size_limits_are_exact")]
 pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) {
     assert_eq!(subject.log.limits().entry_bytes_max, ENTRY_BYTES_MAX);
     let mut taken = Vec::new();
@@ -221,7 +213,6 @@ pub fn what_is_too_large_is_refused_and_the_largest_is_taken(subject: &Subject) 
 }
 
 /// The blocks of a snapshot are read back unchanged, whatever they contain.
-#[doc(alias = "snapshot_round_trips")]
 pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
     assert_eq!(newest(subject), None);
     let (_, epoch) = subject.lead(&broker(0));
@@ -238,7 +229,6 @@ pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
 
 /// A snapshot is not visible unless it has been committed.
 #[doc(alias = "uncommitted_snapshot_is_invisible")]
-#[doc(alias = "uncommitted_snapshot_is_discarded")]
 pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let first = subject.must_append(9, 1).next();
@@ -266,7 +256,6 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
 
 /// The horizon only moves forward, only with the leader's epoch, and never beyond the end of the
 /// log.
-#[doc(alias = "horizon_is_monotonic")]
 pub fn the_horizon_only_moves_forward(subject: &Subject) {
     let (leader, epoch) = subject.lead(&broker(0));
     let positions: Vec<_> = (1..=4).map(|n| subject.must_append(9, n)).collect();
@@ -310,7 +299,6 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
 /// Nothing above the horizon is trimmed. A reader that asks for trimmed positions, initially or
 /// later, gets an error with the first retained position. No reader silently skips entries.
 #[doc(alias = "lagging_reader_gets_trimmed_error")]
-#[doc(alias = "lagging_reader_gets_the_trim_horizon")]
 pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
     let (_, epoch) = subject.lead(&broker(0));
     let positions: Vec<_> = (1..=40).map(|n| subject.must_append(9, n)).collect();

@@ -88,7 +88,7 @@ macro_rules! conformance_tests {
         }
 
         #[test]
-        fn batch_reports_the_result_of_each_entry() {
+        fn batch_has_one_result_per_entry() {
             conformance_suite::a_batch_says_what_became_of_each_entry(&$subject());
         }
 
@@ -98,22 +98,22 @@ macro_rules! conformance_tests {
         }
 
         #[test]
-        fn append_with_a_stale_guard_is_refused() {
+        fn stale_guard_is_refused() {
             conformance_suite::a_guard_that_does_not_hold_is_refused(&$subject());
         }
 
         #[test]
-        fn readers_see_the_same_records() {
+        fn readers_see_the_same_log() {
             conformance_suite::every_reader_sees_the_same(&$subject());
         }
 
         #[test]
-        fn tail_reports_when_it_has_caught_up() {
+        fn tail_reports_caught_up() {
             conformance_suite::a_tail_says_when_it_has_caught_up(&$subject());
         }
 
         #[test]
-        fn size_limits_are_exact() {
+        fn entry_limits_are_exact() {
             conformance_suite::what_is_too_large_is_refused_and_the_largest_is_taken(&$subject());
         }
 
@@ -123,7 +123,7 @@ macro_rules! conformance_tests {
         }
 
         #[test]
-        fn uncommitted_snapshot_is_discarded() {
+        fn uncommitted_snapshot_is_invisible() {
             conformance_suite::a_snapshot_that_is_not_committed_leaves_nothing_behind(&$subject());
         }
 
@@ -133,7 +133,7 @@ macro_rules! conformance_tests {
         }
 
         #[test]
-        fn lagging_reader_gets_the_trim_horizon() {
+        fn lagging_reader_gets_trimmed_error() {
             conformance_suite::a_reader_that_fell_behind_is_told_where_to_go_on(&$subject());
         }
 
@@ -143,7 +143,7 @@ macro_rules! conformance_tests {
         }
 
         #[test]
-        fn session_expires_permanently_without_renewal() {
+        fn expired_session_is_never_revived() {
             conformance_suite::a_session_lives_while_it_is_renewed_and_never_again(&$expiring());
         }
 
@@ -153,12 +153,12 @@ macro_rules! conformance_tests {
         }
 
         #[test]
-        fn member_list_shows_drains_and_departures() {
+        fn member_list_shows_drain_and_leave() {
             conformance_suite::members_that_drain_or_leave_are_listed_so(&$subject());
         }
 
         #[test]
-        fn membership_changes_are_logged() {
+        fn membership_is_recorded_in_the_log() {
             conformance_suite::members_stand_in_the_log(&$expiring());
         }
 

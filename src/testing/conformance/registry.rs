@@ -29,7 +29,6 @@ fn outlive_others(subject: &Subject, session: SessionToken) {
 }
 
 /// Each registration gets a greater token, and ends the earlier session of the same broker.
-#[doc(alias = "new_session_replaces_the_previous_one_with_a_higher_token")]
 pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     let (a, b) = (broker(1), broker(2));
     let first = subject.register(&a);
@@ -53,7 +52,6 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
 
 /// A session lives for its TTL after each renewal, and is never revived once it has ended.
 #[doc(alias = "expired_session_is_never_revived")]
-#[doc(alias = "session_expires_permanently_without_renewal")]
 pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     let ttl = subject.registry.ttl();
     assert!(ttl >= subject.log.limits().session_ttl_min);
@@ -72,7 +70,6 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
 }
 
 /// No session is elected while there is a leader, and each election has a greater epoch.
-#[doc(alias = "leader_is_unique")]
 pub fn there_is_one_leader_at_a_time(subject: &Subject) {
     let (leader, first) = subject.lead(&broker(1));
     let other = subject.register(&broker(2));
@@ -101,7 +98,6 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
 
 /// A session that drains is listed as draining, and one that left is not listed.
 #[doc(alias = "member_list_shows_drain_and_leave")]
-#[doc(alias = "member_list_shows_drains_and_departures")]
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     let (leaving, staying) = (subject.register(&broker(1)), subject.register(&broker(2)));
     expect_ok("a session can drain", subject.registry.drain(leaving));
@@ -131,7 +127,6 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
 /// If the engine declares that it records membership in the log, the log's payloads yield the
 /// listed members, and tokens and epochs are log positions.
 #[doc(alias = "membership_is_recorded_in_the_log")]
-#[doc(alias = "membership_changes_are_logged")]
 pub fn members_stand_in_the_log(subject: &Subject) {
     if !subject.log.limits().members_in_order {
         return;

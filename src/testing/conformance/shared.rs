@@ -53,7 +53,6 @@ pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
 
 /// After an outage longer than a session, the same connection works again, nothing acknowledged is
 /// lost, and positions and tokens continue to grow. The session may have survived or not.
-#[doc(alias = "outage_longer_than_a_session_loses_nothing")]
 pub fn an_outage_longer_than_a_session_loses_nothing(subject: &Subject) {
     let (ttl, session) = (subject.registry.ttl(), subject.register(&broker(1)));
     let before = subject.must_append(9, 1);
