@@ -23,7 +23,7 @@ pub(crate) fn first_repeated<'a, Id: Ord + Hash>(
         .find(|(_, id)| seen.insert(*id, ()).is_some())
 }
 
-/// The hash of an id for the rows of a table.
+/// The hash of an id, for hash tables that serve lookups.
 #[inline]
 pub(crate) fn id_hash(id: &impl Hash) -> u64 {
     let mut hasher = IdHasher::<LOOKUP_NEIGHBOURS>::default();
@@ -61,7 +61,7 @@ pub(crate) struct IdHasher<const NEIGHBOURS: u64> {
 /// The multiplier of Fibonacci hashing: the fraction of the golden ratio.
 const FACTOR: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The size of a group in an [`IdMap`]. The large ones are mostly used in order.
+/// The size of a group in an [`IdMap`]. Large maps are mostly accessed in order.
 const BULK_NEIGHBOURS: u64 = 64;
 
 /// The size of a group in the routing maps and the table. Larger groups lengthen probe sequences.

@@ -266,6 +266,7 @@ impl Run<dyn HookReport> {
 
     /// Reports the result, unless one was already reported.
     fn end(&self, end: Result<(), &str>) {
+        // Dropping a completion calls this again, and a load is cheaper than a swap.
         if self.has_ended.load(Ordering::Relaxed) || self.has_ended.swap(true, Ordering::Relaxed) {
             return;
         }
