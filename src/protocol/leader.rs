@@ -43,6 +43,8 @@ pub(crate) struct Leadership {
     pub(crate) ending: BTreeSet<Namespace>,
     /// When a round for an assignment that gets too old is due, if one is scheduled.
     next_aging: Tick,
+    /// No round before this time looks for expired tombstones.
+    pub(crate) next_tombstone_scan: Tick,
 }
 
 impl Leadership {
@@ -62,6 +64,7 @@ impl Leadership {
             next_ending: view.now,
             ending: BTreeSet::new(),
             next_aging: view.now,
+            next_tombstone_scan: view.now,
         };
         let aging = view.table.in_flight().chain(view.table.deleted());
         for (_, row) in aging {

@@ -245,28 +245,33 @@ impl<'a> Cleanup<'a> {
         Some(assigning(next))
     }
 
-    /// Removes up to `room` tombstones that are older than `tombstone_delay`.
+    /// Removes up to `room` tombstones that are older than `tombstone_delay`. There may be many, so
+    /// they are scanned only when the oldest has expired, and at most once per `retry_interval`.
     fn expired_tombstones(&mut self, room: usize) -> Vec<Override<'a>> {
         let view = self.view;
         let mut overrides = Vec::new();
-        let mut next_due: Option<Tick> = None;
+        if view.now < self.leadership.next_tombstone_scan {
+            return overrides;
+        }
+        let mut first_due: Option<Tick> = None;
         for (bundle, row) in view.table.deleted() {
             if overrides.len() == room {
-                break;
+                return overrides;
             }
             let Some(since) = self.leadership.seen_since(row) else {
                 continue;
             };
             let due = since.after(view.config.tombstone_delay);
-            if view.now < due {
-                next_due = Some(next_due.map_or(due, |earlier| earlier.min(due)));
-            } else if !self.appends.overrides(bundle) {
+            first_due = Some(first_due.map_or(due, |earlier| earlier.min(due)));
+            if due <= view.now && !self.appends.overrides(bundle) {
                 let next = None;
                 overrides.push(Override { bundle, row, next });
             }
         }
-        if let Some(due) = next_due {
-            self.output.set(due, Timer::Cleanup);
+        if let Some(due) = first_due {
+            let at = due.max(view.now.after(view.config.retry_interval));
+            self.leadership.next_tombstone_scan = at;
+            self.output.set(at, Timer::Cleanup);
         }
         overrides
     }
