@@ -120,7 +120,7 @@ impl Destinations {
         worst: Rank,
     ) -> impl Iterator<Item = (Rank, &'a BrokerId)> {
         let staying = view.members.destinations().iter();
-        let staying = staying.filter(|broker| **broker != view.me || !view.leaving.is_leaving());
+        let staying = staying.filter(|broker| !view.leaving.is_leaving() || **broker != view.me);
         let staying = staying.map(|broker| (self.rank(view, broker), broker));
         let standbys = (worst == Rank::Standby).then(|| view.standbys());
         let standbys = standbys.into_iter().flatten().map(|it| (Rank::Standby, it));
@@ -139,12 +139,8 @@ impl Destinations {
     ) -> Option<BrokerId> {
         // Usually all destinations are equally good, and need no ranking.
         let all = view.members.destinations();
-        let is_best =
-            |broker| self.rank(view, broker) == Rank::Healthy && view.serves(broker, bundle);
-        let are_equal = except.is_none()
-            && !view.leaving.is_leaving()
-            && self.tracker.failures.get(bundle).is_none()
-            && all.iter().all(is_best);
+        let are_equal = self.tracker.failures.get(bundle).is_none()
+            && self.candidates(view, bundle, except, Rank::Healthy).count() == all.len();
         let chosen = match are_equal {
             true => self
                 .place(bundle, all)
