@@ -92,20 +92,15 @@ impl PostgresTail {
         }
     }
 
-    /// The time until the next poll. A process that has just written expects the next step of a
-    /// handover, so it polls fastest, but that step needs an append too. Both rates decay.
+    /// The time until the next poll.
     fn interval(&self) -> Duration {
         if self.end.is_none() {
             return Duration::ZERO;
         }
         let now = BootClock.now();
-        let after_change = (now.since(self.changed_at) / 4).max(Duration::from_millis(20));
         let append = self.link.database.last_batch.lock().duration;
-        let after_write = self
-            .wrote_at
-            .map_or(IDLE_INTERVAL, |time| (now.since(time) / 4).max(append));
-        let interval = after_change.min(after_write);
-        interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
+        let since_write = self.wrote_at.map(|time| now.since(time));
+        poll_interval(now.since(self.changed_at), since_write, append)
     }
 
     fn lacks_own_write(&self) -> bool {
@@ -216,6 +211,19 @@ impl PostgresTail {
     }
 }
 
+/// A process that has just written expects the next step of a handover, so it polls fastest, but
+/// that step needs an `append` too. Both rates decay.
+fn poll_interval(
+    since_change: Duration,
+    since_write: Option<Duration>,
+    append: Duration,
+) -> Duration {
+    let after_change = (since_change / 4).max(Duration::from_millis(20));
+    let after_write = since_write.map_or(IDLE_INTERVAL, |time| (time / 4).max(append));
+    let interval = after_change.min(after_write);
+    interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
+}
+
 /// Reads a page after `interval`, or as soon as there is activity beyond `known`. `end` is that of
 /// the last page: it lies beyond `from` if the server has lost the batch there.
 async fn poll(
@@ -308,5 +316,32 @@ impl Tail for PostgresTail {
 
     fn live_at(&self) -> Tick {
         self.live_at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn poll_interval_is_shortest_after_a_write_and_grows_with_quiet_time() {
+        let ms = Duration::from_millis;
+        for (since_change, since_write, append, expected) in [
+            (0, Some(0), 0, 2),
+            (0, Some(0), 5, 5),
+            // One slow append does not delay the polls after it.
+            (0, Some(0), 1_000, 20),
+            (0, None, 5, 20),
+            (40, Some(40), 5, 10),
+            (560, Some(560), 5, 140),
+            (60_000, None, 0, 140),
+        ] {
+            let found = poll_interval(ms(since_change), since_write.map(ms), ms(append));
+            assert_eq!(
+                found,
+                ms(expected),
+                "{since_change} {since_write:?} {append}"
+            );
+        }
     }
 }

@@ -230,7 +230,7 @@ fn lease_of_a_replaced_session_expires() {
 }
 
 #[test]
-fn idle_broker_sends_at_most_ten_queries_a_second() {
+fn idle_broker_sends_at_most_nine_queries_a_second() {
     let server = Postgres::start();
     let _brokers = Brokers::start(&server.url(), Duration::from_secs(10));
     server.set("log_statement", "all");
@@ -239,7 +239,7 @@ fn idle_broker_sends_at_most_ten_queries_a_second() {
         let (began, before) = (BootClock.now(), queries());
         pass(window);
         let each = (queries() - before) as f64 / 3.0;
-        Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 10.0)
+        Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 9.0)
     };
     // Polling slows down after the last write. The long window contains a heartbeat.
     let rate = eventually("the brokers are idle", || {
