@@ -5,7 +5,7 @@ use super::node_id::NodeId;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::{Append, TailItem};
-use crate::protocol::{self, Answer, Ask, Request, Ticket};
+use crate::protocol::{self, Answer, Ask, RegistryAnswer, Request, Ticket};
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::checkers::{
     TrackedCommand, Violation, check_closed, check_one_owner, check_routes,
@@ -126,10 +126,7 @@ impl SimulatedCluster {
         {
             self.registry_rate.on_unknown_broker();
         }
-        let changes_members = matches!(
-            event,
-            protocol::Event::Registry(_) | protocol::Event::Close { .. }
-        );
+        let changes_members = may_change_members(&event);
         let true_time = self.queue.now();
         let node = self.node_mut(id);
         let now = node.clock.local(true_time);
@@ -159,7 +156,8 @@ impl SimulatedCluster {
             .any(|effect| matches!(effect, protocol::Command::Jumped { .. }));
         self.run_effects(id, effects);
         if cfg!(debug_assertions) {
-            let all = jumped || changes_members;
+            let has_lease = self.node(id).protocol.lease_deadline() > Some(now);
+            let all = jumped || changes_members || has_lease != before.has_lease;
             check_routes(self.node(id), now, (!all).then_some(&touched));
         }
         self.update_served(id, &before, jumped, touched);
@@ -305,5 +303,16 @@ impl SimulatedCluster {
                 | protocol::Command::Jumped { .. } => {}
             }
         }
+    }
+}
+
+/// Whether an event may change the members or the session of the broker that gets it.
+fn may_change_members(event: &protocol::Event) -> bool {
+    match event {
+        protocol::Event::Registry(answer) => !matches!(
+            **answer,
+            RegistryAnswer::Renewed { result: Ok(()), .. } | RegistryAnswer::Campaigned { .. }
+        ),
+        _ => matches!(event, protocol::Event::Close { .. }),
     }
 }
