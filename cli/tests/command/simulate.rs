@@ -2,6 +2,7 @@
 
 use crate::keys::{documented, keys};
 use crate::{deedbook, number, root, text};
+use deedbook::planner::Strategy;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -192,7 +193,7 @@ fn every_strategy_balances_a_cluster_and_stops() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("scenario.toml");
     let reports = crate::root().join("scenarios/reports/scale-out");
-    for strategy in deedbook::planner::Strategy::ALL {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
         let text = format!(
             "reports = {reports:?}\n[shedder]\nstrategy = \"{strategy}\"\n[balance]\n\
              cool_down = \"5min\"\n"

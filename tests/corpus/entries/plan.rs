@@ -39,15 +39,14 @@ const NUMBERS: [f64; 16] = [
 pub(crate) fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let settings = settings(&mut bytes);
-    let mode = settings.mode();
-    let mut shedder = settings.build().expect("the settings are valid");
+    let mut shedder = settings.clone().build().expect("the settings are valid");
     let mut same = shedder.boxed_clone();
     let bundles = bundles();
     let constraints = constraints(&mut bytes, &bundles);
     let mut load = load(&mut bytes, &bundles);
     for _ in 0..ROUNDS_MAX {
         let plan = shedder.plan(&load, &constraints);
-        check_plan(&plan, &load, &constraints, mode);
+        check_plan(&plan, &load, &constraints, &settings);
         let again = same.plan(&load, &constraints);
         // NaN is not equal to itself, so compare the printed form.
         assert_eq!(format!("{plan:?}"), format!("{again:?}"), "two plans");
@@ -67,7 +66,8 @@ pub(crate) fn check(data: &[u8]) {
 /// Any strategy in any mode, with fewer rounds of waiting than by default.
 fn settings(bytes: &mut Bytes<'_>) -> Settings {
     let mode = bytes.pick(&[Mode::Safe, Mode::Reference]);
-    let strategy = bytes.pick(&Strategy::ALL);
+    let strategies = Vec::from_iter(Strategy::all().chain([Strategy::Count]));
+    let strategy = bytes.pick(&strategies);
     let mut settings = strategy.settings(mode);
     let (low, high) = (bytes.byte(), bytes.byte());
     let avg = match &mut settings {
@@ -171,7 +171,9 @@ fn number(bytes: &mut Bytes<'_>) -> f64 {
 }
 
 /// The guarantees of every strategy.
-fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, mode: Mode) {
+fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, settings: &Settings) {
+    let mode = settings.mode();
+    let needs_sound_load = mode == Mode::Safe && settings.strategy() != Strategy::Count;
     let moves = plan.moves.iter();
     let moves = moves.map(|step| (&step.bundle, &step.from, step.load));
     let unloads = plan.unloads.iter();
@@ -184,7 +186,7 @@ fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, mode: 
         assert!(owner.bundles.contains_key(bundle), "not its own: {bundle}");
         assert_eq!(constraints.keep(bundle), None, "{bundle}");
         assert!(!load.recently_moved.contains(bundle), "{bundle}");
-        assert!(mode == Mode::Reference || traffic.is_sound(), "{bundle}");
+        assert!(!needs_sound_load || traffic.is_sound(), "{bundle}");
     }
     for step in &plan.moves {
         let what = step.to_string();

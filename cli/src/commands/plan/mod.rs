@@ -389,7 +389,7 @@ mod tests {
 
     #[test]
     fn set_flag_changes_any_setting_of_any_strategy() {
-        for strategy in Strategy::ALL {
+        for strategy in Strategy::all().chain([Strategy::Count]) {
             let settings = strategy.settings(Mode::Safe);
             let value = serde_json::to_value(&settings).unwrap();
             let keys = value.as_object().unwrap().iter();
