@@ -6,6 +6,7 @@
 
 use crate::support;
 use crate::support::at;
+use crate::support::cases::case_count;
 use crate::support::fences::Fences;
 use crate::support::files;
 use crate::support::history::{Step, World, step};
@@ -238,7 +239,7 @@ impl StateMachineTest for Cluster {
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {
-        cases: 200,
+        cases: case_count(200),
         failure_persistence: Some(Box::new(persistence)),
         ..ProptestConfig::default()
     }

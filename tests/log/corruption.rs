@@ -2,6 +2,7 @@
 //! reader accepts anything that was not written. Damage before the end is an error that names the
 //! file and the offset, and stops opening, compaction and trimming.
 
+use crate::support::cases::selected;
 use crate::support::files;
 use crate::support::files::{append_now, entry, lead, open, put_snapshot, read_all};
 use deedbook::ids::Position;
@@ -46,7 +47,7 @@ fn small_log() -> (Files, Payloads) {
 /// Calls `check` for each bit of the file at `index`, with the files in which that bit is flipped.
 fn for_each_flip(files: &Files, index: usize, mut check: impl FnMut(&Files, usize)) {
     let mut flipped = files.clone();
-    for bit in 0..flipped[index].1.len() * 8 {
+    for bit in selected(0..flipped[index].1.len() * 8) {
         flipped[index].1[bit / 8] ^= 1 << (bit % 8);
         check(&flipped, bit);
         flipped[index].1[bit / 8] ^= 1 << (bit % 8);

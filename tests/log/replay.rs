@@ -3,6 +3,7 @@
 
 use crate::support;
 use crate::support::at;
+use crate::support::cases::case_count;
 use crate::support::files;
 use crate::support::history::{Step, World, steps};
 use deedbook::ids::{BundleId, Cuts, Holder, KeyRange, Position, SessionToken};
@@ -64,6 +65,8 @@ fn indexed_bundles(table: &Table) -> [BTreeSet<&BundleId>; 2] {
 }
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(case_count(256)))]
+
     #[test]
     fn partial_replays_give_the_same_tables(
         steps in steps(1..120),

@@ -2,6 +2,7 @@
 //! worse than the avg strategy, better with a longer search, and better than weighted moves.
 //! Method: random clusters whose load follows the moves, judged by the next reports.
 
+use crate::support::cases::case_count;
 use crate::support::load::*;
 use crate::support::weighted_moves;
 use deedbook::planner::avg::{self, AvgShedder};
@@ -39,7 +40,7 @@ fn follows() -> impl Strategy<Value = Measure> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(case_count(64)))]
 
     /// With any limit of moves: after the plan, the imbalance is no higher than after as many moves
     /// of the avg strategy, and if all brokers are within the tolerance, no more traffic moves.

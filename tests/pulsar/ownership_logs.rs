@@ -3,6 +3,7 @@
 //! invalid, through export, audit under three rule sets, and import. Events by hand show how each
 //! rule set decides the same situation.
 
+use crate::support::cases::case_count;
 use crate::support::history::{World, steps};
 use deedbook::ids::{BrokerId, BundleId, Holder, Position, SessionToken};
 use deedbook::pulsar::ownership::{
@@ -113,7 +114,7 @@ fn check_imported(audit: &Audit, table: &Table) {
 
 proptest! {
     #![proptest_config(ProptestConfig {
-        cases: 500,
+        cases: case_count(500),
         failure_persistence: Some(Box::new(FileFailurePersistence::Off)),
         ..ProptestConfig::default()
     })]

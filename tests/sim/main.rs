@@ -2,6 +2,8 @@
 #![cfg(test)]
 
 mod async_hooks;
+#[path = "../support/cases.rs"]
+mod cases;
 mod cluster_run;
 mod deploys;
 mod exhaustive;

@@ -1,5 +1,6 @@
 //! Balancing with a broker whose hooks fail or hang, and the ideal under constraints.
 
+use crate::cases::selected;
 use crate::slow_moves::{run, scale_out};
 use deedbook::planner::{AvoidReason, Mode, Strategy};
 use deedbook::sim::FastRun;
@@ -11,7 +12,7 @@ use deedbook::sim::scenario::Scenario;
 #[test]
 fn faulty_broker_is_avoided_until_it_recovers() {
     use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
-    for fault in [PrepareFails, PrepareHangs, AcquireFails, AcquireHangs] {
+    for fault in selected([PrepareFails, PrepareHangs, AcquireFails, AcquireHangs]) {
         for strategy in [Strategy::Count, Strategy::Avg, Strategy::Payback] {
             let mut scenario = scale_out(2, 2, 24);
             let mut hooks = SyntheticHooks::default();

@@ -4,6 +4,7 @@
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test sim chosen -- --nocapture` runs other seeds, and
 //! prints one line for each that fails. A single seed prints its whole trace.
 
+use crate::cases::{case_count, runs_all_cases, selected};
 use deedbook::ids::{BrokerId, LogId};
 use deedbook::log::MemberLog;
 use deedbook::log::file::{Durability, FileLog, SEGMENT_BYTES_MIN};
@@ -25,7 +26,7 @@ fn check(seeds: impl IntoIterator<Item = u64>) {
         kinds.extend(report.faults.into_keys());
     }
     assert!(
-        kinds.into_iter().eq(FaultKind::all()),
+        !runs_all_cases() || kinds.into_iter().eq(FaultKind::all()),
         "every fault happens"
     );
     assert!(
@@ -36,7 +37,7 @@ fn check(seeds: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn seeds_from_0() {
-    check(0..45);
+    check(selected(0..45));
 }
 
 #[test]
@@ -44,7 +45,7 @@ fn seeds_from_45() {
     let once_failed = [
         1_358, 1_732, 1_846, 2_169, 2_212, 2_500, 3_791, 4_749, 6_097, 6_892, 7_009, 7_276, 75_690,
     ];
-    check((45..90).chain(once_failed));
+    check(selected(45..90).chain(once_failed));
 }
 
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.
@@ -120,7 +121,9 @@ fn cluster_on_files_passes_and_is_deterministic() {
             builder = builder.broker(BrokerId::new(format!("b{number}")).unwrap());
         }
         let mut cluster = builder.build().unwrap();
-        cluster.advance(Duration::from_secs(300)).unwrap();
+        cluster
+            .advance(Duration::from_secs(case_count(300).into()))
+            .unwrap();
         cluster.quiesce().unwrap();
         (
             cluster.end(),

@@ -1,5 +1,6 @@
 //! Balancing while handovers are slow: a bundle in flight counts for its destination (I12).
 
+use crate::cases::case_count;
 use deedbook::planner::{Mode, Strategy};
 use deedbook::sim::FastRun;
 use deedbook::sim::load::{
@@ -71,7 +72,8 @@ fn preparing_for(mut scenario: Scenario, rounds: u32) -> Scenario {
 /// A case for each seed: the size of the cluster, the prepare time, the age of reports, and when
 /// the leader changes. `SLOW_MOVES_SEEDS=100` tries more.
 fn converges_with_few_extra_moves(strategy: Strategy) {
-    let seeds = std::env::var("SLOW_MOVES_SEEDS").map_or(3, |text| text.parse().unwrap());
+    let seeds = std::env::var("SLOW_MOVES_SEEDS")
+        .map_or(case_count(3).into(), |text| text.parse().unwrap());
     // With 6, a prepare of 30 rounds lasts 30 minutes, and its broker is presumed hung.
     let stretch = std::env::var("SLOW_MOVES_STRETCH").map_or(1, |text| text.parse().unwrap());
     for seed in 0..seeds {

@@ -8,6 +8,7 @@
 #![allow(dead_code, reason = "not every test program uses every helper")]
 
 pub(crate) mod book;
+pub(crate) mod cases;
 pub(crate) mod fences;
 pub(crate) mod files;
 pub(crate) mod history;

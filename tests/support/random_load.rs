@@ -1,6 +1,7 @@
 //! Random clusters, constraints and settings from a seed, for tests of the planner.
 #![allow(dead_code, reason = "not every test program uses every helper")]
 
+use super::cases::case_count;
 use deedbook::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use deedbook::planner::{
     Allowed, BrokerLoad, BundleLoad, ClusterLoad, Constraints, Measure, Resource, Settings,
@@ -10,8 +11,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::ops::Range;
 
-/// The default seeds.
-const SEEDS: Range<u64> = 0..48;
+/// How many seeds are run unless others are chosen.
+const SEEDS: u32 = 48;
 
 /// Prints the seed if the test panics.
 struct SeedReporter<'a> {
@@ -39,7 +40,7 @@ pub(crate) fn for_each_seed(test: &str, run: impl Fn(&mut ChaCha8Rng)) {
         let (first, end) = text.split_once("..").expect("DEEDBOOK_SEEDS=first..end");
         first.parse().unwrap()..end.parse().unwrap()
     });
-    for seed in chosen.unwrap_or(SEEDS) {
+    for seed in chosen.unwrap_or(0..case_count(SEEDS).into()) {
         let _announce = SeedReporter { test, seed };
         run(&mut ChaCha8Rng::seed_from_u64(seed));
     }

@@ -2,6 +2,7 @@
 //! histories, and for a new reader of the compacted log.
 
 use crate::support::book::compacted;
+use crate::support::cases::case_count;
 use crate::support::history::{BROKERS, NAMESPACES, World, steps};
 use crate::support::{at, broker, namespace};
 use deedbook::ids::{BrokerId, BundleId, Holder};
@@ -111,7 +112,7 @@ fn check_order(table: &Table) {
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {
-        cases: 300,
+        cases: case_count(300),
         failure_persistence: Some(Box::new(persistence)),
         ..ProptestConfig::default()
     }

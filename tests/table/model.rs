@@ -3,6 +3,7 @@
 
 use crate::support::at;
 use crate::support::book::compacted;
+use crate::support::cases::case_count;
 use crate::support::fences::Fences;
 use crate::support::history::{Step, World, Written, steps};
 use crate::support::model::{Model, reason_of};
@@ -23,7 +24,7 @@ fn apply(table: &mut Table, written: &Written) -> Result<Vec<RowChange>, Rejecti
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {
-        cases: 1000,
+        cases: case_count(1000),
         failure_persistence: Some(Box::new(persistence)),
         ..ProptestConfig::default()
     }

@@ -1,6 +1,7 @@
 //! `deedbook simulate` with several strategies, `deedbook tune`, and the findings of
 //! docs/comparison.md, which hold with other seeds as well.
 
+use crate::cases::case_count;
 use crate::keys::{documented, keys};
 use crate::{deedbook, root};
 use serde_json::Value;
@@ -16,7 +17,7 @@ fn json(args: &[&str], codes: &[i32]) -> Value {
 
 /// The variants of an experiment, over seeds that the page does not use.
 fn experiment(name: &str) -> Value {
-    experiment_with(name, "5")
+    experiment_with(name, &case_count(5).to_string())
 }
 
 fn experiment_with(name: &str, seeds: &str) -> Value {

@@ -1,5 +1,6 @@
 //! Input that is too deep or expands too far is refused within 1 GB, and cannot forge output.
 
+use crate::cases::selected;
 use crate::load_reports::{folder, reports};
 use crate::{deedbook, root, sample};
 use flate2::Compression;
@@ -63,7 +64,7 @@ fn small_archives_that_expand_hugely_are_refused() {
     let blanks = " ".repeat(1 << 20);
     let tables = "a.a.a.a.a.a.a.a=0\n".repeat(1 << 15);
     let constraints = ["plan", "scenarios/reports/scale-out", "--constraints"];
-    for (command, content, says) in [
+    for (command, content, says) in selected([
         (
             &["plan"][..],
             archive("[", &objects, 16),
@@ -90,7 +91,7 @@ fn small_archives_that_expand_hugely_are_refused() {
             archive("x", &blanks, 2000),
             "250 times its size",
         ),
-    ] {
+    ]) {
         let said = refusal(command, &content);
         assert!(said.contains(says), "{command:?}: {said}");
     }

@@ -4,6 +4,8 @@
 mod admin_commands;
 mod advice;
 mod broker_conf;
+#[path = "../../../tests/support/cases.rs"]
+mod cases;
 mod chaos;
 mod cluster;
 mod compare;

@@ -6,6 +6,7 @@
 
 mod world;
 
+use crate::support::cases::{case_count, selected};
 use crate::support::files;
 use crate::support::files::{builder, files_of, read_all};
 use deedbook::ids::Position;
@@ -66,7 +67,7 @@ fn for_each_halt(
             complete.indeterminate.is_empty(),
             "{steps:?}: nothing fails without a fault"
         );
-        for operation in 1..=storage.operation_count() + 1 {
+        for operation in selected(1..=storage.operation_count() + 1) {
             for choice in choices.clone() {
                 let case = format!("{config:?} {steps:?}, operation {operation}, choice {choice}");
                 let storage = config.storage();
@@ -177,7 +178,7 @@ fn recovery_survives_a_crash_at_every_operation() {
             }
         }
     });
-    assert!(stopped > 3_000, "{stopped}");
+    assert!(stopped > case_count(3_000), "{stopped}");
 }
 
 /// What a process that only reads can see.
@@ -312,7 +313,7 @@ fn long_programs_survive_random_faults() {
     if let Some(seed) = number("DEEDBOOK_SEED") {
         return run_long_program(seed);
     }
-    (0..number("DEEDBOOK_SEEDS").unwrap_or(300)).for_each(run_long_program);
+    (0..number("DEEDBOOK_SEEDS").unwrap_or(case_count(300).into())).for_each(run_long_program);
 }
 
 /// The disk becomes full after each byte in turn. Then space is freed.
@@ -331,7 +332,7 @@ fn full_disk_at_any_byte_loses_nothing() {
         .iter()
         .map(|(_, bytes)| bytes.len())
         .sum();
-    for capacity in 0..total_bytes as u64 + 1024 {
+    for capacity in selected(0..total_bytes as u64 + 1024) {
         let case = format!("{capacity} bytes");
         let storage = ALWAYS.storage();
         storage.set_capacity(Some(capacity));

@@ -6,6 +6,7 @@
 #[cfg(unix)]
 mod processes;
 
+use crate::support::cases::{case_count, selected};
 use crate::support::files;
 use crate::support::files::watched::Watched;
 use crate::support::files::{append, entry, lead, put_snapshot};
@@ -197,7 +198,7 @@ const SETUPS: [(MakeStorage, Scale); 3] = [(DISKS[0], SMALL), (DISKS[1], SMALL),
 /// Returns how many runs there were.
 fn interleave(setups: &[(MakeStorage, Scale)], read: impl Fn(&Watched, &Mutex<Writer>)) -> u64 {
     let mut runs = 0;
-    for (disks, scale) in setups {
+    for (disks, scale) in selected(setups) {
         let mut operation = 1;
         loop {
             let (storage, _dir) = disks();
@@ -237,8 +238,11 @@ fn follower_sees_written_entries_or_a_trim_error() {
             assert_eq!(written.get(index), Some(found));
         }
     });
-    assert!(runs > 30, "{runs} runs");
-    assert!(jumps.into_inner() > 10, "it was overtaken in many of them");
+    assert!(runs > case_count(30).into(), "{runs} runs");
+    assert!(
+        jumps.into_inner() > case_count(10).into(),
+        "it was overtaken in many of them"
+    );
 }
 
 #[test]
@@ -248,7 +252,7 @@ fn inspect_during_writes_reports_no_damage() {
         assert!(report.is_sound(), "{report:?}");
         assert_eq!(report.cut, None);
     });
-    assert!(runs > 30, "{runs} runs");
+    assert!(runs > case_count(30).into(), "{runs} runs");
     interleave(&SETUPS[..1], |storage, _| {
         let stat = inspect::stat(storage).unwrap();
         assert!(stat.end > stat.first());
@@ -297,7 +301,7 @@ fn copy_during_writes_is_complete() {
             assert_eq!(&written[index], record);
         }
     });
-    assert!(runs > 30, "{runs} runs");
+    assert!(runs > case_count(30).into(), "{runs} runs");
 }
 
 /// Readers are positioned at every record, in segments that are then trimmed and reused.
@@ -356,7 +360,7 @@ fn segment_names(storage: &dyn Storage) -> Vec<String> {
 #[test]
 fn interleaved_followers_match_the_writer() {
     use rand_chacha::rand_core::{Rng, SeedableRng};
-    for seed in 0..40 {
+    for seed in selected(0..40) {
         let mut random = rand_chacha::ChaCha8Rng::seed_from_u64(seed);
         let (storage, _dir) = DISKS[usize::from(seed % 8 == 0)]();
         let mut writer = Writer::new(&storage, SMALL);

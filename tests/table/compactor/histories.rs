@@ -1,6 +1,7 @@
 //! Random histories that are compacted, abandoned and read at any time.
 
 use super::cluster::{BROKERS, CheckedReader, Cluster, session};
+use crate::support::cases::case_count;
 use crate::support::{broker, namespace};
 use deedbook::compactor::{Attempt, End, Error, Progress};
 use deedbook::ids::{BundleId, Cuts, Holder, Position};
@@ -350,7 +351,7 @@ fn any_record(variant: usize, broker_index: usize) -> Option<Record> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(ProptestConfig::with_cases(case_count(256)))]
 
     /// Compares random operations with a copy of the whole history. After each one the snapshot is
     /// the fold of everything below its horizon. At the end every reader, from any position, has
