@@ -44,3 +44,6 @@ jobs:
           persist-credentials: false
       - run: apt-get update && apt-get install -y protobuf-compiler libprotobuf-dev
       - run: cargo check --locked --all-features -p deedbook -p deedbook-cli -p deedbook-etcd -p deedbook-postgres
+      # The flags of scripts/rustc-wrapper depend on the compiler's LLVM.
+      - run: cargo test --locked -p deedbook --test table
+      - run: cargo tour
