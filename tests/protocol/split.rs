@@ -3,7 +3,9 @@
 use super::scene::*;
 use deedbook::ids::{BundleId, Fence};
 use deedbook::protocol::{Action, Answer};
+use deedbook::sim::Cluster;
 use deedbook::state::State;
+use std::time::Duration;
 
 fn split(bundle: &BundleId) -> Action {
     Action::Split {
@@ -143,6 +145,34 @@ fn only_old_tombstones_are_removed() {
     assert_eq!(state(&cluster, &free), State::Free);
     cluster.advance(seconds(300)).unwrap();
     assert_eq!(cluster.table().row_count(), 4);
+}
+
+/// A cluster with one tombstone that expires in 120 s, and the bundle of that tombstone.
+fn with_tombstone(retry_interval: Duration) -> (Cluster, BundleId) {
+    let mut config = config();
+    (config.tombstone_delay, config.retry_interval) = (seconds(120), retry_interval);
+    let mut cluster = own(cluster_with(seeded(1).config(config), &["a"]), &["a"]);
+    let parent = bundle(0, 1);
+    change(&mut cluster, "a", &parent, split(&parent));
+    (cluster, parent)
+}
+
+#[test]
+fn long_retry_interval_does_not_keep_tombstones() {
+    let (mut cluster, parent) = with_tombstone(seconds(600));
+    until(&mut cluster, seconds(200), &parent, State::Init);
+}
+
+#[test]
+fn leader_does_not_poll_while_it_removes_a_tombstone() {
+    let events = |retry_interval| {
+        let (mut cluster, parent) = with_tombstone(retry_interval);
+        let before = cluster.event_count();
+        until(&mut cluster, seconds(200), &parent, State::Init);
+        cluster.event_count() - before
+    };
+    let (eager, usual) = (events(Duration::from_micros(1)), events(seconds(1)));
+    assert!(eager < usual + 200, "{eager} events, and usually {usual}");
 }
 
 /// The owner cannot reach the log. The split stays in flight, no other broker gets it while the

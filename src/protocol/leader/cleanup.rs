@@ -20,6 +20,9 @@ use crate::table::Destination;
 use siphasher::sip::SipHasher13;
 use std::time::Duration;
 
+/// The minimum time between two scans of the tombstones.
+const TOMBSTONE_SCAN_PAUSE: Duration = Duration::from_secs(1);
+
 /// One cleanup round: appends what the leader changes.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
@@ -246,7 +249,7 @@ impl<'a> Cleanup<'a> {
     }
 
     /// Removes up to `room` tombstones that are older than `tombstone_delay`. There may be many, so
-    /// they are scanned only when the oldest has expired, and at most once per `retry_interval`.
+    /// they are scanned only when the oldest has expired, and with a pause between two scans.
     fn expired_tombstones(&mut self, room: usize) -> Vec<Override<'a>> {
         let view = self.view;
         let mut overrides = Vec::new();
@@ -269,7 +272,7 @@ impl<'a> Cleanup<'a> {
             }
         }
         if let Some(due) = first_due {
-            let at = due.max(view.now.after(view.config.retry_interval));
+            let at = due.max(view.now.after(TOMBSTONE_SCAN_PAUSE));
             self.leadership.next_tombstone_scan = at;
             self.output.set(at, Timer::Cleanup);
         }
