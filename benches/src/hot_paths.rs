@@ -229,7 +229,7 @@ fn appending(append_group: fn(&FileLog, &[Arc<Entry>])) -> (usize, Work) {
 }
 
 /// A log with a history, opened by a reader.
-fn past(changes: usize) -> ReadOnlyFileLog {
+fn generated_log(changes: usize) -> ReadOnlyFileLog {
     let storage = MemoryStorage::new();
     let log = builder(&storage).open().unwrap();
     let shape = Shape {
@@ -254,13 +254,13 @@ fn read(log: &Arc<dyn EventLog>) -> Table {
 }
 
 fn replay() -> (usize, Work) {
-    let log: Arc<dyn EventLog> = Arc::new(past(REPLAYED_CHANGES));
+    let log: Arc<dyn EventLog> = Arc::new(generated_log(REPLAYED_CHANGES));
     let mut kept = Vec::new();
     (REPLAYED_CHANGES, Box::new(move || kept.push(read(&log))))
 }
 
 fn apply() -> (usize, Work) {
-    let log = past(CHANGES);
+    let log = generated_log(CHANGES);
     let mut tail = log.tail(Position::ZERO.next()).unwrap();
     let mut entries = Vec::new();
     while let Some(TailItem::Payload { position, payload }) = tail.poll().unwrap() {
@@ -279,7 +279,7 @@ fn apply() -> (usize, Work) {
 
 /// The table of a log with a history.
 fn table() -> Table {
-    let log: Arc<dyn EventLog> = Arc::new(past(CHANGES));
+    let log: Arc<dyn EventLog> = Arc::new(generated_log(CHANGES));
     read(&log)
 }
 

@@ -91,12 +91,12 @@ impl Names {
         let fits = |pattern: &Regex, broker: &BrokerId| {
             pattern.is_match(broker.as_str()) || pattern.is_match(host(broker))
         };
-        like(name, name.as_str(), &self.brokers, fits)
+        matching_names(name, name.as_str(), &self.brokers, fits)
     }
 
     fn namespaces_like(&self, name: &Namespace) -> Vec<Namespace> {
         let fits = |pattern: &Regex, namespace: &Namespace| pattern.is_match(namespace.as_str());
-        like(name, name.as_str(), &self.namespaces, fits)
+        matching_names(name, name.as_str(), &self.namespaces, fits)
     }
 
     /// Replaces the patterns in constraints by the names that fit. A pattern that nothing fits
@@ -188,7 +188,7 @@ impl Names {
 }
 
 /// The names that match a pattern; the pattern itself if none does.
-fn like<T: Clone + Ord>(
+fn matching_names<T: Clone + Ord>(
     name: &T,
     text: &str,
     all: &BTreeSet<T>,

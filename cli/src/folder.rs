@@ -26,7 +26,7 @@ impl NewFolder {
             let path = target.to_owned();
             return Err(Error::FolderInUse { path });
         }
-        let part = beside(target, "part");
+        let part = with_added_extension(target, "part");
         if part.exists() {
             return Err(Error::InTheWay { path: part });
         }
@@ -79,7 +79,7 @@ pub(crate) fn check_writable(folder: &Path) -> Result<(), Error> {
 }
 
 /// The path of a directory with an extension added, also for `.`.
-pub(crate) fn beside(folder: &Path, extension: &str) -> PathBuf {
+pub(crate) fn with_added_extension(folder: &Path, extension: &str) -> PathBuf {
     let named = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
     let mut name = named.components().as_path().as_os_str().to_owned();
     name.push(".");

@@ -57,14 +57,14 @@ fn unexpected(error: &serde_json::Error, text: &str) -> Option<String> {
 /// A value of the wrong kind, or a missing one.
 fn mismatch(error: &serde_json::Error) -> String {
     let text = error.to_string();
-    in_words(
+    simplify_message(
         text.rsplit_once(" at line ")
             .map_or(&text, |(text, _)| text),
     )
 }
 
 /// The message of a parser, of JSON or another format, without the parser's terms.
-pub(crate) fn in_words(text: &str) -> String {
+pub(crate) fn simplify_message(text: &str) -> String {
     let parts = text.strip_prefix("invalid type: ");
     let parts = parts.or_else(|| text.strip_prefix("invalid value: "));
     let Some((found, expected)) = parts.and_then(|parts| parts.rsplit_once(", expected ")) else {

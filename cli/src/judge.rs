@@ -68,13 +68,13 @@ impl Gain {
     }
 
     /// Whether it is more than twice its standard error.
-    pub(crate) fn is_sure(&self) -> bool {
+    pub(crate) fn is_significant(&self) -> bool {
         self.mean > 2.0 * self.error
     }
 
     /// Whether it is sure, and large enough to matter.
     pub(crate) fn is_clear(&self) -> bool {
-        self.is_sure() && self.mean >= GAIN_MIN
+        self.is_significant() && self.mean >= GAIN_MIN
     }
 }
 
@@ -88,11 +88,11 @@ mod tests {
         assert_eq!((sure.runs, sure.better, sure.mean), (3, 3, 2.0));
         // The squares are 0, 0.25 and 0.25; divided by 2 and by 3 runs.
         assert!((sure.error - (0.5_f64 / 6.0).sqrt()).abs() < 1e-12);
-        assert!(sure.is_sure() && sure.is_clear());
+        assert!(sure.is_significant() && sure.is_clear());
         let small = Gain::new(&[5.0, 5.0], &[4.6, 4.6]);
-        assert!(small.is_sure() && !small.is_clear());
-        assert!(!Gain::new(&[5.0, 6.0, 7.0], &[3.0, 8.0, 7.0]).is_sure());
-        assert!(!Gain::new(&[5.0], &[5.0]).is_sure());
-        assert!(!Gain::new(&[], &[]).is_sure());
+        assert!(small.is_significant() && !small.is_clear());
+        assert!(!Gain::new(&[5.0, 6.0, 7.0], &[3.0, 8.0, 7.0]).is_significant());
+        assert!(!Gain::new(&[5.0], &[5.0]).is_significant());
+        assert!(!Gain::new(&[], &[]).is_significant());
     }
 }

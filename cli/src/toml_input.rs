@@ -1,6 +1,6 @@
 //! Parses hand-written TOML, and explains errors without the parser's terms.
 
-use crate::json::in_words;
+use crate::json::simplify_message;
 use serde::de::DeserializeOwned;
 use std::fmt;
 use toml::de::Error;
@@ -45,7 +45,7 @@ pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
 
 /// A parser's message in one line, without the quoted source.
 pub(crate) fn one_line(error: &Error) -> String {
-    in_words(&error.message().lines().collect::<Vec<_>>().join("; "))
+    simplify_message(&error.message().lines().collect::<Vec<_>>().join("; "))
 }
 
 #[cfg(test)]

@@ -131,13 +131,13 @@ impl Brokers {
         while brokers.channels[0].status().rules_version < rules {
             std::thread::park_timeout(Duration::from_millis(1));
         }
-        brokers.meet();
+        brokers.wait_for_second_broker();
         brokers
     }
 
     /// Waits until the first broker accepts the second as a destination, which it learns from the
     /// log. Leaves a free bundle behind that is not measured.
-    fn meet(&self) {
+    fn wait_for_second_broker(&self) {
         let namespace = Namespace::new("tenant/first").unwrap();
         let created = self.channels[0].create_namespace(&namespace, None);
         created.wait().unwrap().unwrap();

@@ -33,7 +33,7 @@ pub(super) fn describe_record(record: &Record) -> String {
 }
 
 /// An offer or a probe in words.
-pub(super) fn in_words(offer: &Offer) -> String {
+pub(super) fn describe_offer(offer: &Offer) -> String {
     match is_probe(offer) {
         true => "probed: waiting for its owner to confirm that it serves it".to_owned(),
         false => offer.to_string(),
@@ -44,7 +44,7 @@ pub(super) fn in_words(offer: &Offer) -> String {
 pub(super) fn record_with_offer(table: &Table, bundle: &BundleId, row: &Row) -> String {
     let record = describe_record(&row.record);
     match offer_of(table, bundle) {
-        Some(offer) => format!("{record}; {}", in_words(&offer)),
+        Some(offer) => format!("{record}; {}", describe_offer(&offer)),
         None => record,
     }
 }
@@ -129,7 +129,7 @@ impl fmt::Display for Step {
     /// What follows the name of the bundle in a sentence.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offered(offer) => write!(f, "is {}", in_words(offer)),
+            Self::Offered(offer) => write!(f, "is {}", describe_offer(offer)),
             Self::ProbeEnded => f.write_str("is no longer probed"),
             Self::Cancelled => f.write_str("is unchanged: the change was cancelled"),
             Self::Merged { into } => write!(f, "was merged into {into}"),

@@ -122,7 +122,7 @@ impl Browser {
     }
 
     /// Emulates a device with this width and colour scheme.
-    pub(crate) fn look(&mut self, width: u32, scheme: &str) {
+    pub(crate) fn emulate(&mut self, width: u32, scheme: &str) {
         let size =
             json!({ "width": width, "height": 900, "deviceScaleFactor": 1, "mobile": width < 600 });
         self.ask("Emulation.setDeviceMetricsOverride", size);

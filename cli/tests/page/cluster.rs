@@ -44,7 +44,7 @@ fn page_of_a_cluster_follows_it() {
     let url = url.trim();
 
     let mut browser = Browser::start();
-    browser.look(1200, "light");
+    browser.emulate(1200, "light");
     browser.open(url);
     // A broker can be ready before it is elected.
     let is_well = "document.querySelector('h1')?.textContent.startsWith('All is well')";
@@ -70,7 +70,7 @@ fn page_of_a_cluster_follows_it() {
             top(part) < top(document.querySelector('table'))]; })()";
     assert_eq!(browser.see(served), json!([true, true, true]));
     browser.take_picture("cluster");
-    browser.look(390, "dark");
+    browser.emulate(390, "dark");
     let wide = browser.see("document.documentElement.scrollWidth");
     assert!(wide.as_u64() <= Some(390), "{wide} wide");
     browser.take_picture("cluster-phone");

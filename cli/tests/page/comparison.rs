@@ -22,7 +22,7 @@ fn page_shows_what_moved_and_why() {
         .assert()
         .code(0);
     let mut browser = Browser::start();
-    browser.look(1200, "light");
+    browser.emulate(1200, "light");
     browser.open(&format!("file://{}", page.display()));
 
     // Six brokers for each of three strategies, and something in every heat map.
@@ -122,7 +122,7 @@ fn assert_fits_all_sizes(browser: &mut Browser) {
         ("phone", 390, "light"),
         ("phone-dark", 390, "dark"),
     ] {
-        browser.look(width, scheme);
+        browser.emulate(width, scheme);
         browser.see("scrollTo(0, 0)");
         papers.push(browser.see("getComputedStyle(document.body).backgroundColor"));
         let wide = browser.see("document.documentElement.scrollWidth");

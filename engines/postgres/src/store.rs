@@ -168,7 +168,10 @@ impl FencedStore {
             self.settle(bundle, fence).await?;
             format!("select {schema}.guard({arguments})")
         } else {
-            format!("select {schema}.claim({arguments}, {})", self.patience())
+            format!(
+                "select {schema}.claim({arguments}, {})",
+                self.lock_timeout()
+            )
         };
         let claimed = self.claims.run_or_cancel(&call).await;
         claimed.map_err(fenced(bundle, fence))?;
@@ -216,15 +219,15 @@ impl FencedStore {
 
     async fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
         let (schema, arguments) = (&self.claims.address().schema, arguments(bundle, fence));
-        let patience = self.patience();
-        let settle = format!("select {schema}.settle({arguments}, {patience})");
+        let lock_timeout = self.lock_timeout();
+        let settle = format!("select {schema}.settle({arguments}, {lock_timeout})");
         match self.claims.run_or_cancel(&settle).await {
             // Schemas before version 3 have only the part that waits.
             Err(error) if error.has_code(code::NO_FUNCTION) => {
                 let namespace = sql::text(bundle.namespace().as_str());
                 let gate = format!("gate({namespace}, {}, {fence})", bundle.range().lower());
                 let close =
-                    format!("select {schema}.close_gate({schema}.{gate}, now() + {patience})");
+                    format!("select {schema}.close_gate({schema}.{gate}, now() + {lock_timeout})");
                 self.claims.run_or_cancel(&close).await
             }
             settled => settled,
@@ -232,9 +235,9 @@ impl FencedStore {
     }
 
     /// How long to wait for open transactions, as SQL. The call must not time out before.
-    fn patience(&self) -> String {
-        let patience = Duration::from_secs(1).min(self.options.timeout / 2);
-        format!("interval '{} ms'", patience.as_millis())
+    fn lock_timeout(&self) -> String {
+        let lock_timeout = Duration::from_secs(1).min(self.options.timeout / 2);
+        format!("interval '{} ms'", lock_timeout.as_millis())
     }
 
     /// A connection without a guard, for migrations and for reading.

@@ -58,7 +58,7 @@ pub(crate) struct Verifier {
 impl Verifier {
     /// Whether a certificate is current, and is either named itself or is of version 1 and signed
     /// by a named authority.
-    fn is_vouched_for(&self, trust: &Trust, der: &CertificateDer<'_>, now: UnixTime) -> bool {
+    fn is_trusted(&self, trust: &Trust, der: &CertificateDer<'_>, now: UnixTime) -> bool {
         let Ok(certificate) = parse(der) else {
             return false;
         };
@@ -156,7 +156,7 @@ impl ServerCertVerifier for Verifier {
         let signed = parsed.as_ref().map_err(Clone::clone).and_then(|parsed| {
             verify_server_cert_signed_by_trust_anchor(parsed, &trust.roots, chain, now, all)
         });
-        if signed.is_err() && !self.is_vouched_for(trust, certificate, now) {
+        if signed.is_err() && !self.is_trusted(trust, certificate, now) {
             signed?;
         }
         if self.checks_name {

@@ -106,7 +106,7 @@ impl<'a> Legality<'a> {
             return Some(DenyReason::TooManyTopics { max });
         }
         if self.rules.has_group(namespace)
-            && self.relatives(namespace, to) > self.relatives(namespace, from)
+            && self.count_in_group(namespace, to) > self.count_in_group(namespace, from)
         {
             return Some(DenyReason::AntiAffinity);
         }
@@ -160,10 +160,10 @@ impl<'a> Legality<'a> {
     }
 
     /// Counts the other namespaces of the same anti-affinity group on a broker.
-    pub(crate) fn relatives(&mut self, namespace: &Namespace, broker: &'a BrokerId) -> usize {
+    pub(crate) fn count_in_group(&mut self, namespace: &Namespace, broker: &'a BrokerId) -> usize {
         self.counts_of(broker);
         let counts = self.counted.get(broker);
-        counts.map_or(0, |counts| self.rules.relatives(namespace, counts))
+        counts.map_or(0, |counts| self.rules.count_in_group(namespace, counts))
     }
 
     /// Records a planned move.

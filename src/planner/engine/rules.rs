@@ -142,7 +142,7 @@ impl<'a> Rules<'a> {
     }
 
     /// Counts the other namespaces of the same group on a broker.
-    pub(crate) fn relatives(&self, namespace: &Namespace, counts: &BrokerCounts) -> usize {
+    pub(crate) fn count_in_group(&self, namespace: &Namespace, counts: &BrokerCounts) -> usize {
         let Some(group) = self.group_of.get(namespace) else {
             return 0;
         };

@@ -130,11 +130,11 @@ impl Constrained {
             versions.iter().rev().take_while(newer).count()
         };
         prefer(&newer, DenyReason::OlderVersion);
-        let relatives = |broker: &BrokerId| {
+        let count_in_group = |broker: &BrokerId| {
             let counts = self.counted.get(broker);
-            counts.map_or(0, |counts| rules.relatives(bundle.namespace(), counts))
+            counts.map_or(0, |counts| rules.count_in_group(bundle.namespace(), counts))
         };
-        prefer(&relatives, DenyReason::AntiAffinity);
+        prefer(&count_in_group, DenyReason::AntiAffinity);
         barred
     }
 

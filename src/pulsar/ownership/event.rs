@@ -182,7 +182,7 @@ pub fn read<'de, D: Deserializer<'de>>(from: D) -> Result<(Event, Vec<Note>), Re
     let wire = Wire::deserialize(from).map_err(ReadError::Format)?;
     let mut notes = Vec::new();
     let key = wire.key.strip_prefix(STORE_PATH).unwrap_or(&wire.key);
-    let bundle = spelled(read_bundle(key).map_err(EventError::BadKey)?, &mut notes);
+    let bundle = note_spelling(read_bundle(key).map_err(EventError::BadKey)?, &mut notes);
     let value = wire.value.ok_or(EventError::NoValue)?;
     let observed = value
         .map(|record| observe(record, &mut notes))
@@ -224,7 +224,7 @@ fn observe(wire: WireRecord, notes: &mut Vec<Note>) -> Result<Observed, EventErr
         // Some releases write the full name of the child, others only its range.
         let range = child.rsplit('/').next().unwrap_or(&child);
         let range = read_range(range).map_err(EventError::BadChild)?;
-        children.insert(spelled(range, notes), broker);
+        children.insert(note_spelling(range, notes), broker);
     }
     Ok(Observed {
         record,
@@ -234,7 +234,7 @@ fn observe(wire: WireRecord, notes: &mut Vec<Note>) -> Result<Observed, EventErr
 }
 
 /// Returns the parsed value, and adds a note if its spelling is not canonical.
-fn spelled<T>((value, spelling): (T, Spelling), notes: &mut Vec<Note>) -> T {
+fn note_spelling<T>((value, spelling): (T, Spelling), notes: &mut Vec<Note>) -> T {
     if spelling == Spelling::Other {
         notes.push(Note::Respelt);
     }

@@ -16,7 +16,7 @@ fn has_ended(subject: &Subject, session: SessionToken) -> bool {
 }
 
 /// Lets every session end except one, which is renewed in time.
-fn outlive_others(subject: &Subject, session: SessionToken) {
+fn expire_other_sessions(subject: &Subject, session: SessionToken) {
     let renew = || {
         let renewed = subject.registry.renew(session);
         expect_ok("a session that is renewed in time stays alive", renewed);
@@ -57,7 +57,7 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     assert!(ttl >= subject.log.limits().session_ttl_min);
     let kept_alive = subject.register(&broker(1));
     let expired = subject.register(&broker(2));
-    outlive_others(subject, kept_alive);
+    expire_other_sessions(subject, kept_alive);
     assert!(members(subject).sessions().keys().eq([&kept_alive]));
     assert!(has_ended(subject, expired));
     assert!(
@@ -134,7 +134,7 @@ pub fn members_stand_in_the_log(subject: &Subject) {
     let (leader, epoch) = subject.lead(&broker(1));
     let expired = subject.register(&broker(2));
     subject.must_append(9, 1);
-    outlive_others(subject, leader.session);
+    expire_other_sessions(subject, leader.session);
     let drains = subject.register(&broker(3));
     expect_ok("a session can drain", subject.registry.drain(drains));
     let listed = members(subject);

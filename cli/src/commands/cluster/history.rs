@@ -121,7 +121,7 @@ impl ClusterHistory {
                 }
                 let broker = self.members.affected_broker(&member, self.reader.table());
                 self.members.read_member(position, &member);
-                let event = Event::from_member(self.when(position), &member, broker);
+                let event = Event::from_member(self.time_of(position), &member, broker);
                 event.into_iter().collect()
             }
             ReaderEvent::Jumped { changes, .. } => {
@@ -143,7 +143,7 @@ impl ClusterHistory {
         let Ok(changes) = &applied.outcome else {
             return Vec::new();
         };
-        let at = self.when(applied.position);
+        let at = self.time_of(applied.position);
         let fact = applied.fact.as_ref();
         let mut events: Vec<Event> = fact
             .and_then(|fact| Event::from_fact(at, fact, changes.len()))
@@ -168,7 +168,7 @@ impl ClusterHistory {
         events
     }
 
-    fn when(&self, position: Position) -> super::event::At {
+    fn time_of(&self, position: Position) -> super::event::At {
         (position, self.times.at(position))
     }
 }

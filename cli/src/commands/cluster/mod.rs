@@ -87,13 +87,13 @@ enum ClusterCommand {
 impl Cluster {
     pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let address: &Path = &self.address;
-        let look = || Connection::open(address);
+        let connect = || Connection::open(address);
         match self.command.as_ref().unwrap_or(&ClusterCommand::Status) {
             ClusterCommand::Status => status::run(address, printer),
-            ClusterCommand::Top => top::run(Observer::start(look()?)?, printer),
-            ClusterCommand::Watch(command) => command.run(&look()?, printer),
-            ClusterCommand::Page(command) => command.run(Observer::start(look()?)?, printer),
-            ClusterCommand::Who(command) => command.run(look()?, printer),
+            ClusterCommand::Top => top::run(Observer::start(connect()?)?, printer),
+            ClusterCommand::Watch(command) => command.run(&connect()?, printer),
+            ClusterCommand::Page(command) => command.run(Observer::start(connect()?)?, printer),
+            ClusterCommand::Who(command) => command.run(connect()?, printer),
             ClusterCommand::Transfer(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Unload(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Suspend(bundles) => bundles.suspend(&Guest::join(address)?, printer),

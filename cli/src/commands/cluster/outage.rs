@@ -35,7 +35,7 @@ impl Outage {
     }
 
     /// The cause and the advice.
-    pub(super) fn in_words(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let [Problem { text, advice, .. }] = &self.problems;
         format!("{text}. {advice}")
     }

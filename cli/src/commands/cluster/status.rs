@@ -144,7 +144,7 @@ impl Overview {
         for one in self.in_flight.iter().take(IN_FLIGHT_SHOWN) {
             let InFlight { bundle, state, .. } = one;
             write!(f, "  {bundle} {state}")?;
-            write_way(f, one.from.as_ref(), one.to.as_ref())?;
+            write_endpoints(f, one.from.as_ref(), one.to.as_ref())?;
             write_start(f, &one.start)?;
         }
         write_rest(f, self.in_flight.len())
@@ -172,7 +172,7 @@ impl Overview {
             if last.kind != "moved" {
                 write!(f, " {}", last.kind)?;
             }
-            write_way(f, last.from.as_ref(), last.to.as_ref())?;
+            write_endpoints(f, last.from.as_ref(), last.to.as_ref())?;
             write_reason(f, last.why.as_ref())?;
         }
         Ok(())
@@ -196,7 +196,11 @@ fn write_rest(f: &mut Formatter<'_>, all: usize) -> fmt::Result {
     }
 }
 
-fn write_way(f: &mut Formatter<'_>, from: Option<&BrokerId>, to: Option<&BrokerId>) -> fmt::Result {
+fn write_endpoints(
+    f: &mut Formatter<'_>,
+    from: Option<&BrokerId>,
+    to: Option<&BrokerId>,
+) -> fmt::Result {
     if let Some(from) = from {
         write!(f, " from {from}")?;
     }

@@ -34,14 +34,14 @@ pub(super) fn run(mut observer: Observer, printer: &mut Printer<'_>) -> Result<S
             match observer.refresh_state() {
                 Ok(overview) if is_screen => {
                     failure = None;
-                    printer.print_raw(&screen(&overview.to_string()))?;
+                    printer.print_raw(&redraw_sequence(&overview.to_string()))?;
                 }
                 Ok(overview) => printer.print_line(&overview)?,
                 Err(error) if is_screen => {
                     // The servers may answer again.
                     let text = observer.outage(&error).to_string();
                     if failure.replace(text.clone()).as_ref() != Some(&text) {
-                        printer.print_raw(&screen(&text))?;
+                        printer.print_raw(&redraw_sequence(&text))?;
                     }
                 }
                 Err(error) => printer.print_line(&observer.outage(&error))?,
@@ -68,7 +68,7 @@ pub(super) fn pause(time: Duration) {
 }
 
 /// The text in place of what is on the screen, cut to its size.
-fn screen(text: &str) -> String {
+fn redraw_sequence(text: &str) -> String {
     let size = terminal_size_of(io::stdout());
     let (width, height) = size.map_or((80, 24), |(Width(width), Height(height))| {
         (usize::from(width), usize::from(height))

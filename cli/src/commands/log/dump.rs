@@ -185,7 +185,7 @@ impl Record {
                 counter: Some(entry.counter),
                 time: entry.written_at(),
                 epoch: entry.epoch.map(|epoch| epoch.get()),
-                says: says(entry),
+                says: describe_entry(entry),
                 ..empty
             },
             Payload::Member(member) => {
@@ -211,7 +211,7 @@ pub(super) const fn kind(body: &Body) -> &'static str {
     }
 }
 
-pub(super) fn says(entry: &Entry) -> Vec<String> {
+pub(super) fn describe_entry(entry: &Entry) -> Vec<String> {
     let change = |Change {
                       bundle,
                       expected,

@@ -121,7 +121,7 @@ impl History {
                 ),
                 None => format!("to be removed, if unchanged since {}", change.expected),
             },
-            None => dump::says(entry).join("; "),
+            None => dump::describe_entry(entry).join("; "),
         };
         if let Some(step) = changed.and_then(|change| steps.read(change, table)) {
             says = format!("it {step}");

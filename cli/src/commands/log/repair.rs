@@ -2,7 +2,7 @@
 
 use super::Folder;
 use super::verify::verify;
-use crate::folder::{NewFolder, beside, rename, sync_parent};
+use crate::folder::{NewFolder, rename, sync_parent, with_added_extension};
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{count, one_line};
@@ -71,7 +71,7 @@ impl Repair {
         let report = verify(&*storage, &self.folder.dir)?;
         let mut output = Output {
             sound: report.is_sound(),
-            flaws: flaws(&report),
+            flaws: list_damage(&report),
             saved: None,
             applied: false,
             original: None,
@@ -100,25 +100,26 @@ impl Repair {
         // The path may be a link or `.`; the directory itself must be renamed.
         let dir = &self.folder.dir;
         let dir = &dir.canonicalize().map_err(Error::reading(dir))?;
-        let repaired = NewFolder::create(&beside(dir, "repaired"))?;
+        let repaired = NewFolder::create(&with_added_extension(dir, "repaired"))?;
         let next = Position::new(salvaged.saved.goes_on_at);
         let log = salvaged.salvage.log();
         let sink =
             repair::create_log(repaired.storage()?, log, next, salvaged.table.facts().epoch)?;
         salvaged.table.save(sink, next)?;
         repaired.commit()?;
-        let mut originals = (1..).map(|number: u32| beside(dir, &format!("damaged-{number}")));
+        let mut originals =
+            (1..).map(|number: u32| with_added_extension(dir, &format!("damaged-{number}")));
         let is_free = |path: &PathBuf| !path.exists();
         let original = originals.find(is_free).unwrap_or_else(|| dir.to_owned());
         rename(dir, &original)?;
-        rename(&beside(dir, "repaired"), dir)?;
+        rename(&with_added_extension(dir, "repaired"), dir)?;
         sync_parent(dir)?;
         Ok(original)
     }
 }
 
 /// All damage, one line each.
-fn flaws(report: &inspect::Report) -> Vec<String> {
+fn list_damage(report: &inspect::Report) -> Vec<String> {
     let segments = report.segments.iter().flat_map(|file| &file.flaw);
     let snapshots = report.snapshots.iter().flat_map(|file| &file.flaw);
     let mut flaws = Vec::from_iter(segments.map(ToString::to_string));

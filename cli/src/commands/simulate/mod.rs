@@ -152,7 +152,7 @@ impl Simulate {
             .unwrap_or_else(|| temporary.path().join("log"));
         let mut run = self.start(scenario, shedder, &folder)?;
         output.record_rounds(&mut run, loaded.moments)?;
-        output.verdict = output.in_words();
+        output.verdict = output.describe_verdict();
         if output.interrupted {
             return printer.interrupted(&output, &count(output.rounds.len(), "round"));
         }
@@ -164,7 +164,7 @@ impl Simulate {
             .map_or_else(|| TEMPORARY.to_owned(), |log| log.display().to_string());
         let last = judge.plan(&ending.load, &constraints);
         output.end = Some(EndOutput::new(&last, &ending, log));
-        output.verdict = output.in_words();
+        output.verdict = output.describe_verdict();
         printer.verdict(&output, ending.agrees())
     }
 }

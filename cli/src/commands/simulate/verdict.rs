@@ -6,14 +6,14 @@ use deedbook::sim::measures::EVEN_POINTS;
 
 impl Output {
     /// What moved, and how even the cluster became.
-    pub(super) fn in_words(&self) -> String {
+    pub(super) fn describe_verdict(&self) -> String {
         let differs = self.end.as_ref().is_some_and(|end| !end.agree);
         let differs = differs.then(|| {
             "Ownership DIFFERS between the whole history and the compacted log: please report it."
                 .to_owned()
         });
         let sentences = differs.into_iter().chain([self.describe_moves()]);
-        Vec::from_iter(sentences.chain(self.how_even())).join(" ")
+        Vec::from_iter(sentences.chain(self.describe_balance())).join(" ")
     }
 
     fn describe_moves(&self) -> String {
@@ -32,7 +32,7 @@ impl Output {
         format!("The {strategy} strategy moves {moves}{splits}, in {sheddings} of {rounds}.")
     }
 
-    fn how_even(&self) -> Option<String> {
+    fn describe_balance(&self) -> Option<String> {
         let first = spread(&self.rounds.first()?.brokers)?;
         let last = match &self.end {
             Some(end) => end.spread?,

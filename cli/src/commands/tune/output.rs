@@ -110,7 +110,7 @@ impl HeldBack {
             gain_error: gain.error,
             measures: measures.collect(),
             // One run has no standard error.
-            is_sure: gain.runs > 1 && gain.is_sure(),
+            is_sure: gain.runs > 1 && gain.is_significant(),
             is_clear: gain.runs > 1 && gain.is_clear(),
         }
     }
@@ -168,7 +168,7 @@ impl Output {
             held_back: HeldBack::new(checked, search.move_price),
             details,
         };
-        output.verdict = output.in_words();
+        output.verdict = output.describe_verdict();
         output
     }
 
@@ -215,7 +215,7 @@ impl Output {
         !self.best.is_empty() && self.held_back.is_clear
     }
 
-    fn in_words(&self) -> String {
+    fn describe_verdict(&self) -> String {
         if self.best.is_empty() {
             return "Keep the current settings: no others do better.".to_owned();
         }

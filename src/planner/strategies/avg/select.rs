@@ -81,7 +81,7 @@ impl<'a> Selection<'_, 'a> {
                     remaining -= traffic;
                     reached += traffic;
                     count += 1;
-                    self.carry(&movable, &after);
+                    self.select_move(&movable, &after);
                 }
                 Err(rule @ KeepReason::NoLegalDestination { .. }) if self.mode == Mode::Safe => {
                     barred.push(Refused {
@@ -142,7 +142,7 @@ impl<'a> Selection<'_, 'a> {
         }
     }
 
-    fn carry(&mut self, movable: &MovableBundle<'a>, after: &AfterMove) {
+    fn select_move(&mut self, movable: &MovableBundle<'a>, after: &AfterMove) {
         let (hot, cold) = (self.hot.id, self.cold.id);
         // Copying a name waits for all earlier writes. The guard writes to distant memory, so it
         // comes last.

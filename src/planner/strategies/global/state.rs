@@ -115,7 +115,7 @@ impl<'a> SearchState<'a> {
         for index in 0..search.brokers.len() {
             search.enter(index);
         }
-        search.outcome = search.look();
+        search.outcome = search.compute_outcome();
         search
     }
 
@@ -303,7 +303,7 @@ impl<'a> SearchState<'a> {
 
     /// Replaces one broker's part of an outcome.
     fn account(&self, outcome: &mut Outcome, old: &Projection, new: &Projection) {
-        let (was, is) = (self.beyond(old), self.beyond(new));
+        let (was, is) = (self.squared_excess(old), self.squared_excess(new));
         outcome.imbalance = outcome
             .imbalance
             .minus(old.scores().squared())
@@ -340,12 +340,12 @@ impl<'a> SearchState<'a> {
     }
 
     /// Returns the square of the points above the tolerance.
-    fn beyond(&self, projection: &Projection) -> f64 {
+    fn squared_excess(&self, projection: &Projection) -> f64 {
         let beyond = (projection.scores().worst() - self.top()).max(0.0);
         beyond * beyond
     }
 
-    fn look(&self) -> Outcome {
+    fn compute_outcome(&self) -> Outcome {
         let mut outcome = Outcome {
             imbalance: Imbalance::default(),
             excess: 0.0,
@@ -353,7 +353,7 @@ impl<'a> SearchState<'a> {
             moved: 0.0,
         };
         for broker in &self.brokers {
-            let beyond = self.beyond(&broker.state.projection);
+            let beyond = self.squared_excess(&broker.state.projection);
             outcome.imbalance = outcome
                 .imbalance
                 .plus(broker.state.projection.scores().squared());

@@ -149,7 +149,7 @@ impl Site {
             return Ok(seen.clone());
         }
         let overview = self.observer.refresh_state();
-        let overview = overview.map_err(|error| self.observer.outage(&error).in_words())?;
+        let overview = overview.map_err(|error| self.observer.outage(&error).describe())?;
         let keys = KeySpace::new(self.observer.history().table(), &overview);
         let seen = PageState { overview, keys };
         self.seen = Some((now, seen.clone()));

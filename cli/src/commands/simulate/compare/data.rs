@@ -78,8 +78,8 @@ impl<'a> Plots<'a> {
 
 impl<'a> Plot<'a> {
     fn new(name: &'a str, history: &'a History) -> Self {
-        let moments = thinned(history.moments.iter().collect(), MOMENTS_MAX);
-        let brokers = thinned(history.brokers.iter().enumerate().collect(), BROKERS_MAX);
+        let moments = downsample(history.moments.iter().collect(), MOMENTS_MAX);
+        let brokers = downsample(history.brokers.iter().enumerate().collect(), BROKERS_MAX);
         let standing =
             |moment: &Moment, place: usize| moment.standings.get(place).copied().flatten();
         let points = |place: usize| {
@@ -166,7 +166,7 @@ fn tenths(number: f64) -> f64 {
 }
 
 /// At most `max` elements, evenly chosen.
-fn thinned<T>(all: Vec<T>, max: usize) -> Vec<T> {
+fn downsample<T>(all: Vec<T>, max: usize) -> Vec<T> {
     let every = all.len().div_ceil(max).max(1);
     all.into_iter().step_by(every).collect()
 }
