@@ -4,11 +4,11 @@ use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::planner::AvoidReason;
 use deedbook::protocol::{Action, Answer, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use std::time::Duration;
 
 /// Why `observer` avoids `c`, and in how many whole seconds, rounded up, it would probe it.
-fn verdict(cluster: &Cluster, observer: &str) -> Option<(AvoidReason, Option<u64>)> {
+fn verdict(cluster: &SimulatedCluster, observer: &str) -> Option<(AvoidReason, Option<u64>)> {
     let observer = broker(observer);
     let now = cluster.clock_of(&observer).unwrap();
     let avoided = cluster.protocol(&observer).unwrap().avoided(now);
@@ -20,7 +20,7 @@ fn verdict(cluster: &Cluster, observer: &str) -> Option<(AvoidReason, Option<u64
 
 /// Transfers some of `parts` bundles to `c`, whose held hook fails.
 fn fail(
-    cluster: &mut Cluster,
+    cluster: &mut SimulatedCluster,
     hooks: &Hooks,
     indexes: impl IntoIterator<Item = usize>,
     parts: u32,
@@ -33,7 +33,7 @@ fn fail(
     cluster.advance(Duration::from_millis(100)).unwrap();
 }
 
-fn held(cluster: &Cluster) -> [usize; 3] {
+fn held(cluster: &SimulatedCluster) -> [usize; 3] {
     let held = |name| {
         cluster
             .protocol(&broker(name))
@@ -42,7 +42,7 @@ fn held(cluster: &Cluster) -> [usize; 3] {
     ["a", "b", "c"].map(held)
 }
 
-pub(crate) fn drain_a(cluster: &mut Cluster) {
+pub(crate) fn drain_a(cluster: &mut SimulatedCluster) {
     let (broker, expected) = (broker("a"), None);
     cluster.ask(&broker.clone(), Request::Drain { broker, expected });
 }
@@ -178,7 +178,7 @@ fn broker_with_hung_acquires_is_avoided_before_they_time_out() {
 fn drains_and_transfers_share_the_cluster_limit() {
     let mut config = config();
     config.cluster_prepares_max = 3;
-    let builder = Cluster::builder(1).rules(2).config(config);
+    let builder = SimulatedCluster::builder(1).rules(2).config(config);
     let (mut cluster, hooks) = Hooks::cluster_with(builder, &["a", "a", "b"].repeat(4));
     hooks.hold("prepare");
     let mut transfer = |index| ask(&mut cluster, "b", &bundle(index, 12), transfer("c"));
@@ -201,14 +201,15 @@ fn drains_and_transfers_share_the_cluster_limit() {
 fn stalled_offers_count_towards_the_cluster_limit_until_withdrawn() {
     let mut config = config();
     config.cluster_prepares_max = 3;
-    let builder = Cluster::builder(1).rules(2).config(config);
+    let builder = SimulatedCluster::builder(1).rules(2).config(config);
     let (mut cluster, hooks) = Hooks::cluster_with(builder, &["a"; 12]);
     change(&mut cluster, "a", &bundle(0, 12), transfer("b"));
     hooks.hold("c prepare");
     for index in 1..7 {
         ask(&mut cluster, "a", &bundle(index, 12), transfer("c"));
     }
-    let preparing = |cluster: &Cluster| cluster.protocol(&broker("c")).unwrap().preparing();
+    let preparing =
+        |cluster: &SimulatedCluster| cluster.protocol(&broker("c")).unwrap().preparing();
     cluster.advance(seconds(100)).unwrap();
     assert_eq!(preparing(&cluster), 3);
     ask(&mut cluster, "a", &bundle(7, 12), transfer("b"));

@@ -6,26 +6,29 @@ use crate::scene::*;
 use deedbook::balance::{Balancer, ByCount, LeaderBalancer, Reported, Schedule};
 use deedbook::planner::{BrokerLoad, Mode, Resource, Strategy};
 use deedbook::protocol::Intervention;
-use deedbook::sim::{Cluster, HookFault, HookKind};
+use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 
 const BROKERS: [&str; 3] = ["a", "b", "c"];
 
-fn scene(brokers: &[&str], owners: &[&str]) -> Cluster {
-    own(cluster_with(Cluster::builder(1).rules(2), brokers), owners)
+fn scene(brokers: &[&str], owners: &[&str]) -> SimulatedCluster {
+    own(
+        cluster_with(SimulatedCluster::builder(1).rules(2), brokers),
+        owners,
+    )
 }
 
-fn held(cluster: &Cluster, name: &str) -> usize {
+fn held(cluster: &SimulatedCluster, name: &str) -> usize {
     cluster.protocol(&broker(name)).unwrap().held().count()
 }
 
-fn avoids_c(cluster: &Cluster) -> bool {
+fn avoids_c(cluster: &SimulatedCluster) -> bool {
     let now = cluster.clock_of(&broker("a")).unwrap();
     let avoided = cluster.protocol(&broker("a")).unwrap().avoided(now);
     avoided.contains_key(&broker("c"))
 }
 
 /// Makes `acquire` of a bundle fail on every broker, and moves it.
-fn break_bundle(cluster: &mut Cluster, (index, parts): (usize, u32), to: &str) {
+fn break_bundle(cluster: &mut SimulatedCluster, (index, parts): (usize, u32), to: &str) {
     let bundle = bundle(index, parts);
     let fault = HookFault::fails().in_hook(HookKind::Acquire);
     cluster.break_hooks(fault.for_keys_of(bundle.clone()));
@@ -33,7 +36,7 @@ fn break_bundle(cluster: &mut Cluster, (index, parts): (usize, u32), to: &str) {
 }
 
 /// Makes a hook of `c` fail for this many seconds, and transfers three bundles to it.
-fn break_c(cluster: &mut Cluster, hook: HookKind, lasting: u64, parts: u32) {
+fn break_c(cluster: &mut SimulatedCluster, hook: HookKind, lasting: u64, parts: u32) {
     let fault = HookFault::fails().in_hook(hook).on_broker(broker("c"));
     cluster.break_hooks(fault.lasting(seconds(lasting)));
     for index in 0..3 {
@@ -44,7 +47,7 @@ fn break_c(cluster: &mut Cluster, hook: HookKind, lasting: u64, parts: u32) {
 }
 
 /// Balances by count for this many minutes, and returns the number of moves.
-fn balance(cluster: &mut Cluster, minutes: usize) -> usize {
+fn balance(cluster: &mut SimulatedCluster, minutes: usize) -> usize {
     let mut balancer = LeaderBalancer::from(ByCount::default());
     let step = |_| {
         cluster.advance(seconds(5)).unwrap();
@@ -177,7 +180,7 @@ fn drain_backs_off_from_a_prepare_that_kills_its_process() {
 fn broker_reclaims_its_bundles_after_every_restart() {
     let mut config = config();
     config.reclaim_grace = seconds(60);
-    let builder = Cluster::builder(1).rules(2).config(config);
+    let builder = SimulatedCluster::builder(1).rules(2).config(config);
     let mut cluster = own(cluster_with(builder, &BROKERS), &["c"; 6]);
     for _ in 0..4 {
         cluster.restart(&broker("c"));

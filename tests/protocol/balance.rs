@@ -13,7 +13,7 @@ use deedbook::planner::{
     BrokerLoad, ClusterLoad, Constraints, Move, Plan, Shedder, Traffic, Unload,
 };
 use deedbook::protocol::{Action, Answer, Refused};
-use deedbook::sim::{Cluster, Outcome};
+use deedbook::sim::{Outcome, SimulatedCluster};
 use deedbook::state::State;
 use deedbook::table::Table;
 use std::collections::BTreeSet;
@@ -62,12 +62,12 @@ fn rounds(configure: impl FnOnce(&mut Config)) -> LeaderBalancer {
 }
 
 /// Returns a cluster in which `a` owns this many bundles.
-fn scene(count: usize) -> Cluster {
+fn scene(count: usize) -> SimulatedCluster {
     own(cluster(&BROKERS), &vec!["a:1"; count])
 }
 
 /// Returns the reports of all brokers, by the table.
-fn reports(cluster: &Cluster) -> Vec<Reported> {
+fn reports(cluster: &SimulatedCluster) -> Vec<Reported> {
     let report = |name: &&str| {
         let rows = cluster.table().rows();
         let own = rows.filter(|(_, row)| {
@@ -87,12 +87,12 @@ fn reports(cluster: &Cluster) -> Vec<Reported> {
     BROKERS.iter().map(report).collect()
 }
 
-fn lead(rounds: &mut LeaderBalancer, cluster: &Cluster, epoch: u64) {
+fn lead(rounds: &mut LeaderBalancer, cluster: &SimulatedCluster, epoch: u64) {
     rounds.lead(cluster.now(), Some(Epoch::new(epoch)));
 }
 
 /// Plans a round by these reports.
-fn round(rounds: &mut LeaderBalancer, cluster: &Cluster, reports: Vec<Reported>) -> Plan {
+fn round(rounds: &mut LeaderBalancer, cluster: &SimulatedCluster, reports: Vec<Reported>) -> Plan {
     let view = rounds.look(cluster.now(), cluster.table(), reports, |_| true);
     let plan = rounds.plan(&view, &Constraints::default());
     rounds.begin(cluster.now(), cluster.table(), view, plan.clone());
@@ -100,7 +100,7 @@ fn round(rounds: &mut LeaderBalancer, cluster: &Cluster, reports: Vec<Reported>)
 }
 
 /// Carries out these commands through the protocol of `a`.
-fn execute(rounds: &mut LeaderBalancer, cluster: &mut Cluster, due: &[BalanceCommand]) {
+fn execute(rounds: &mut LeaderBalancer, cluster: &mut SimulatedCluster, due: &[BalanceCommand]) {
     for order in due {
         let ticket = cluster.ask(&broker("a:1"), order.request());
         let answer = wait(cluster, ticket);
@@ -409,7 +409,7 @@ fn unloaded_bundle_is_placed_by_the_next_lookup() {
 }
 
 /// Follows the log like every broker, and records the moves in it.
-fn follow(cluster: &Cluster, recent: &mut RecentMoves) {
+fn follow(cluster: &SimulatedCluster, recent: &mut RecentMoves) {
     let leader = cluster.members().leader().unwrap().session;
     let mut table = Table::default();
     let mut tail = cluster.log().tail(Position::ZERO.next()).unwrap();

@@ -6,11 +6,11 @@ use deedbook::balance::{BalanceCommand, ByCount, LeaderBalancer, Reported, Trans
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::planner::{Allowed, BrokerLoad, Constraints, Strategy};
 use deedbook::protocol::{Request, Ticket};
-use deedbook::sim::{Cluster, HookFault, HookKind, Outcome};
+use deedbook::sim::{HookFault, HookKind, Outcome, SimulatedCluster};
 
 /// A cluster whose leader `a` balances, without waiting for its moves.
 struct Scene {
-    cluster: Cluster,
+    cluster: SimulatedCluster,
     balancer: LeaderBalancer,
     asked: Vec<(Ticket, BundleId)>,
 }

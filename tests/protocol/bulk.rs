@@ -5,7 +5,7 @@ use crate::support::manual_broker::ManualBroker;
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::log::{Payload, codec};
 use deedbook::protocol::{Action, Answer, AtRandom, ENTRIES_UNDER_WAY_MAX, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::{Body, Change, Entry, Record, State};
 use deedbook::table::Table;
 use std::sync::Arc;
@@ -117,7 +117,7 @@ fn batches_stay_within_the_entry_size_limit() {
 /// At 20 ms an entry, one for each step would keep renewals waiting for 40 s.
 #[test]
 fn slow_engine_causes_no_session_loss() {
-    let builder = Cluster::builder(1)
+    let builder = SimulatedCluster::builder(1)
         .rules(2)
         .time_per_entry(Duration::from_millis(20));
     let mut cluster = cluster_with(builder, &["a", "b", "c"]);
@@ -207,7 +207,10 @@ fn many_namespaces_can_be_created_and_deleted_concurrently() {
 fn prepared_bundles_are_released_five_hundred_at_a_time() {
     let mut config = config();
     config.prepares_max = usize::MAX;
-    let mut cluster = cluster_with(Cluster::builder(1).rules(2).config(config), &["a", "b"]);
+    let mut cluster = cluster_with(
+        SimulatedCluster::builder(1).rules(2).config(config),
+        &["a", "b"],
+    );
     create(&mut cluster, 800);
     for bundle in bundles(cluster.table()) {
         ask(&mut cluster, "a", &bundle, assign("a"));

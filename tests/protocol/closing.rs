@@ -2,10 +2,10 @@
 
 use super::scene::*;
 use deedbook::protocol::{Action, Answer};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::Record;
 
-fn has_closed(name: &str) -> impl Fn(&Cluster) -> bool {
+fn has_closed(name: &str) -> impl Fn(&SimulatedCluster) -> bool {
     let name = broker(name);
     move |cluster| cluster.close_report(&name).is_some()
 }

@@ -2,10 +2,10 @@
 
 use super::scene::*;
 use deedbook::protocol::{Action, Answer, Refused, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::{Record, State};
 
-fn lookup_count(cluster: &Cluster, name: &str, outcome: &str) -> u64 {
+fn lookup_count(cluster: &SimulatedCluster, name: &str, outcome: &str) -> u64 {
     let counters = cluster.protocol(&broker(name)).unwrap().counters();
     counters.look_ups.get(outcome).copied().unwrap_or_default()
 }
@@ -103,7 +103,7 @@ fn status_lists_pending_takeovers() {
     cluster.crash(&broker(dies));
     // This kind of end does not prove that it has stopped serving.
     cluster.end_session(&broker(dies));
-    let waits = |cluster: &Cluster| cluster.protocol(&broker(&leads)).unwrap().waits();
+    let waits = |cluster: &SimulatedCluster| cluster.protocol(&broker(&leads)).unwrap().waits();
     let seen = cluster.advance_until(seconds(60), |cluster| !waits(cluster).is_empty());
     assert!(seen.unwrap());
     let wait = waits(&cluster).remove(0);

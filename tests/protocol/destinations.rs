@@ -5,7 +5,7 @@ use crate::support::manual_broker::ManualBroker;
 use deedbook::ids::{BundleId, KeyRange, Namespace};
 use deedbook::planner::{Allowed, AtRandom, Barred, Constraints};
 use deedbook::protocol::{Answer, Config, Refused, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 
 /// The namespace may use one broker only.
@@ -21,13 +21,13 @@ fn only(name: &str) -> Constraints {
 }
 
 /// A cluster of `a`, `b` and `c`, in which the namespace may use only `b`.
-fn only_b() -> Cluster {
+fn only_b() -> SimulatedCluster {
     let mut config = Config::default();
     config.constraints = only("b");
     cluster_with(seeded(1).config(config), &["a", "b", "c"])
 }
 
-fn locate_in(cluster: &mut Cluster, name: &str, namespace: &Namespace) -> Answer {
+fn locate_in(cluster: &mut SimulatedCluster, name: &str, namespace: &Namespace) -> Answer {
     let namespace = namespace.clone();
     answer(cluster, name, Request::Locate { namespace, key: 0 })
 }

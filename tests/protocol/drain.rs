@@ -4,7 +4,7 @@ use super::scene::*;
 use crate::held_hooks::Hooks;
 use deedbook::ids::{BundleId, SessionToken};
 use deedbook::protocol::{Answer, Refused, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 
 fn drain(name: &str) -> Request {
@@ -42,7 +42,7 @@ fn drain_and_close_end_when_other_brokers_serve() {
 }
 
 /// The bundles that a broker holds or is assigned, according to the whole log.
-fn load(cluster: &Cluster, name: &str) -> Vec<BundleId> {
+fn load(cluster: &SimulatedCluster, name: &str) -> Vec<BundleId> {
     let rows = cluster.table().rows();
     let concerned = rows.filter(|(_, row)| {
         let held = row.record.holder();
@@ -52,7 +52,7 @@ fn load(cluster: &Cluster, name: &str) -> Vec<BundleId> {
     concerned.map(|(bundle, _)| bundle.clone()).collect()
 }
 
-fn session(cluster: &Cluster, name: &str) -> SessionToken {
+fn session(cluster: &SimulatedCluster, name: &str) -> SessionToken {
     cluster.members().session_of(&broker(name)).unwrap()
 }
 
@@ -241,7 +241,7 @@ fn drain_without_a_destination_names_the_constraint() {
     let mut config = config();
     let only_a = config.constraints.allowed.entry(namespace()).or_default();
     only_a.primary.insert(broker("a"));
-    let builder = Cluster::builder(1).rules(2).config(config);
+    let builder = SimulatedCluster::builder(1).rules(2).config(config);
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
     let Answer::Refused(refused) = answer(&mut cluster, "b", drain("a")) else {
         panic!("the drain began");

@@ -3,11 +3,11 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::protocol::{Action, Request};
-use deedbook::sim::{Cluster, HookFault, HookPlan, Span};
+use deedbook::sim::{HookFault, HookPlan, SimulatedCluster, Span};
 use deedbook::state::State;
 use std::time::Duration;
 
-fn set_failing(cluster: &mut Cluster, name: &str, failing_per_mille: u64) {
+fn set_failing(cluster: &mut SimulatedCluster, name: &str, failing_per_mille: u64) {
     let takes = Span::millis(1, 1);
     cluster.set_hooks(
         &broker(name),
@@ -18,8 +18,8 @@ fn set_failing(cluster: &mut Cluster, name: &str, failing_per_mille: u64) {
     );
 }
 
-fn with_broken(brokers: &[&str], broken: &[&str], parts: u32) -> Cluster {
-    let mut cluster = cluster_with(Cluster::builder(1).rules(2), brokers);
+fn with_broken(brokers: &[&str], broken: &[&str], parts: u32) -> SimulatedCluster {
+    let mut cluster = cluster_with(SimulatedCluster::builder(1).rules(2), brokers);
     create(&mut cluster, parts);
     for name in broken {
         set_failing(&mut cluster, name, 1_000);
@@ -40,7 +40,7 @@ fn only_healthy_broker_gets_every_bundle_without_requests() {
     }
 }
 
-fn hook_count(cluster: &Cluster) -> u64 {
+fn hook_count(cluster: &SimulatedCluster) -> u64 {
     let protocols = cluster
         .running_brokers()
         .filter_map(|name| cluster.protocol(name));
@@ -94,7 +94,7 @@ fn drain_ends_only_when_its_bundles_are_served() {
     assert_eq!(owner(&cluster, &bundle(0, 1)).as_deref(), Some("b"));
 }
 
-fn split(cluster: &mut Cluster) -> deedbook::protocol::Ticket {
+fn split(cluster: &mut SimulatedCluster) -> deedbook::protocol::Ticket {
     let cuts = halves(&bundle(0, 1));
     ask(cluster, "c", &bundle(0, 1), Action::Split { cuts })
 }
@@ -136,7 +136,7 @@ fn transfer_to_the_owner_cancels_a_split_from_any_broker() {
 
 #[test]
 fn orphaned_split_is_passed_on_if_acquire_fails() {
-    let builder = Cluster::builder(1).rules(2);
+    let builder = SimulatedCluster::builder(1).rules(2);
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
     slow_hooks(&mut cluster, "a", 50_000);
     set_failing(&mut cluster, "b", 1_000);
@@ -174,7 +174,7 @@ fn bundle_that_needs_a_new_fence_survives_another_crash() {
         cluster.restart(&broker("a"));
         for _ in 0..changes {
             let before = row(&cluster, &bundle);
-            let has_changed = |cluster: &Cluster| row(cluster, &bundle) != before;
+            let has_changed = |cluster: &SimulatedCluster| row(cluster, &bundle) != before;
             assert!(cluster.advance_until(seconds(2), has_changed).unwrap());
         }
         cluster.restart(&broker("a"));

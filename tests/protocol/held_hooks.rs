@@ -1,7 +1,7 @@
 //! A cluster of the brokers a, b and c, whose hooks the test completes.
 
 use crate::scene::{broker, cluster_with, own};
-use deedbook::sim::{Builder, Cluster, Delays, Span};
+use deedbook::sim::{Builder, Delays, SimulatedCluster, Span};
 use deedbook::{BrokerId, BundleId, Completion, Fence, Origin, OwnershipHandler};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -27,11 +27,11 @@ struct State {
 
 impl Hooks {
     /// Under protocol version 2, with one bundle for each of `owners`.
-    pub(crate) fn cluster(owners: &[&str]) -> (Cluster, Self) {
-        Self::cluster_with(Cluster::builder(1).rules(2), owners)
+    pub(crate) fn cluster(owners: &[&str]) -> (SimulatedCluster, Self) {
+        Self::cluster_with(SimulatedCluster::builder(1).rules(2), owners)
     }
 
-    pub(crate) fn cluster_with(builder: Builder, owners: &[&str]) -> (Cluster, Self) {
+    pub(crate) fn cluster_with(builder: Builder, owners: &[&str]) -> (SimulatedCluster, Self) {
         let (hooks, one) = (Self::default(), Span::millis(1, 1));
         let mut builder = builder.delays(Delays {
             log: one,

@@ -3,16 +3,16 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::protocol::{Action, Config};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::{Cuts, KeyRange};
 use std::time::Duration;
 
-fn cluster_of(config: Config, owners: &[&str]) -> (Cluster, Hooks) {
-    Hooks::cluster_with(Cluster::builder(1).rules(2).config(config), owners)
+fn cluster_of(config: Config, owners: &[&str]) -> (SimulatedCluster, Hooks) {
+    Hooks::cluster_with(SimulatedCluster::builder(1).rules(2).config(config), owners)
 }
 
 /// Ends the held hooks each `round`, until none is left. Returns how many each round had.
-fn rounds(cluster: &mut Cluster, hooks: &Hooks, round: Duration) -> Vec<usize> {
+fn rounds(cluster: &mut SimulatedCluster, hooks: &Hooks, round: Duration) -> Vec<usize> {
     let next = || {
         cluster.advance(round).unwrap();
         Some(hooks.held().into_iter().map(|hook| hook.done()).count())

@@ -4,11 +4,11 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::protocol::{Action, Merge, Request, Ticket};
-use deedbook::sim::{Cluster, Delays, Span};
+use deedbook::sim::{Delays, SimulatedCluster, Span};
 use std::time::Duration;
 
 /// Splits the only bundle, whose `release` does not end.
-fn split_with_a_slow_release() -> (Cluster, Hooks) {
+fn split_with_a_slow_release() -> (SimulatedCluster, Hooks) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("release");
     let cuts = halves(&bundle(0, 1));
@@ -79,7 +79,7 @@ fn merged_bundle_is_acquired_after_both_parts_are_released() {
 }
 
 /// Checks that a command is answered when the held hooks have ended, and not before.
-fn ends_with_its_hooks(mut cluster: Cluster, hooks: &Hooks, ticket: Ticket) {
+fn ends_with_its_hooks(mut cluster: SimulatedCluster, hooks: &Hooks, ticket: Ticket) {
     // After 15 seconds the log names the owner, although its hook still runs.
     cluster.advance(seconds(20)).unwrap();
     let held = hooks.held();
@@ -152,7 +152,7 @@ fn draining_broker_releases_a_half_acquired_bundle_before_it_moves() {
 #[test]
 fn lagging_successor_does_not_acquire_with_its_predecessors_fence() {
     for seed in 0..5 {
-        let mut builder = Cluster::builder(seed).rules(2);
+        let mut builder = SimulatedCluster::builder(seed).rules(2);
         let registry = Span::millis(200, 200);
         builder = builder.delays(Delays {
             registry,

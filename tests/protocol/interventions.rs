@@ -2,17 +2,17 @@
 
 use super::scene::*;
 use deedbook::protocol::{Action, Answer, Intervention, Refused};
-use deedbook::sim::{Cluster, HookFault, HookKind};
+use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use deedbook::state::State;
 
-fn intervene(cluster: &mut Cluster, asked: &str, how: Intervention) -> &'static str {
+fn intervene(cluster: &mut SimulatedCluster, asked: &str, how: Intervention) -> &'static str {
     let ticket = cluster.intervene(&broker(asked), &bundle(0, 1), how);
     outcome(cluster, ticket)
 }
 
 /// Clusters whose only bundle is free, served by `a`, or stuck in a hook of `a` or `b` that retries
 /// for an hour.
-fn every_state() -> Vec<(&'static str, Cluster)> {
+fn every_state() -> Vec<(&'static str, SimulatedCluster)> {
     let split = Action::Split {
         cuts: halves(&bundle(0, 1)),
     };

@@ -2,7 +2,7 @@
 
 use super::scene::*;
 use deedbook::protocol::{Action, Mine, NotMine};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 
 /// In each state: a broker that splits a bundle still serves it, one that releases it does not.
@@ -10,7 +10,8 @@ use deedbook::state::State;
 fn is_mine_holds_on_at_most_one_broker_in_every_state() {
     let mut cluster = cluster(&["a", "b"]);
     let bundle = bundle(0, 1);
-    let is_mine_on = |cluster: &Cluster, name: &str| cluster.mine(&broker(name), &bundle).unwrap();
+    let is_mine_on =
+        |cluster: &SimulatedCluster, name: &str| cluster.mine(&broker(name), &bundle).unwrap();
     assert_eq!(is_mine_on(&cluster, "a"), Mine::No(NotMine::NotHeld));
     create(&mut cluster, 1);
     assert_eq!(is_mine_on(&cluster, "a"), Mine::No(NotMine::NotHeld));

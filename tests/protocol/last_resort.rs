@@ -4,10 +4,10 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::protocol::{Action, Request};
-use deedbook::sim::{Cluster, HookFault, HookKind};
+use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use deedbook::state::State;
 
-fn drain(cluster: &mut Cluster, asked: &str, drained: &str) {
+fn drain(cluster: &mut SimulatedCluster, asked: &str, drained: &str) {
     let drain = Request::Drain {
         broker: broker(drained),
         expected: None,
@@ -17,7 +17,7 @@ fn drain(cluster: &mut Cluster, asked: &str, drained: &str) {
 }
 
 /// Drains `a`, which has one bundle, and stops the other brokers before they have prepared it.
-fn drained_and_alone() -> (Cluster, Hooks) {
+fn drained_and_alone() -> (SimulatedCluster, Hooks) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
     drain(&mut cluster, "a", "a");
@@ -29,7 +29,7 @@ fn drained_and_alone() -> (Cluster, Hooks) {
     (cluster, hooks)
 }
 
-fn is_served_by_a(cluster: &Cluster) -> bool {
+fn is_served_by_a(cluster: &SimulatedCluster) -> bool {
     cluster.is_mine(&broker("a"), &bundle(0, 1)).is_some()
 }
 
@@ -75,7 +75,7 @@ fn orphan_is_served_when_its_broker_returns_but_an_unloaded_bundle_is_not() {
     let mut config = config();
     let only_a = config.constraints.allowed.entry(namespace()).or_default();
     only_a.primary.insert(broker("a"));
-    let builder = Cluster::builder(1).rules(2).config(config);
+    let builder = SimulatedCluster::builder(1).rules(2).config(config);
     let mut cluster = own(cluster_with(builder, &["a", "b", "c", "d"]), &["a", "a"]);
     let [orphan, unloaded] = [bundle(0, 2), bundle(1, 2)];
     ask(&mut cluster, "a", &unloaded, Action::Unload);
@@ -92,7 +92,7 @@ fn orphan_is_served_when_its_broker_returns_but_an_unloaded_bundle_is_not() {
 
 #[test]
 fn drained_broker_retries_an_assignment_beyond_the_in_flight_limit() {
-    let mut cluster = cluster_with(Cluster::builder(1).rules(2), &["a", "b"]);
+    let mut cluster = cluster_with(SimulatedCluster::builder(1).rules(2), &["a", "b"]);
     create(&mut cluster, 1);
     let outage = HookFault::fails().in_hook(HookKind::Acquire);
     cluster.break_hooks(outage.lasting(seconds(90)));
@@ -109,7 +109,7 @@ fn drained_broker_retries_an_assignment_beyond_the_in_flight_limit() {
 fn orphans_beyond_the_request_limit_are_all_served() {
     let mut config = config();
     config.waiting_max = 2;
-    let builder = Cluster::builder(1).rules(2).config(config);
+    let builder = SimulatedCluster::builder(1).rules(2).config(config);
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"; 4]);
     drain(&mut cluster, "b", "b");
     cluster.crash(&broker("a"));

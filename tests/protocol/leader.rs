@@ -3,7 +3,7 @@
 use super::scene::*;
 use deedbook::ids::Epoch;
 use deedbook::protocol::Action;
-use deedbook::sim::{Cluster, Delays, Span};
+use deedbook::sim::{Delays, SimulatedCluster, Span};
 use deedbook::state::{Body, Change, Entry, Record, State};
 
 /// The longest time that a bundle of a dead holder may wait.
@@ -19,7 +19,8 @@ fn bundles_of_a_dead_broker_are_taken_over() {
     cluster.crash(&broker("b"));
     let crashed = cluster.now();
     let first = bundle(0, 3);
-    let moved = |cluster: &Cluster| owner(cluster, &first).is_some_and(|owner| owner != "b");
+    let moved =
+        |cluster: &SimulatedCluster| owner(cluster, &first).is_some_and(|owner| owner != "b");
     assert!(cluster.advance_until(healed(), moved).unwrap());
     // Not before its lease is over, which began with its last renewal.
     let waited = cluster.now().since(crashed);
@@ -81,7 +82,8 @@ fn unconfirmed_assignment_is_reassigned() {
     ask(&mut cluster, "a", &bundle, assign("b"));
     until(&mut cluster, seconds(2), &bundle, State::Assigning);
     let assigned_at = cluster.now();
-    let kept = |cluster: &Cluster| owner(cluster, &bundle).is_some_and(|owner| owner != "b");
+    let kept =
+        |cluster: &SimulatedCluster| owner(cluster, &bundle).is_some_and(|owner| owner != "b");
     assert!(cluster.advance_until(seconds(62), kept).unwrap());
     let waited = cluster.now().since(assigned_at);
     assert!(waited >= seconds(29), "{waited:?}");
@@ -119,7 +121,8 @@ fn assignments_of_one_entry_time_out_separately() {
         row(&cluster, &slow).record.destination(),
         Some(&broker("b"))
     );
-    let moved = |cluster: &Cluster| owner(cluster, &slow).is_some_and(|owner| owner != "b");
+    let moved =
+        |cluster: &SimulatedCluster| owner(cluster, &slow).is_some_and(|owner| owner != "b");
     assert!(cluster.advance_until(seconds(33), moved).unwrap());
 }
 
@@ -157,8 +160,9 @@ fn override_is_repeated_after_a_conflict() {
         destination: broker("z"),
     };
     write(&mut cluster, author, None, &bundle, next).unwrap();
-    let sent =
-        |cluster: &Cluster| !lines(cluster, &["> append", "epoch", "Assigning ->"]).is_empty();
+    let sent = |cluster: &SimulatedCluster| {
+        !lines(cluster, &["> append", "epoch", "Assigning ->"]).is_empty()
+    };
     assert!(
         cluster
             .advance_until(config().monitor_interval, sent)
@@ -171,8 +175,9 @@ fn override_is_repeated_after_a_conflict() {
     let rejected = lines(&cluster, &["log ", "REJECTED"]);
     assert_eq!(rejected.len(), 1, "{rejected:?}");
     assert_eq!(crate::scene::owner(&cluster, &bundle).unwrap(), "z");
-    let is_taken_over =
-        |cluster: &Cluster| crate::scene::owner(cluster, &bundle).is_some_and(|owner| owner != "z");
+    let is_taken_over = |cluster: &SimulatedCluster| {
+        crate::scene::owner(cluster, &bundle).is_some_and(|owner| owner != "z")
+    };
     assert!(cluster.advance_until(healed(), is_taken_over).unwrap());
 }
 
@@ -188,7 +193,8 @@ fn former_leader_is_rejected_and_its_successor_acts() {
         .unwrap();
     let orphan = bundle(index, 3);
     let healed = healed() * 2;
-    let moved = |cluster: &Cluster| owner(cluster, &orphan).is_some_and(|owner| owner != first);
+    let moved =
+        |cluster: &SimulatedCluster| owner(cluster, &orphan).is_some_and(|owner| owner != first);
     assert!(cluster.advance_until(healed, moved).unwrap());
     assert_ne!(leader(&cluster).unwrap(), first);
     let before = row(&cluster, &orphan);
@@ -238,7 +244,7 @@ fn leader_recovers_from_a_lost_election_result() {
             builder = builder.broker(broker(name));
         }
         let mut cluster = builder.build().unwrap();
-        let asks = |cluster: &Cluster| !lines(cluster, &["> campaign"]).is_empty();
+        let asks = |cluster: &SimulatedCluster| !lines(cluster, &["> campaign"]).is_empty();
         assert!(cluster.advance_until(seconds(10), asks).unwrap());
         let name = lines(&cluster, &["> campaign"])[0][..1].to_owned();
         cluster.cut_registry(&broker(&name), seconds(3));
@@ -284,7 +290,7 @@ fn cleanup_of_a_healthy_table_appends_nothing() {
     assert_eq!(cluster.end(), end);
 }
 
-fn leaders(cluster: &Cluster) -> Vec<String> {
+fn leaders(cluster: &SimulatedCluster) -> Vec<String> {
     let brokers = cluster.running_brokers();
     let leads = brokers.filter(|broker| cluster.protocol(broker).unwrap().epoch().is_some());
     leads.map(ToString::to_string).collect()
@@ -302,7 +308,7 @@ fn repeated_elections_leave_one_leader() {
         let leads = holder.broker.clone();
         epochs.push(epoch);
         cluster.pause(&leads, config().session_ttl + seconds(3));
-        let other = |cluster: &Cluster| {
+        let other = |cluster: &SimulatedCluster| {
             cluster
                 .members()
                 .leader_holder()
@@ -315,7 +321,8 @@ fn repeated_elections_leave_one_leader() {
     assert_eq!(leaders(&cluster), [leader(&cluster).unwrap()]);
     let victim = owner(&cluster, &bundle).unwrap();
     cluster.crash(&broker(&victim));
-    let healed = |cluster: &Cluster| owner(cluster, &bundle).is_some_and(|name| name != victim);
+    let healed =
+        |cluster: &SimulatedCluster| owner(cluster, &bundle).is_some_and(|name| name != victim);
     assert!(cluster.advance_until(seconds(120), healed).unwrap());
 }
 
@@ -330,7 +337,8 @@ fn takeover_obeys_the_override_limit() {
     let mut cluster = own(brokers, &owners);
     cluster.crash(&broker("c"));
     let dead = row(&cluster, &bundle(0, 100)).record;
-    let held_by_c = |cluster: &Cluster| cluster.table().held_by(dead.holder().unwrap()).count();
+    let held_by_c =
+        |cluster: &SimulatedCluster| cluster.table().held_by(dead.holder().unwrap()).count();
     let mut left = held_by_c(&cluster);
     let limit = cluster.now().after(seconds(200));
     while left > 0 && cluster.now() < limit {

@@ -6,12 +6,12 @@ use crate::scene::*;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, MergeConfig, Reported, Schedule};
 use deedbook::planner::{BundleLoad, Mode};
 use deedbook::protocol::{Action, Answer, Merge, Refused, Ticket};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 use deedbook::{BrokerLoad, BundleId, Fence, Origin, Strategy};
 use std::time::Duration;
 
-fn merge(cluster: &mut Cluster, bundle: BundleId, neighbour: BundleId) -> Ticket {
+fn merge(cluster: &mut SimulatedCluster, bundle: BundleId, neighbour: BundleId) -> Ticket {
     cluster.ask_merge(
         &broker("c"),
         Merge {
@@ -22,7 +22,7 @@ fn merge(cluster: &mut Cluster, bundle: BundleId, neighbour: BundleId) -> Ticket
     )
 }
 
-fn merging() -> (Cluster, Hooks, Ticket) {
+fn merging() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["a", "a"]);
     hooks.hold("prepare");
     let ticket = merge(&mut cluster, bundle(1, 2), bundle(0, 2));
@@ -101,7 +101,7 @@ fn split_can_be_merged_and_split_again() {
 fn invalid_merge_is_refused_with_the_reason() {
     let reason = |rules, other| {
         let (mut cluster, _) =
-            Hooks::cluster_with(Cluster::builder(1).rules(rules), &["a", "b", "a"]);
+            Hooks::cluster_with(SimulatedCluster::builder(1).rules(rules), &["a", "b", "a"]);
         let ticket = merge(&mut cluster, bundle(0, 3), bundle(other, 3));
         let Answer::Refused(reason) = wait(&mut cluster, ticket) else {
             panic!()

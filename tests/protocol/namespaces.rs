@@ -6,7 +6,7 @@ use deedbook::ids::Position;
 use deedbook::log::{AppendError, Doubt, Refusal};
 use deedbook::planner::InTurn;
 use deedbook::protocol::{Action, Answer, Refused, Request, Ticket};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::{Rejection, State};
 
 fn delete() -> Request {
@@ -17,7 +17,7 @@ fn delete() -> Request {
     }
 }
 
-fn is_gone(cluster: &Cluster) -> bool {
+fn is_gone(cluster: &SimulatedCluster) -> bool {
     cluster.table().facts().namespaces.is_empty() && cluster.table().row_count() == 0
 }
 
@@ -161,7 +161,7 @@ fn command_with_a_stale_namespace_version_is_refused() {
             found,
         })
     };
-    let version = |cluster: &Cluster| {
+    let version = |cluster: &SimulatedCluster| {
         let protocol = cluster.protocol(&broker("b")).unwrap();
         protocol.version_of(&namespace())
     };

@@ -5,7 +5,7 @@ use deedbook::channel::{AsyncHandler, HookError};
 use deedbook::ids::{BundleId, Fence};
 use deedbook::planner::Allowed;
 use deedbook::protocol::{Action, Answer, Config, Intervention, Request, Ticket};
-use deedbook::sim::{Builder, Cluster, HookFault, HookKind};
+use deedbook::sim::{Builder, HookFault, HookKind, SimulatedCluster};
 use deedbook::state::State;
 use std::time::Duration;
 
@@ -23,29 +23,29 @@ impl AsyncHandler for Cancellable {
     }
 }
 
-fn async_cluster(mut builder: Builder, names: &[&str]) -> Cluster {
+fn async_cluster(mut builder: Builder, names: &[&str]) -> SimulatedCluster {
     for name in names {
         builder = builder.handled_async_by(broker(name), || Cancellable);
     }
     cluster_with(builder, &[])
 }
 
-fn server(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
+fn server(cluster: &SimulatedCluster, bundle: &BundleId) -> Option<String> {
     let mut brokers = cluster.running_brokers();
     let server = brokers.find(|name| cluster.is_mine(name, bundle).is_some());
     server.map(ToString::to_string)
 }
 
-fn is_served_within(cluster: &mut Cluster, bundle: &BundleId, limit: u64) -> bool {
-    let is_served = |cluster: &Cluster| server(cluster, bundle).is_some();
+fn is_served_within(cluster: &mut SimulatedCluster, bundle: &BundleId, limit: u64) -> bool {
+    let is_served = |cluster: &SimulatedCluster| server(cluster, bundle).is_some();
     cluster.advance_until(seconds(limit), is_served).unwrap()
 }
 
-fn break_hook(cluster: &mut Cluster, name: &str, hook: HookKind, fault: HookFault) {
+fn break_hook(cluster: &mut SimulatedCluster, name: &str, hook: HookKind, fault: HookFault) {
     cluster.break_hooks(fault.in_hook(hook).on_broker(broker(name)));
 }
 
-fn drain(cluster: &mut Cluster, name: &str) -> Ticket {
+fn drain(cluster: &mut SimulatedCluster, name: &str) -> Ticket {
     let request = Request::Drain {
         broker: broker(name),
         expected: None,
@@ -65,7 +65,7 @@ fn allowing(primary: &[&str], secondary: &[&str]) -> Config {
 }
 
 /// Returns the leader, and the other one of `a` and `b`.
-fn leader_and_follower(cluster: &Cluster) -> (&'static str, &'static str) {
+fn leader_and_follower(cluster: &SimulatedCluster) -> (&'static str, &'static str) {
     match leader(cluster).as_deref() {
         Some("a") => ("a", "b"),
         _ => ("b", "a"),
@@ -137,9 +137,10 @@ fn bundle_returns_to_the_drained_broker_when_crashed_pods_get_new_names() {
     drain(&mut cluster, "old");
     for index in 0..8 {
         let (pod, next) = (format!("pod-{index}"), format!("pod-{}", index + 1));
-        let is_assigned =
-            |cluster: &Cluster| row(cluster, &bundle).record.destination() == Some(&broker(&pod));
-        let has_settled = |cluster: &Cluster| {
+        let is_assigned = |cluster: &SimulatedCluster| {
+            row(cluster, &bundle).record.destination() == Some(&broker(&pod))
+        };
+        let has_settled = |cluster: &SimulatedCluster| {
             is_assigned(cluster) || index > 0 && server(cluster, &bundle).is_some()
         };
         assert!(cluster.advance_until(seconds(600), has_settled).unwrap());
@@ -178,7 +179,7 @@ fn drain_has_a_trial_although_the_destination_has_an_old_member_list() {
 
 /// A cluster in which the drain of `a` has moved the only bundle to the returned broker. The last
 /// name is that of the third broker.
-fn after_a_drain() -> (Cluster, &'static str, &'static str) {
+fn after_a_drain() -> (SimulatedCluster, &'static str, &'static str) {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let drained = drain(&mut cluster, "a");
     assert_eq!(outcome(&mut cluster, drained), "done");
@@ -265,7 +266,7 @@ fn forced_unload_does_not_end_a_suspension() {
 }
 
 /// A cluster whose only bundle is splitting, and whose only allowed broker has died.
-fn with_an_orphaned_split() -> Cluster {
+fn with_an_orphaned_split() -> SimulatedCluster {
     let builder = seeded(1).config(allowing(&["a"], &[]));
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a"]);
     break_hook(&mut cluster, "a", HookKind::Split, HookFault::hangs());
@@ -285,7 +286,7 @@ fn namespace_with_a_split_without_a_holder_can_be_deleted() {
     assert_eq!(cluster.table().get(&bundle(0, 1)), None);
 }
 
-fn ask_deletion(cluster: &mut Cluster, name: &str) {
+fn ask_deletion(cluster: &mut SimulatedCluster, name: &str) {
     let request = Request::DeleteNamespace {
         namespace: namespace(),
         expected: None,
@@ -442,7 +443,7 @@ fn leader_that_reassigns_from_itself_does_not_cancel_its_release() {
 
 /// Under protocol version 1, `a` inherits a split whose `acquire` hangs. Returns whether it still
 /// has the same session after three timeouts.
-fn keeps_its_session_in_a_hung_split(cluster: Cluster) -> bool {
+fn keeps_its_session_in_a_hung_split(cluster: SimulatedCluster) -> bool {
     let (mut cluster, bundle) = (own(cluster, &["a", "a"]), bundle(0, 2));
     cluster.break_hooks(HookFault::hangs().for_keys_of(bundle.clone()));
     let cuts = halves(&bundle);
@@ -457,7 +458,7 @@ fn keeps_its_session_in_a_hung_split(cluster: Cluster) -> bool {
 
 #[test]
 fn hung_split_under_version_1_costs_the_session_only_if_it_cannot_be_cancelled() {
-    let builder = || Cluster::builder(1).rules(1);
+    let builder = || SimulatedCluster::builder(1).rules(1);
     let cancellable = async_cluster(builder(), &["a"]);
     assert!(keeps_its_session_in_a_hung_split(cancellable));
     let blocking = cluster_with(builder(), &["a"]);
@@ -473,7 +474,7 @@ fn place_succeeds_as_soon_as_a_new_broker_is_ready() {
         cluster.advance(seconds(1)).unwrap();
         let new = broker("new");
         cluster.add_broker(&new);
-        let is_ready = |cluster: &Cluster| {
+        let is_ready = |cluster: &SimulatedCluster| {
             let now = cluster.clock_of(&new).unwrap();
             cluster.protocol(&new).unwrap().is_ready(now)
         };

@@ -4,11 +4,11 @@ use crate::held_hooks::{HANDOVER_PAUSE, Hooks};
 use crate::scene::*;
 use deedbook::Origin;
 use deedbook::protocol::{Action, Request, Ticket};
-use deedbook::sim::{Cluster, Span};
+use deedbook::sim::{SimulatedCluster, Span};
 use std::time::Duration;
 
 /// b prepares the only bundle, which a owns; c has asked for that.
-fn preparing() -> (Cluster, Hooks, Ticket) {
+fn preparing() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
     let request = request(&bundle(0, 1), transfer("b"));
@@ -19,7 +19,7 @@ fn preparing() -> (Cluster, Hooks, Ticket) {
 }
 
 /// The command ends within the time, and a serves with the same fence all along.
-fn assert_owner_unchanged(cluster: &mut Cluster, ticket: Ticket, time: Duration) {
+fn assert_owner_unchanged(cluster: &mut SimulatedCluster, ticket: Ticket, time: Duration) {
     let whole = bundle(0, 1);
     let fence = row(cluster, &whole).fence;
     assert_eq!(unserved_during(cluster, time), Duration::ZERO);
@@ -89,7 +89,7 @@ fn takeover_follows_the_offer() {
 
 #[test]
 fn offer_survives_a_snapshot() {
-    let builder = Cluster::builder(1)
+    let builder = SimulatedCluster::builder(1)
         .rules(2)
         .compactions(Span::millis(100, 100));
     let (mut cluster, hooks) = Hooks::cluster_with(builder, &["a"]);
@@ -143,7 +143,7 @@ fn close_waits_for_prepares_as_long_as_possible() {
 }
 
 /// a prepares the halves of the only bundle.
-fn splitting() -> (Cluster, Hooks, Ticket) {
+fn splitting() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
     let parent = bundle(0, 1);

@@ -4,27 +4,27 @@ use super::scene::*;
 use deedbook::ids::BundleId;
 use deedbook::planner::Allowed;
 use deedbook::protocol::{Action, Answer, Refused, Request};
-use deedbook::sim::{Cluster, HookFault, HookKind};
+use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use deedbook::state::State;
 
-fn server(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
+fn server(cluster: &SimulatedCluster, bundle: &BundleId) -> Option<String> {
     let mut brokers = cluster.running_brokers();
     let server = brokers.find(|name| cluster.is_mine(name, bundle).is_some());
     server.map(ToString::to_string)
 }
 
-fn served(cluster: &Cluster, parts: u32) -> usize {
+fn served(cluster: &SimulatedCluster, parts: u32) -> usize {
     let bundles = (0..parts as usize).map(|index| bundle(index, parts));
     bundles
         .filter_map(|bundle| server(cluster, &bundle))
         .count()
 }
 
-fn break_acquire(cluster: &mut Cluster, name: &str, fault: HookFault) {
+fn break_acquire(cluster: &mut SimulatedCluster, name: &str, fault: HookFault) {
     cluster.break_hooks(fault.in_hook(HookKind::Acquire).on_broker(broker(name)));
 }
 
-fn drain(cluster: &mut Cluster, name: &str) -> deedbook::protocol::Ticket {
+fn drain(cluster: &mut SimulatedCluster, name: &str) -> deedbook::protocol::Ticket {
     let (broker, expected) = (broker(name), None);
     let request = Request::Drain {
         broker: broker.clone(),
@@ -232,7 +232,7 @@ fn leader_without_its_log_resigns_and_is_not_ready() {
     let victim = if stuck == "c" { 1 } else { 2 };
     cluster.cut_log(&broker(&stuck), seconds(3_600));
     cluster.crash(&broker(["a", "b", "c"][victim]));
-    let is_served = |cluster: &Cluster| server(cluster, &bundle(victim, 3)).is_some();
+    let is_served = |cluster: &SimulatedCluster| server(cluster, &bundle(victim, 3)).is_some();
     assert!(cluster.advance_until(seconds(150), is_served).unwrap());
     assert!(!cluster.is_ready(&broker(&stuck)));
     assert_ne!(leader(&cluster), Some(stuck));

@@ -2,11 +2,11 @@
 
 use super::scene::*;
 use deedbook::protocol::{Action, Answer};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 
 /// Of these brokers, the one that does not lead.
-fn follower(cluster: &Cluster, names: &[&'static str]) -> &'static str {
+fn follower(cluster: &SimulatedCluster, names: &[&'static str]) -> &'static str {
     let leads = leader(cluster).unwrap();
     names.iter().copied().rfind(|name| *name != leads).unwrap()
 }
@@ -25,7 +25,8 @@ fn hooks_run_once_after_a_jump_to_a_snapshot() {
     let before = hooks(&cluster, &bundle).len();
     // It is paused long enough to lose its session, and its bundles with it.
     cluster.pause(&broker(slow), seconds(120));
-    let taken = |cluster: &Cluster| owner(cluster, &bundle).is_some_and(|name| name != slow);
+    let taken =
+        |cluster: &SimulatedCluster| owner(cluster, &bundle).is_some_and(|name| name != slow);
     assert!(cluster.advance_until(seconds(110), taken).unwrap());
     for destination in [others[1], others[0], others[1]] {
         cluster.advance(seconds(2)).unwrap();

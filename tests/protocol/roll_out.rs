@@ -5,7 +5,7 @@ use crate::avoidance::drain_a;
 use crate::held_hooks::{HANDOVER_PAUSE, Hooks};
 use deedbook::balance::{ByCount, LeaderBalancer, MergeStep, Reported, RoundInput};
 use deedbook::protocol::Protocol;
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 
 pub(crate) struct Input<'a>(pub(crate) &'a Protocol, pub(crate) Vec<Reported>);
 
@@ -21,7 +21,7 @@ impl RoundInput for Input<'_> {
 
 /// Runs the loop once at the leader, with fresh reports. Returns the number of commands.
 pub(crate) fn round(
-    cluster: &mut Cluster,
+    cluster: &mut SimulatedCluster,
     balancer: &mut LeaderBalancer,
     mut reports: Vec<Reported>,
 ) -> usize {
@@ -46,7 +46,7 @@ pub(crate) fn round(
 }
 
 /// Runs the loop every second, and returns the number of moves.
-fn moves_within(cluster: &mut Cluster, balancer: &mut LeaderBalancer, time: u64) -> usize {
+fn moves_within(cluster: &mut SimulatedCluster, balancer: &mut LeaderBalancer, time: u64) -> usize {
     let second = |_| {
         cluster.advance(seconds(1)).unwrap();
         round(cluster, balancer, Vec::new())
@@ -54,7 +54,7 @@ fn moves_within(cluster: &mut Cluster, balancer: &mut LeaderBalancer, time: u64)
     (0..time).map(second).sum()
 }
 
-fn counts(cluster: &Cluster) -> [usize; 3] {
+fn counts(cluster: &SimulatedCluster) -> [usize; 3] {
     ["a", "b", "c"].map(|name| cluster.protocol(&broker(name)).unwrap().held().count())
 }
 
@@ -83,7 +83,7 @@ fn constant_churn_pauses_balancing_for_at_most_half_an_hour() {
     let (mut cluster, _) = Hooks::cluster(&["a"; 12]);
     let mut balancer = LeaderBalancer::from(ByCount::default());
     let pod = |number: usize| broker(&format!("pod-{number}"));
-    let replace = |cluster: &mut Cluster, number: usize| {
+    let replace = |cluster: &mut SimulatedCluster, number: usize| {
         cluster.close(&pod(number), seconds(5));
         cluster.advance(seconds(1)).unwrap();
         cluster.add_broker(&pod(number + 1));

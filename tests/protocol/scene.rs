@@ -5,7 +5,7 @@ use deedbook::ids::{
 };
 use deedbook::log::AppendResult;
 use deedbook::protocol::{Action, Answer, Config, Request, Ticket};
-use deedbook::sim::{Builder, Cluster, HookPlan, Outcome, Span};
+use deedbook::sim::{Builder, HookPlan, Outcome, SimulatedCluster, Span};
 use deedbook::state::{Body, Change, Entry, Record, Row, State};
 use std::time::Duration;
 
@@ -46,15 +46,15 @@ pub(crate) fn config() -> Config {
 
 /// A builder whose brokers announce the protocol version under test.
 pub(crate) fn seeded(seed: u64) -> Builder {
-    Cluster::builder(seed).rules(super::VERSION)
+    SimulatedCluster::builder(seed).rules(super::VERSION)
 }
 
 /// A cluster of these brokers, which are ready.
-pub(crate) fn cluster(brokers: &[&str]) -> Cluster {
+pub(crate) fn cluster(brokers: &[&str]) -> SimulatedCluster {
     cluster_with(seeded(1), brokers)
 }
 
-pub(crate) fn cluster_with(mut builder: Builder, brokers: &[&str]) -> Cluster {
+pub(crate) fn cluster_with(mut builder: Builder, brokers: &[&str]) -> SimulatedCluster {
     for name in brokers {
         builder = builder.broker(broker(name));
     }
@@ -64,11 +64,11 @@ pub(crate) fn cluster_with(mut builder: Builder, brokers: &[&str]) -> Cluster {
 }
 
 /// As [`cluster`], with the namespace in one bundle for each of `owners`, which owns it.
-pub(crate) fn owned_by(brokers: &[&str], owners: &[&str]) -> Cluster {
+pub(crate) fn owned_by(brokers: &[&str], owners: &[&str]) -> SimulatedCluster {
     own(cluster(brokers), owners)
 }
 
-pub(crate) fn own(mut cluster: Cluster, owners: &[&str]) -> Cluster {
+pub(crate) fn own(mut cluster: SimulatedCluster, owners: &[&str]) -> SimulatedCluster {
     let parts = u32::try_from(owners.len()).unwrap();
     create(&mut cluster, parts);
     for (index, owner) in owners.iter().enumerate() {
@@ -80,7 +80,7 @@ pub(crate) fn own(mut cluster: Cluster, owners: &[&str]) -> Cluster {
     cluster
 }
 
-pub(crate) fn create(cluster: &mut Cluster, parts: u32) {
+pub(crate) fn create(cluster: &mut SimulatedCluster, parts: u32) {
     let request = Request::CreateNamespace {
         namespace: namespace(),
         cuts: Cuts::even(KeyRange::FULL, parts),
@@ -120,11 +120,16 @@ pub(crate) fn request(bundle: &BundleId, action: Action) -> Request {
     }
 }
 
-pub(crate) fn ask(cluster: &mut Cluster, name: &str, bundle: &BundleId, action: Action) -> Ticket {
+pub(crate) fn ask(
+    cluster: &mut SimulatedCluster,
+    name: &str,
+    bundle: &BundleId,
+    action: Action,
+) -> Ticket {
     cluster.ask(&broker(name), request(bundle, action))
 }
 
-pub(crate) fn locate(cluster: &mut Cluster, name: &str, bundle: &BundleId) -> Ticket {
+pub(crate) fn locate(cluster: &mut SimulatedCluster, name: &str, bundle: &BundleId) -> Ticket {
     let request = Request::Locate {
         namespace: namespace(),
         key: bundle.range().lower(),
@@ -133,7 +138,7 @@ pub(crate) fn locate(cluster: &mut Cluster, name: &str, bundle: &BundleId) -> Ti
 }
 
 /// Waits for the answer.
-pub(crate) fn wait(cluster: &mut Cluster, ticket: Ticket) -> Answer {
+pub(crate) fn wait(cluster: &mut SimulatedCluster, ticket: Ticket) -> Answer {
     let limit = seconds(600);
     let ended = cluster.advance_until(limit, |cluster| cluster.outcome(ticket).is_some());
     assert!(ended.unwrap(), "an answer within {limit:?}");
@@ -143,13 +148,13 @@ pub(crate) fn wait(cluster: &mut Cluster, ticket: Ticket) -> Answer {
     }
 }
 
-pub(crate) fn answer(cluster: &mut Cluster, name: &str, request: Request) -> Answer {
+pub(crate) fn answer(cluster: &mut SimulatedCluster, name: &str, request: Request) -> Answer {
     let ticket = cluster.ask(&broker(name), request);
     wait(cluster, ticket)
 }
 
 pub(crate) fn change(
-    cluster: &mut Cluster,
+    cluster: &mut SimulatedCluster,
     name: &str,
     bundle: &BundleId,
     action: Action,
@@ -158,27 +163,27 @@ pub(crate) fn change(
     wait(cluster, ticket)
 }
 
-pub(crate) fn row(cluster: &Cluster, bundle: &BundleId) -> Row {
+pub(crate) fn row(cluster: &SimulatedCluster, bundle: &BundleId) -> Row {
     cluster.table().get(bundle).cloned().unwrap()
 }
 
-pub(crate) fn state(cluster: &Cluster, bundle: &BundleId) -> State {
+pub(crate) fn state(cluster: &SimulatedCluster, bundle: &BundleId) -> State {
     Row::state_of(cluster.table().get(bundle))
 }
 
 /// Whether the bundle is wanted, and waits for a broker.
-pub(crate) fn is_unassigned(cluster: &Cluster, bundle: &BundleId) -> bool {
+pub(crate) fn is_unassigned(cluster: &SimulatedCluster, bundle: &BundleId) -> bool {
     let destination = broker("deedbook-signals:unassigned");
     row(cluster, bundle).record == Record::Assigning { destination }
 }
 
-pub(crate) fn until_unassigned(cluster: &mut Cluster, limit: Duration, bundle: &BundleId) {
+pub(crate) fn until_unassigned(cluster: &mut SimulatedCluster, limit: Duration, bundle: &BundleId) {
     let came = cluster.advance_until(limit, |cluster| is_unassigned(cluster, bundle));
     assert!(came.unwrap(), "{:?}", row(cluster, bundle));
 }
 
 /// The broker that owns the bundle, according to the whole log.
-pub(crate) fn owner(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
+pub(crate) fn owner(cluster: &SimulatedCluster, bundle: &BundleId) -> Option<String> {
     match cluster.table().get(bundle)?.record {
         Record::Owned { ref owner } => Some(owner.broker.to_string()),
         _ => None,
@@ -186,21 +191,31 @@ pub(crate) fn owner(cluster: &Cluster, bundle: &BundleId) -> Option<String> {
 }
 
 /// Lets time pass until the bundle is in the state.
-pub(crate) fn until(cluster: &mut Cluster, limit: Duration, bundle: &BundleId, wanted: State) {
+pub(crate) fn until(
+    cluster: &mut SimulatedCluster,
+    limit: Duration,
+    bundle: &BundleId,
+    wanted: State,
+) {
     let came = cluster.advance_until(limit, |cluster| state(cluster, bundle) == wanted);
     let found = cluster.table().get(bundle);
     assert!(came.unwrap(), "{wanted} within {limit:?}, found {found:?}");
 }
 
-pub(crate) fn until_owned(cluster: &mut Cluster, limit: Duration, bundle: &BundleId, name: &str) {
-    let is_owned = |cluster: &Cluster| owner(cluster, bundle).as_deref() == Some(name);
+pub(crate) fn until_owned(
+    cluster: &mut SimulatedCluster,
+    limit: Duration,
+    bundle: &BundleId,
+    name: &str,
+) {
+    let is_owned = |cluster: &SimulatedCluster| owner(cluster, bundle).as_deref() == Some(name);
     let came = cluster.advance_until(limit, is_owned).unwrap();
     let found = cluster.table().get(bundle);
     assert!(came, "owned by {name} within {limit:?}, found {found:?}");
 }
 
 /// The lines of the trace that contain all of `parts`, without time.
-pub(crate) fn lines(cluster: &Cluster, parts: &[&str]) -> Vec<String> {
+pub(crate) fn lines(cluster: &SimulatedCluster, parts: &[&str]) -> Vec<String> {
     let all = cluster.trace().lines();
     let found = all.filter(|line| parts.iter().all(|part| line.contains(part)));
     let without_time = |line: &str| line.split_once(' ').unwrap().1.to_owned();
@@ -208,7 +223,7 @@ pub(crate) fn lines(cluster: &Cluster, parts: &[&str]) -> Vec<String> {
 }
 
 /// The hooks that ran for the bundle, in order: `broker acquire`, with the fence.
-pub(crate) fn hooks(cluster: &Cluster, bundle: &BundleId) -> Vec<(String, Fence)> {
+pub(crate) fn hooks(cluster: &SimulatedCluster, bundle: &BundleId) -> Vec<(String, Fence)> {
     let lines = lines(cluster, &["> hook", &format!(" {bundle} fence")]);
     let parse = |line: &String| {
         let words: Vec<&str> = line.split(' ').collect();
@@ -222,7 +237,7 @@ pub(crate) fn hooks(cluster: &Cluster, bundle: &BundleId) -> Vec<(String, Fence)
     lines.iter().map(parse).collect()
 }
 
-pub(crate) fn slow_hooks(cluster: &mut Cluster, name: &str, millis: u64) {
+pub(crate) fn slow_hooks(cluster: &mut SimulatedCluster, name: &str, millis: u64) {
     let plan = HookPlan {
         takes: Span::millis(millis, millis),
         failing_per_mille: 0,
@@ -231,7 +246,7 @@ pub(crate) fn slow_hooks(cluster: &mut Cluster, name: &str, millis: u64) {
 }
 
 /// The leader, according to the log.
-pub(crate) fn leader(cluster: &Cluster) -> Option<String> {
+pub(crate) fn leader(cluster: &SimulatedCluster) -> Option<String> {
     let (_, holder) = cluster.members().leader_holder()?;
     Some(holder.broker.to_string())
 }
@@ -242,7 +257,7 @@ pub(crate) fn holder(name: &str, session: u64) -> Holder {
 
 /// Appends a change in the name of a broker outside the cluster.
 pub(crate) fn write(
-    cluster: &mut Cluster,
+    cluster: &mut SimulatedCluster,
     author: Holder,
     epoch: Option<Epoch>,
     bundle: &BundleId,
@@ -263,8 +278,8 @@ pub(crate) fn write(
 }
 
 /// Advances time, and returns for how long no broker served the first key of the namespace.
-pub(crate) fn unserved_during(cluster: &mut Cluster, time: Duration) -> Duration {
-    let is_served = |cluster: &Cluster| {
+pub(crate) fn unserved_during(cluster: &mut SimulatedCluster, time: Duration) -> Duration {
+    let is_served = |cluster: &SimulatedCluster| {
         let holding = cluster.table().rows().map(|(bundle, _)| bundle);
         holding
             .filter(|bundle| bundle.range().contains(0))
@@ -275,7 +290,7 @@ pub(crate) fn unserved_during(cluster: &mut Cluster, time: Duration) -> Duration
             })
     };
     let (mut sum, mut last) = (Duration::ZERO, (cluster.now(), is_served(cluster)));
-    let watch = |cluster: &Cluster| {
+    let watch = |cluster: &SimulatedCluster| {
         if let (since, false) = last {
             sum += cluster.now().since(since);
         }
@@ -287,6 +302,6 @@ pub(crate) fn unserved_during(cluster: &mut Cluster, time: Duration) -> Duration
 }
 
 /// Waits for the answer, and returns its outcome label.
-pub(crate) fn outcome(cluster: &mut Cluster, ticket: Ticket) -> &'static str {
+pub(crate) fn outcome(cluster: &mut SimulatedCluster, ticket: Ticket) -> &'static str {
     wait(cluster, ticket).outcome()
 }

@@ -64,7 +64,7 @@ fn restarted_broker_reclaims_after_the_delay_with_a_new_fence() {
     let before = row(&cluster, &bundle);
     cluster.restart(&broker("a"));
     let restarted = cluster.now();
-    let changed = |cluster: &deedbook::sim::Cluster| row(cluster, &bundle) != before;
+    let changed = |cluster: &deedbook::sim::SimulatedCluster| row(cluster, &bundle) != before;
     let mut served_early = false;
     assert!(
         cluster
@@ -114,7 +114,8 @@ fn replaced_process_does_not_serve() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
     let bundle = bundle(0, 1);
     cluster.pause(&broker("b"), seconds(40));
-    let taken = |cluster: &deedbook::sim::Cluster| owner(cluster, &bundle).as_deref() == Some("a");
+    let taken =
+        |cluster: &deedbook::sim::SimulatedCluster| owner(cluster, &bundle).as_deref() == Some("a");
     assert!(cluster.advance_until(seconds(39), taken).unwrap());
     cluster.advance(seconds(40)).unwrap();
     assert_eq!(cluster.is_mine(&broker("b"), &bundle), None);
@@ -139,7 +140,7 @@ fn two_processes_of_one_name_do_not_keep_replacing_each_other() {
     assert!(cluster.is_mine(&broker("b"), &bundle).is_some());
     // The newer process dies, and the one that waited begins a session.
     cluster.crash(&broker("b"));
-    let next = |cluster: &deedbook::sim::Cluster| {
+    let next = |cluster: &deedbook::sim::SimulatedCluster| {
         let now = cluster.members().session_of(&broker("b"));
         now.is_some() && now > session
     };

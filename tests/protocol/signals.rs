@@ -5,12 +5,12 @@ use deedbook::balance::{LeaderBalancer, Reported, RoundInput};
 use deedbook::ids::Namespace;
 use deedbook::planner::Strategy;
 use deedbook::protocol::{Answer, Protocol, Request, signals};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::testing::{HookFault, HookKind};
 use std::time::Duration;
 
 /// What a round reads at one broker, without any load.
-struct At<'a>(&'a Cluster, &'a str);
+struct At<'a>(&'a SimulatedCluster, &'a str);
 
 impl RoundInput for At<'_> {
     fn read<T>(&self, read: impl FnOnce(&Protocol) -> T) -> T {
@@ -22,7 +22,7 @@ impl RoundInput for At<'_> {
     }
 }
 
-fn done(cluster: &mut Cluster, request: Request) {
+fn done(cluster: &mut SimulatedCluster, request: Request) {
     let answer = answer(cluster, "b", request);
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
     // Let all other brokers read it.
@@ -50,7 +50,7 @@ fn no_leader_balances_while_balancing_is_off() {
     let leader = leader(&cluster).unwrap();
     let mut balancer = LeaderBalancer::from(Strategy::Avg);
     let interval = balancer.schedule().interval;
-    let mut plans = |cluster: &mut Cluster| {
+    let mut plans = |cluster: &mut SimulatedCluster| {
         cluster.advance(interval).unwrap();
         balancer.run(cluster.now(), &At(cluster, &leader)).is_some()
     };
@@ -69,7 +69,7 @@ fn drain(name: &str) -> Request {
 }
 
 /// Ends the drain of a broker, as the command does.
-fn undrain(cluster: &mut Cluster, name: &str) {
+fn undrain(cluster: &mut SimulatedCluster, name: &str) {
     let signal = signals::end_of_drain(&broker(name)).unwrap();
     done(cluster, create(&signal));
     done(cluster, delete(&signal));
@@ -100,7 +100,7 @@ fn broker_that_has_just_started_knows_of_an_earlier_undrain() {
         // Its first member list arrives before it has read the log.
         cluster.add_broker(&broker("c"));
         cluster.slow_tail(&broker("c"), seconds(1));
-        let is_ready = |cluster: &Cluster| cluster.is_ready(&broker("c"));
+        let is_ready = |cluster: &SimulatedCluster| cluster.is_ready(&broker("c"));
         assert!(cluster.advance_until(seconds(30), is_ready).unwrap());
         let protocol = cluster.protocol(&broker("c")).unwrap();
         assert!(protocol.is_destination(&broker("a")));
@@ -111,9 +111,10 @@ fn broker_that_has_just_started_knows_of_an_earlier_undrain() {
 
 #[test]
 fn undrain_keeps_the_session_and_cancels_the_remaining_handovers() {
-    let builder = Cluster::builder(1).rules(2);
+    let builder = SimulatedCluster::builder(1).rules(2);
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a", "a"]);
-    let fences = |cluster: &Cluster| [0, 1].map(|i| cluster.is_mine(&broker("a"), &bundle(i, 2)));
+    let fences =
+        |cluster: &SimulatedCluster| [0, 1].map(|i| cluster.is_mine(&broker("a"), &bundle(i, 2)));
     let (before, session) = (fences(&cluster), cluster.members().session_of(&broker("a")));
     cluster.break_hooks(HookFault::takes(seconds(30)).in_hook(HookKind::Prepare));
     let drained = cluster.ask(&broker("b"), drain("a"));

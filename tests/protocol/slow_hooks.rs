@@ -4,11 +4,11 @@ use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::clock::Tick;
 use deedbook::protocol::{Action, Answer, Merge, Ticket};
-use deedbook::sim::{Cluster, Outcome};
+use deedbook::sim::{Outcome, SimulatedCluster};
 use deedbook::state::State;
 use std::time::Duration;
 
-fn overdue(cluster: &Cluster, name: &str) -> Vec<&'static str> {
+fn overdue(cluster: &SimulatedCluster, name: &str) -> Vec<&'static str> {
     let hooks = cluster
         .protocol(&broker(name))
         .unwrap()
@@ -25,7 +25,7 @@ fn hung_hook_affects_only_its_bundle() {
         .flat_map(|rules| cases.map(|case| (rules, case)))
     {
         let (mut cluster, hooks) =
-            Hooks::cluster_with(Cluster::builder(1).rules(rules), &["a", from]);
+            Hooks::cluster_with(SimulatedCluster::builder(1).rules(rules), &["a", from]);
         let members = cluster.members().clone();
         hooks.hold(call);
         ask(&mut cluster, "c", &bundle(1, 2), transfer(to));
@@ -82,7 +82,7 @@ fn split_with_a_hung_hook_is_cancelled() {
 /// Under protocol version 1 only the leader can take a splitting bundle, from a dead session.
 #[test]
 fn uncancellable_split_ends_one_session() {
-    let (mut cluster, hooks) = Hooks::cluster_with(Cluster::builder(1), &["b"]);
+    let (mut cluster, hooks) = Hooks::cluster_with(SimulatedCluster::builder(1), &["b"]);
     hooks.hold("a acquire");
     let whole = bundle(0, 1);
     change(&mut cluster, "c", &whole, transfer("a"));
@@ -103,7 +103,7 @@ fn uncancellable_split_ends_one_session() {
     assert_eq!(state(&cluster, &whole), State::Deleted);
 }
 
-fn is_done(cluster: &Cluster, ticket: Ticket) -> bool {
+fn is_done(cluster: &SimulatedCluster, ticket: Ticket) -> bool {
     matches!(
         cluster.outcome(ticket),
         Some(Outcome::Answered(Answer::Done { .. }))
@@ -111,7 +111,7 @@ fn is_done(cluster: &Cluster, ticket: Ticket) -> bool {
 }
 
 /// `c` asks for a transfer to `a`, which confirms it while its `acquire` is still running.
-fn confirmed_early() -> (Cluster, Hooks, Ticket) {
+fn confirmed_early() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["b"]);
     hooks.hold("a acquire");
     let ticket = ask(&mut cluster, "c", &bundle(0, 1), transfer("a"));
@@ -205,14 +205,15 @@ fn child_can_be_transferred_once_the_split_is_read() {
     let (mut cluster, _hooks) = Hooks::cluster(&["a"]);
     let (cuts, child) = (halves(&bundle(0, 1)), bundle(0, 2));
     let split = ask(&mut cluster, "c", &bundle(0, 1), Action::Split { cuts });
-    let read_by_b = |cluster: &Cluster| cluster.protocol(&broker("b")).unwrap().table().clone();
-    let has_read = |cluster: &Cluster| read_by_b(cluster).get(&child).is_some();
+    let read_by_b =
+        |cluster: &SimulatedCluster| cluster.protocol(&broker("b")).unwrap().table().clone();
+    let has_read = |cluster: &SimulatedCluster| read_by_b(cluster).get(&child).is_some();
     assert!(cluster.advance_until(seconds(1), has_read).unwrap());
     cluster.cut_log(&broker("b"), seconds(2));
     let Answer::Done { position, .. } = wait(&mut cluster, split) else {
         panic!("the split has failed");
     };
-    let is_refreshed = |cluster: &Cluster| read_by_b(cluster).next() > position;
+    let is_refreshed = |cluster: &SimulatedCluster| read_by_b(cluster).next() > position;
     assert!(cluster.advance_until(seconds(5), is_refreshed).unwrap());
     let answer = change(&mut cluster, "b", &child, transfer("b"));
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");

@@ -3,7 +3,7 @@
 use super::scene::*;
 use deedbook::ids::{BundleId, Fence};
 use deedbook::protocol::{Action, Answer};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 use std::time::Duration;
 
@@ -148,7 +148,7 @@ fn only_old_tombstones_are_removed() {
 }
 
 /// A cluster with one tombstone that expires in 120 s, and the bundle of that tombstone.
-fn with_tombstone(retry_interval: Duration) -> (Cluster, BundleId) {
+fn with_tombstone(retry_interval: Duration) -> (SimulatedCluster, BundleId) {
     let mut config = config();
     (config.tombstone_delay, config.retry_interval) = (seconds(120), retry_interval);
     let mut cluster = own(cluster_with(seeded(1).config(config), &["a"]), &["a"]);

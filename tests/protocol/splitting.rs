@@ -13,12 +13,12 @@ use deedbook::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Constraints, Mode, Strategy, Traffic,
 };
 use deedbook::protocol::{Action, Answer, Refused, Request};
-use deedbook::sim::{Cluster, Outcome};
+use deedbook::sim::{Outcome, SimulatedCluster};
 use deedbook::state::State;
 use std::collections::BTreeMap;
 
 /// What each owner would report if each of its bundles had this message rate, and ten topics.
-fn load(cluster: &Cluster, rate: f64) -> ClusterLoad {
+fn load(cluster: &SimulatedCluster, rate: f64) -> ClusterLoad {
     let bundle_load = BundleLoad {
         short_term: Traffic {
             message_rate_in: rate,
@@ -45,12 +45,12 @@ fn splitter(hits: u32) -> Splitter {
     .unwrap()
 }
 
-fn round(splitter: &mut Splitter, cluster: &Cluster, rate: f64) -> SplitPlan {
+fn round(splitter: &mut Splitter, cluster: &SimulatedCluster, rate: f64) -> SplitPlan {
     splitter.round(cluster.table(), load(cluster, rate), Topics::new())
 }
 
 /// Runs what is due through the protocol of `a`, and returns how each ended.
-fn execute(splitter: &mut Splitter, cluster: &mut Cluster) -> Vec<SplitReport> {
+fn execute(splitter: &mut Splitter, cluster: &mut SimulatedCluster) -> Vec<SplitReport> {
     let due = splitter.due();
     let asked: Vec<_> = due
         .iter()
@@ -260,7 +260,7 @@ fn recreated_namespace_can_be_split_again() {
     }
 }
 
-fn answer_of(cluster: &mut Cluster, request: Request) -> Answer {
+fn answer_of(cluster: &mut SimulatedCluster, request: Request) -> Answer {
     answer(cluster, "a", request)
 }
 
@@ -287,7 +287,7 @@ fn leader_splits_in_its_rounds() {
         ..BrokerLoad::default()
     };
     reported.brokers.insert(broker("b"), idle);
-    let reports = |load: &ClusterLoad, cluster: &Cluster| -> Vec<Reported> {
+    let reports = |load: &ClusterLoad, cluster: &SimulatedCluster| -> Vec<Reported> {
         let brokers = load.brokers.clone().into_iter();
         brokers
             .map(|(broker, load)| Reported {

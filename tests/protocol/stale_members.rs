@@ -3,11 +3,11 @@
 use super::scene::*;
 use deedbook::ids::Namespace;
 use deedbook::protocol::{Answer, Request, signals};
-use deedbook::sim::{Cluster, Delays, HookFault, HookKind, Span};
+use deedbook::sim::{Delays, HookFault, HookKind, SimulatedCluster, Span};
 use deedbook::state::State;
 
 #[track_caller]
-fn done(cluster: &mut Cluster, name: &str, request: Request) {
+fn done(cluster: &mut SimulatedCluster, name: &str, request: Request) {
     let answer = answer(cluster, name, request);
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
 }
@@ -38,17 +38,17 @@ fn clear(namespace: Namespace) -> Request {
     }
 }
 
-fn is_destination(cluster: &Cluster, observer: &str, name: &str) -> bool {
+fn is_destination(cluster: &SimulatedCluster, observer: &str, name: &str) -> bool {
     let protocol = cluster.protocol(&broker(observer)).unwrap();
     protocol.is_destination(&broker(name))
 }
 
-fn until_ready(cluster: &mut Cluster, name: &str) {
-    let is_ready = |cluster: &Cluster| cluster.is_ready(&broker(name));
+fn until_ready(cluster: &mut SimulatedCluster, name: &str) {
+    let is_ready = |cluster: &SimulatedCluster| cluster.is_ready(&broker(name));
     assert!(cluster.advance_until(seconds(30), is_ready).unwrap());
 }
 
-fn break_acquire(cluster: &mut Cluster, name: &str, fault: HookFault) {
+fn break_acquire(cluster: &mut SimulatedCluster, name: &str, fault: HookFault) {
     cluster.break_hooks(fault.in_hook(HookKind::Acquire).on_broker(broker(name)));
 }
 

@@ -6,12 +6,12 @@ use crate::scene::*;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
 use deedbook::planner::{AvoidReason, Mode, Strategy};
 use deedbook::protocol::{self, Ticket};
-use deedbook::sim::{Cluster, HookFault, HookKind, Outcome};
+use deedbook::sim::{HookFault, HookKind, Outcome, SimulatedCluster};
 use deedbook::{BrokerId, BundleId};
 
 /// A cluster in which no prepare has run yet, balanced by count without waiting for the moves.
 struct Scene {
-    cluster: Cluster,
+    cluster: SimulatedCluster,
     balancer: LeaderBalancer,
     asked: Vec<(Ticket, BundleId)>,
     /// The most offers that the table has had at once.
@@ -30,7 +30,7 @@ impl Scene {
             .iter()
             .zip(counts)
             .flat_map(|(name, n)| vec![*name; *n]);
-        let cluster = cluster_with(Cluster::builder(1).rules(2).config(config), names);
+        let cluster = cluster_with(SimulatedCluster::builder(1).rules(2).config(config), names);
         let shedder = Strategy::Count.settings(Mode::Safe).build().unwrap();
         Self {
             cluster: own(cluster, &owners.collect::<Vec<_>>()),
@@ -57,7 +57,7 @@ impl Scene {
                 let ticket = cluster.ask(&leader, command.request());
                 self.asked.push((ticket, command.bundle().clone()));
             }
-            let watch = |cluster: &Cluster| {
+            let watch = |cluster: &SimulatedCluster| {
                 self.offers_max = self.offers_max.max(cluster.table().offers().count());
                 false
             };
@@ -100,7 +100,7 @@ impl Scene {
     }
 }
 
-fn hang(cluster: &mut Cluster, names: &[&str]) {
+fn hang(cluster: &mut SimulatedCluster, names: &[&str]) {
     for name in names {
         let fault = HookFault::hangs().in_hook(HookKind::Prepare);
         cluster.break_hooks(fault.on_broker(broker(name)));

@@ -3,7 +3,7 @@
 use super::scene::*;
 use deedbook::ids::{BundleId, KeyRange, Namespace, Position};
 use deedbook::protocol::{Action, Answer, Request};
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use deedbook::state::{Record, Row, State};
 
 fn system() -> BundleId {
@@ -11,7 +11,7 @@ fn system() -> BundleId {
 }
 
 /// Creates the system namespace, and assigns its bundle to `name`.
-fn own_system(cluster: &mut Cluster, name: &str) {
+fn own_system(cluster: &mut SimulatedCluster, name: &str) {
     let create = Request::CreateNamespace {
         namespace: system().namespace().clone(),
         cuts: None,
@@ -23,8 +23,12 @@ fn own_system(cluster: &mut Cluster, name: &str) {
 }
 
 /// When each bundle left its owner: the version of the first row that names another broker.
-fn versions_when_left(cluster: &mut Cluster, from: &str, bundles: &[BundleId]) -> Vec<Position> {
-    let has_left = |cluster: &Cluster, bundle: &BundleId| {
+fn versions_when_left(
+    cluster: &mut SimulatedCluster,
+    from: &str,
+    bundles: &[BundleId],
+) -> Vec<Position> {
+    let has_left = |cluster: &SimulatedCluster, bundle: &BundleId| {
         let holder = cluster
             .table()
             .get(bundle)
@@ -93,6 +97,6 @@ fn system_bundle_is_checked_again_before_its_takeover() {
     }
 }
 
-fn owner_of(cluster: &Cluster, index: usize) -> String {
+fn owner_of(cluster: &SimulatedCluster, index: usize) -> String {
     owner(cluster, &bundle(index, 25)).unwrap()
 }

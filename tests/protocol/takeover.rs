@@ -2,11 +2,11 @@
 
 use super::scene::*;
 use deedbook::protocol::Config;
-use deedbook::sim::Cluster;
+use deedbook::sim::SimulatedCluster;
 use std::time::Duration;
 
 /// The two brokers that do not lead.
-fn followers(cluster: &Cluster) -> [&'static str; 2] {
+fn followers(cluster: &SimulatedCluster) -> [&'static str; 2] {
     let leads = leader(cluster).unwrap();
     let mut others = ["a", "b", "c"].into_iter().filter(|name| *name != leads);
     [others.next().unwrap(), others.next().unwrap()]
@@ -23,13 +23,13 @@ fn leader_without_a_valid_lease_leaves_cleanup_to_its_successor() {
     let bundle = bundle(index.unwrap(), 3);
     cluster.cut_registry(&broker(&first), seconds(300));
     cluster.crash(&broker(dies));
-    let next = |cluster: &Cluster| leader(cluster).is_some_and(|name| name != first);
+    let next = |cluster: &SimulatedCluster| leader(cluster).is_some_and(|name| name != first);
     assert!(cluster.advance_until(seconds(60), next).unwrap());
     assert_eq!(owner(&cluster, &bundle).as_deref(), Some(dies));
     assert!(!cluster.is_ready(&broker(&first)), "it is not ready");
 
     let next = leader(&cluster).unwrap();
-    let waits = |cluster: &Cluster| {
+    let waits = |cluster: &SimulatedCluster| {
         let waits = cluster.protocol(&broker(&next)).unwrap().waits();
         waits
             .into_iter()
@@ -87,11 +87,11 @@ fn takeover_never_overlaps_the_former_owner_within_the_drift_bound() {
         cluster.cut_log(&broker("b"), seconds(300));
         cluster.replace(&broker("b"), Duration::from_millis(1));
         // The leader or the new process takes it: their delays end at about the same time.
-        let serves = |cluster: &Cluster, name| {
+        let serves = |cluster: &SimulatedCluster, name| {
             let fence = cluster.is_mine(&broker(name), &bundle);
             fence.is_some_and(|fence| fence > before)
         };
-        let taken = |cluster: &Cluster| serves(cluster, "a") || serves(cluster, "b");
+        let taken = |cluster: &SimulatedCluster| serves(cluster, "a") || serves(cluster, "b");
         assert!(
             cluster.advance_until(seconds(60), taken).unwrap(),
             "seed {seed}"
@@ -128,7 +128,8 @@ fn partitioned_owner_stops_in_time_however_its_session_ends() {
             cluster.end_session(&broker("b"));
         }
         // Some of its renewals still arrive.
-        let is_taken = |cluster: &Cluster| cluster.is_mine(&broker("a"), &bundle(0, 1)).is_some();
+        let is_taken =
+            |cluster: &SimulatedCluster| cluster.is_mine(&broker("a"), &bundle(0, 1)).is_some();
         assert!(
             cluster.advance_until(seconds(250), is_taken).unwrap(),
             "seed {seed}"

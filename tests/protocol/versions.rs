@@ -2,10 +2,10 @@
 
 use crate::scene::*;
 use deedbook::ids::Epoch;
-use deedbook::sim::{Cluster, Span, Workload};
+use deedbook::sim::{SimulatedCluster, Span, Workload};
 use deedbook::table::Error;
 
-fn rules(cluster: &Cluster) -> u32 {
+fn rules(cluster: &SimulatedCluster) -> u32 {
     cluster.table().facts().rules_version
 }
 
@@ -16,7 +16,7 @@ fn version_is_raised_after_the_last_older_broker_leaves() {
             closing_per_mille: 0,
             ..Workload::new(2)
         };
-        let builder = Cluster::builder(seed)
+        let builder = SimulatedCluster::builder(seed)
             .workload(workload)
             .compactions(Span::millis(100, 9_000));
         // One is upgraded at once, the next after 20 s, the last after 40 s.
@@ -31,7 +31,7 @@ fn version_is_raised_after_the_last_older_broker_leaves() {
             "seed {seed}"
         );
         assert!(cluster.now().nanos() >= 40_000_000_000, "seed {seed}");
-        let offers = |cluster: &Cluster| cluster.table().offers().next().is_some();
+        let offers = |cluster: &SimulatedCluster| cluster.table().offers().next().is_some();
         assert!(
             cluster.advance_until(seconds(60), offers).unwrap(),
             "seed {seed}"
@@ -42,7 +42,7 @@ fn version_is_raised_after_the_last_older_broker_leaves() {
 
 #[test]
 fn older_broker_stops_after_the_version_is_raised() {
-    let builder = Cluster::builder(1).upgrade(Span::millis(1_000_000, 1_000_000));
+    let builder = SimulatedCluster::builder(1).upgrade(Span::millis(1_000_000, 1_000_000));
     let mut cluster = cluster_with(builder, &["a", "b"]);
     let is_a = !lines(&cluster, &["upgrades a"]).is_empty();
     let [newer, older] = if is_a { ["a", "b"] } else { ["b", "a"] }.map(broker);
@@ -70,12 +70,12 @@ fn older_broker_stops_after_the_version_is_raised() {
 #[test]
 fn commands_that_wait_for_the_new_version_request_no_member_lists() {
     let a = broker("a");
-    let mut cluster = Cluster::builder(1)
+    let mut cluster = SimulatedCluster::builder(1)
         .rules(2)
         .broker(a.clone())
         .build()
         .unwrap();
-    let leads = |cluster: &Cluster| cluster.table().facts().epoch > Epoch::default();
+    let leads = |cluster: &SimulatedCluster| cluster.table().facts().epoch > Epoch::default();
     assert!(cluster.advance_until(seconds(5), leads).unwrap());
     cluster.cut_log(&a, seconds(30));
     cluster.advance(seconds(1)).unwrap();
