@@ -6,7 +6,7 @@
 //! the room moves, and it connects again.
 
 use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError, KeyRange};
-use deedbook::{Namespace, Route, ids::key_of};
+use deedbook::{Namespace, Origin, Route, ids::key_of};
 use deedbook_etcd::{EtcdCluster, Options};
 use parking_lot::Mutex;
 use std::{collections::HashMap, env, error::Error, sync::Arc, time::Duration};
@@ -54,6 +54,17 @@ struct Open;
 
 impl AsyncHandler for Open {
     type Value = Rooms;
+
+    // Runs while the current owner still serves.
+    async fn prepare(&self, _: &BundleId, _: &Origin) -> Result<Option<Rooms>, HookError> {
+        Ok(Some(Rooms::default())) // a real service loads them
+    }
+
+    async fn activate(&self, rooms: Rooms, _: &BundleId, _: Fence) -> Result<Rooms, HookError> {
+        Ok(rooms) // a real service claims the fence, and reads what has changed since
+    }
+
+    // For bundles that are free, or whose owner is dead.
     async fn acquire(&self, _: &BundleId, _: Fence) -> Result<Rooms, HookError> {
         Ok(Rooms::default()) // a real service claims the fence, and loads them
     }
