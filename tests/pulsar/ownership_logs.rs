@@ -115,7 +115,7 @@ fn check_imported(audit: &Audit, table: &Table) {
 proptest! {
     #![proptest_config(ProptestConfig {
         cases: case_count(500),
-        failure_persistence: Some(Box::new(FileFailurePersistence::Off)),
+        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("regressions"))),
         ..ProptestConfig::default()
     })]
 

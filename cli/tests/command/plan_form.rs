@@ -2,6 +2,7 @@
 
 use crate::keys::{documented, keys};
 use crate::{MESSY, SAMPLES, deedbook, plan, root, sample};
+use deedbook::planner::Strategy;
 use serde_json::Value;
 use snapbox::file;
 use std::collections::BTreeSet;
@@ -53,7 +54,7 @@ fn json_keys_match_the_manual() {
     };
     for name in SAMPLES {
         add(name, &[]);
-        for strategy in deedbook::planner::Strategy::ALL {
+        for strategy in Strategy::all().chain([Strategy::Count]) {
             add(name, &["--strategy", strategy.name()]);
         }
         add(name, &["--strategy", "overload", "--mode", "reference"]);
