@@ -60,12 +60,18 @@ fn owned_record_names_a_broker() {
     }
 }
 
-/// The manual's transition tables match the code.
+/// The manual has the table of the system topic, and says how that of the metadata store differs.
 #[test]
 fn documented_tables_match_the_code() {
     let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/pulsar.md");
-    for rules in [PULSAR_SYSTEM_TOPIC, PULSAR_METADATA_STORE] {
-        let table = rules.to_markdown();
-        assert!(page.contains(&table), "{} is to be:\n{table}", rules.name);
-    }
+    let table = PULSAR_SYSTEM_TOPIC.to_markdown();
+    assert!(page.contains(&table), "the table is to be:\n{table}");
+
+    let is_topic_only = |row: &str| {
+        row.starts_with("| Free | Init |")
+            || row.starts_with("| Init |") && !row.starts_with("| Init | Assigning |")
+    };
+    let shared = table.lines().filter(|row| !is_topic_only(row));
+    let store = PULSAR_METADATA_STORE.to_markdown();
+    assert_eq!(Vec::from_iter(store.lines()), Vec::from_iter(shared));
 }
