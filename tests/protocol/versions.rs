@@ -41,6 +41,27 @@ fn version_is_raised_after_the_last_older_broker_leaves() {
 }
 
 #[test]
+fn newer_leader_keeps_the_version_while_an_older_broker_is_a_member() {
+    let names = ["a", "b", "c"];
+    let builder = SimulatedCluster::builder(1).upgrade(Span::millis(1_000_000, 1_000_000));
+    let mut cluster = cluster_with(builder, &names);
+    let is_upgraded = |name: &&str| !lines(&cluster, &[&format!("upgrades {name}")]).is_empty();
+    let (newer, older): (Vec<_>, Vec<_>) = names.into_iter().partition(is_upgraded);
+    let [newer] = newer.try_into().unwrap();
+    cluster.restart(&broker(newer));
+    cluster.advance(seconds(30)).unwrap();
+    // Only the newer broker can campaign, and the sessions of the others outlast the outage.
+    let former = broker(&leader(&cluster).unwrap());
+    for name in older {
+        cluster.cut_registry(&broker(name), config().session_ttl / 2);
+    }
+    cluster.end_session(&former);
+    cluster.advance(config().monitor_interval * 2).unwrap();
+    assert_eq!(leader(&cluster).as_deref(), Some(newer));
+    assert_eq!(rules(&cluster), 1);
+}
+
+#[test]
 fn older_broker_stops_after_the_version_is_raised() {
     let builder = SimulatedCluster::builder(1).upgrade(Span::millis(1_000_000, 1_000_000));
     let mut cluster = cluster_with(builder, &["a", "b"]);
