@@ -1,4 +1,5 @@
-//! The broker as a program of release 0.1.0. Only `scripts/upgrade` builds this file.
+//! The broker as a program of release 0.1.0. Only `scripts/upgrade` builds this file, in a copy of
+//! that release.
 #![allow(dead_code, reason = "the test runs the storage")]
 
 mod broker;
