@@ -64,6 +64,8 @@ fn json_keys_match_the_manual() {
         add(name, &drained);
         add(name, &drained[..2]);
     }
+    // The manual describes these in the row of `findings`; some are names of brokers.
+    found.retain(|key| !key.starts_with("findings."));
     assert_eq!(found, documented("plan"));
 }
 
