@@ -50,7 +50,7 @@ fn newer_leader_keeps_the_version_while_an_older_broker_is_a_member() {
     let [newer] = newer.try_into().unwrap();
     cluster.restart(&broker(newer));
     cluster.advance(seconds(30)).unwrap();
-    // Only the newer broker can campaign, and the sessions of the others outlast the outage.
+    // Only the newer broker can campaign. The outage is too short to end a session.
     let former = broker(&leader(&cluster).unwrap());
     for name in older {
         cluster.cut_registry(&broker(name), config().session_ttl / 2);

@@ -64,9 +64,18 @@ fn json_keys_match_the_manual() {
         add(name, &drained);
         add(name, &drained[..2]);
     }
-    // The manual describes these in the row of `findings`; some are names of brokers.
-    found.retain(|key| !key.starts_with("findings."));
-    assert_eq!(found, documented("plan"));
+    let (findings, others): (BTreeSet<_>, BTreeSet<_>) =
+        (found.into_iter()).partition(|key| key.starts_with("findings."));
+    assert_eq!(others, documented("plan"));
+
+    // One row names the keys inside `findings`. Those inside `scores` are brokers and metrics.
+    let manual = fs::read_to_string(root().join("docs/json.md")).unwrap();
+    let (_, rest) = manual.split_once("| `findings` |").unwrap();
+    let row = rest.lines().next().unwrap();
+    let named = BTreeSet::from_iter(row.split('`').skip(1).step_by(2));
+    let fixed = (findings.iter()).filter(|key| !key.starts_with("findings.scores."));
+    let printed = BTreeSet::from_iter(fixed.filter_map(|key| key.rsplit('.').next()));
+    assert_eq!(printed, named);
 }
 
 #[test]
