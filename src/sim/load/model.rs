@@ -18,6 +18,9 @@ pub struct LoadModel {
     /// The recordings, one after the other. There is at least one, and the first holds from the
     /// beginning.
     pub(super) moments: Vec<Moment>,
+    /// The brokers of all moments. Every round needs them, so collecting them on demand would make
+    /// a replay quadratic in the length of the history.
+    pub(super) brokers: BTreeSet<BrokerId>,
     /// What the bundles of each namespace have in common.
     pub(super) groups: Vec<Group>,
     /// The factor of all traffic that events have set, and those of single namespaces.
@@ -68,9 +71,12 @@ pub(super) struct Topic {
 impl LoadModel {
     pub(super) fn new(mut moments: Vec<Moment>, groups: Vec<Group>) -> Self {
         moments.sort_by_key(|moment| moment.from);
+        let brokers = moments.iter().flat_map(|moment| moment.machines.keys());
+        let brokers = brokers.cloned().collect();
         Self {
             rng: KeyedRng::default(),
             moments,
+            brokers,
             groups,
             factor: 1.0,
             factors: BTreeMap::new(),
@@ -87,6 +93,9 @@ impl LoadModel {
 
     /// Adds a broker with the machine and the labels of another.
     pub(in crate::sim) fn add_copy(&mut self, original: &BrokerId, copy: &BrokerId) {
+        if self.has(original) {
+            self.brokers.insert(copy.clone());
+        }
         for moment in &mut self.moments {
             let machine = moment.machines.get(original).cloned();
             moment

@@ -32,11 +32,7 @@ impl LoadModel {
 
     /// All brokers of the model, by name.
     pub fn brokers(&self) -> impl Iterator<Item = &BrokerId> {
-        let all = self
-            .moments
-            .iter()
-            .flat_map(|moment| moment.machines.keys());
-        all.collect::<BTreeSet<_>>().into_iter()
+        self.brokers.iter()
     }
 
     /// The bundles of all recorded reports. A bundle comes once for each report that has it.
@@ -59,8 +55,7 @@ impl LoadModel {
     /// Whether the model has this broker.
     #[must_use]
     pub fn has(&self, broker: &BrokerId) -> bool {
-        let mut moments = self.moments.iter();
-        moments.any(|moment| moment.machines.contains_key(broker))
+        self.brokers.contains(broker)
     }
 
     pub(super) fn moment(&self, at: Duration) -> Option<&Moment> {
