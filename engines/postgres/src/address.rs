@@ -69,13 +69,20 @@ impl FromStr for Address {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
+        let variable = |name: &str| {
+            let value = match name {
+                // A service may run without the variable. libpq still finds its `root.crt`.
+                "HOME" => std::env::home_dir()?.into_os_string().into_string().ok(),
+                _ => std::env::var(name).ok(),
+            };
+            value.filter(|value| !value.is_empty())
+        };
         Self::parse(text, &variable)
     }
 }
 
 impl Address {
-    fn parse(text: &str, environment: Environment<'_>) -> Result<Self, Error> {
+    pub(crate) fn parse(text: &str, environment: Environment<'_>) -> Result<Self, Error> {
         let (mut parameters, redacted) = Parameters::parse(text)?;
         parameters.complete(environment)?;
         if parameters
@@ -221,6 +228,7 @@ mod tests {
     fn summary(address: &Address) -> String {
         let server = |config: &Config| match &config.get_hosts()[0] {
             Host::Tcp(name) => format!("{name}:{}", config.get_ports()[0]),
+            #[cfg(unix)]
             Host::Unix(path) => format!("{}:{}", path.display(), config.get_ports()[0]),
         };
         let servers = Vec::from_iter(address.hosts.iter().map(server)).join(",");
@@ -331,8 +339,6 @@ mod tests {
                 "{message}"
             );
         }
-        let unchecked = parse("postgres://h", &[("PGSSLCRL", "revoked.pem")]);
-        assert!(unchecked.unwrap_err().to_string().contains("PGSSLCRL"));
         let nested = parse("host=h", &[("PGDATABASE", "postgres://a:hunter2@h/d")]);
         assert!(nested.unwrap_err().to_string().contains("PGDATABASE"));
     }

@@ -32,8 +32,10 @@ const SUPPORTED: &[(&str, &str)] = &[
     ("port", "PGPORT"),
     ("schema", ""),
     ("service", "PGSERVICE"),
+    ("ssl_max_protocol_version", "PGSSLMAXPROTOCOLVERSION"),
     ("ssl_min_protocol_version", "PGSSLMINPROTOCOLVERSION"),
     ("sslcert", "PGSSLCERT"),
+    ("sslcrl", "PGSSLCRL"),
     ("sslkey", "PGSSLKEY"),
     ("sslmode", "PGSSLMODE"),
     ("sslnegotiation", "PGSSLNEGOTIATION"),
@@ -60,8 +62,7 @@ const IGNORED: &[&str] = &[
 ];
 
 /// Variables that demand a check that this client cannot make.
-const UNSUPPORTED_VARIABLES: [&str; 4] =
-    ["PGREQUIREAUTH", "PGREQUIREPEER", "PGSSLCRL", "PGSSLCRLDIR"];
+const UNSUPPORTED_VARIABLES: [&str; 3] = ["PGREQUIREAUTH", "PGREQUIREPEER", "PGSSLCRLDIR"];
 
 /// More than `export NAME="jdbc:..."` or `psql -d '...'` have.
 const WRAPPERS_MAX: usize = 8;
@@ -201,6 +202,9 @@ impl Parameters {
             .find(|name| environment(name).is_some())
         {
             return Err(Error::address(format!("{name} is not supported; unset it")));
+        }
+        if environment("PGSSLCERTMODE").is_some_and(|mode| mode != "allow") {
+            return Err(Error::address("PGSSLCERTMODE is not supported; unset it"));
         }
         let service = self.get("service").map(Cow::into_owned);
         let mut defaults = match service.or_else(|| environment("PGSERVICE")) {

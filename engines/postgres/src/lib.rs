@@ -36,7 +36,6 @@ mod store;
 mod tail;
 mod tls;
 mod tools;
-mod verifier;
 
 pub use address::Address;
 pub use cluster::PostgresCluster;

@@ -11,6 +11,7 @@ mod conformance;
 mod idle;
 mod loads;
 mod outages;
+mod provider;
 mod recipes;
 mod registry;
 mod restore_backup;

@@ -3,6 +3,7 @@
 
 mod access;
 mod brokers;
+mod certificates;
 mod command;
 mod conformance;
 mod counter;

@@ -1,6 +1,9 @@
 //! PostgreSQL and PgBouncer on free loopback ports, in temporary directories.
 #![allow(dead_code, reason = "not every test program uses every part")]
 
+#[path = "scratch.rs"]
+mod scratch;
+
 use deedbook::clock::{BootClock, Clock};
 use deedbook_postgres::{Options, PostgresCluster};
 use std::cell::RefCell;
@@ -134,10 +137,8 @@ impl Postgres {
         server
     }
 
-    /// Its files are in memory if possible, so that a busy disk delays no heartbeat.
     pub(crate) fn without_data() -> Self {
-        let home = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
-        Self::at(home.unwrap())
+        Self::at(scratch::directory())
     }
 
     fn at(home: TempDir) -> Self {
@@ -164,7 +165,7 @@ impl Postgres {
         path
     }
 
-    fn command(&self, name: &str) -> Command {
+    pub(crate) fn command(&self, name: &str) -> Command {
         let (mut command, home) = (Command::new(program(name)), self.home.path());
         let owner = home.metadata().unwrap();
         command.env_clear().current_dir(home);

@@ -191,3 +191,17 @@ fn prefer_and_allow_follow_the_servers_rules_and_a_client_certificate_logs_in() 
         &format!("{}?sslmode=allow&{identity}", server.url())
     ));
 }
+
+#[test]
+fn maximum_protocol_version_is_honoured() {
+    let server = Postgres::start();
+    self_sign(&server, "own", "db.test");
+    serve(&server, "own", "");
+    let _cluster = connect(
+        &format!("{}?ssl_max_protocol_version=TLSv1.2", server.url()),
+        options(),
+    );
+    let versions = "select distinct version from pg_stat_ssl join pg_stat_activity using (pid)
+        where usename = 'app'";
+    assert_eq!(server.admin(versions), "TLSv1.2");
+}
