@@ -6,6 +6,7 @@
 //!     --ignored --nocapture --test-threads 1
 //! ```
 #![cfg(test)]
+#![allow(clippy::duplicate_mod, reason = "both kinds of server use `scratch`")]
 
 #[path = "../../postgres/tests/postgres/server.rs"]
 mod postgres;

@@ -3,7 +3,7 @@
 //! Only addresses and directories are replaced. Lines that start with `cargo` install the command
 //! or start example brokers; this program stands in for both.
 
-use crate::servers::{Running, free_port, pass, signal, until};
+use crate::servers::{Running, free_port, pass, scratch, signal, until};
 use deedbook::ids::{Cuts, KeyRange};
 use deedbook::{Channel, Route};
 use deedbook_etcd::{EtcdCluster, Options};
@@ -61,10 +61,9 @@ struct Machines {
 impl Machines {
     /// Starts the servers with the page's command line, and a small quota.
     fn start(recipe: &str) -> Self {
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir());
         let mut machines = Self {
             servers: Vec::new(),
-            folder: folder.unwrap(),
+            folder: scratch::directory(),
             ports: [(); 3].map(|()| [free_port(), free_port()]),
         };
         let command = machines.folder.path().join("deedbook");

@@ -9,6 +9,8 @@
 #![allow(dead_code, reason = "not every test uses every one")]
 
 pub(crate) mod line;
+#[path = "../../../postgres/tests/postgres/scratch.rs"]
+pub(crate) mod scratch;
 
 use deedbook::clock::{BootClock, Clock};
 use deedbook_etcd::{EtcdCluster, Options};
@@ -118,18 +120,11 @@ impl Etcd {
     }
 
     fn prepare(count: usize, scheme: &'static str, arguments: &[&str]) -> Self {
-        // Uses memory if possible: these tests are not about disks.
-        let shared = Path::new("/dev/shm");
-        let folder = if shared.is_dir() {
-            tempfile::tempdir_in(shared)
-        } else {
-            tempfile::tempdir()
-        };
         let ports: Vec<_> = (0..2 * count).map(|_| free_port()).collect();
         let (peers, clients) = ports.split_at(count);
         Self {
             scheme,
-            folder: folder.unwrap(),
+            folder: scratch::directory(),
             peers: peers.to_vec(),
             clients: clients.to_vec(),
             arguments: arguments.iter().map(|&argument| argument.into()).collect(),
@@ -156,7 +151,8 @@ impl Etcd {
             .collect();
         let log = self.folder.path().join(format!("n{index}.log"));
         let log = File::options().create(true).append(true).open(log);
-        let child = Command::new("etcd")
+        let program = std::env::var_os("ETCD_SERVER").unwrap_or("etcd".into());
+        let child = Command::new(program)
             .arg("--name")
             .arg(format!("n{index}"))
             .arg("--data-dir")
