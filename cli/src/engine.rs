@@ -85,8 +85,10 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
     if !is_quoted_url && !may_hold_password(&lower) {
         return Ok(argument);
     }
-    if scheme(value).is_some() {
-        Engine::from_address(Path::new(value))?;
+    if scheme(value).is_some()
+        && let Engine::Etcd = Engine::from_address(Path::new(value))?
+    {
+        return Err(Error::PasswordInEtcdAddress);
     }
     Err(Error::MalformedAddress)
 }

@@ -314,6 +314,9 @@ pub enum Error {
     /// An argument resembles a connection string. It is not repeated, as it may hold a password.
     #[error("invalid address; write it as postgres://USER:PASSWORD@HOST/DATABASE")]
     MalformedAddress,
+    /// An etcd address has a password, which the command's output would repeat.
+    #[error("invalid address; give etcd's user and password in ETCDCTL_USER and ETCDCTL_PASSWORD")]
+    PasswordInEtcdAddress,
     /// PostgreSQL cannot be reached, or has no log there.
     #[error(transparent)]
     Postgres(#[from] deedbook_postgres::Error),

@@ -1,5 +1,6 @@
 //! The URL of a cluster, for commands and configuration files.
 
+use crate::credentials::Credentials;
 use crate::options::Options;
 use crate::{Error, EtcdCluster};
 use deedbook::pending::Pending;
@@ -8,6 +9,9 @@ use tokio::runtime::Handle;
 
 /// The endpoints and key prefix of a cluster: `etcd://10.0.0.1:2379,10.0.0.2:2379/brokers/eu-1/`,
 /// or `etcds://...` for TLS. Without a prefix, the one in the options applies.
+///
+/// `user:password@` may precede the first host, with special characters percent-encoded. It applies
+/// unless the options have a user. The password is never printed.
 ///
 /// # Examples
 ///
@@ -23,6 +27,7 @@ use tokio::runtime::Handle;
 pub struct Address {
     endpoints: Vec<String>,
     prefix: Option<String>,
+    credentials: Option<Credentials>,
 }
 
 /// The string is not a valid etcd address.
@@ -56,7 +61,7 @@ impl Address {
     ///
     /// As [`EtcdCluster::connect`].
     pub fn connect(&self, options: Options) -> Result<EtcdCluster, Error> {
-        EtcdCluster::connect(&self.endpoints, self.with_prefix(options))
+        EtcdCluster::connect(&self.endpoints, self.complete(options))
     }
 
     /// Connects without blocking. See [`EtcdCluster::connect_on`].
@@ -65,10 +70,13 @@ impl Address {
         runtime: Handle,
         options: Options,
     ) -> Pending<Result<EtcdCluster, Error>> {
-        EtcdCluster::connect_on(runtime, &self.endpoints, self.with_prefix(options))
+        EtcdCluster::connect_on(runtime, &self.endpoints, self.complete(options))
     }
 
-    fn with_prefix(&self, options: Options) -> Options {
+    fn complete(&self, mut options: Options) -> Options {
+        if let Some(credentials) = self.credentials.clone() {
+            credentials.add_to(&mut options);
+        }
         match &self.prefix {
             Some(prefix) => options.prefix(prefix),
             None => options,
@@ -87,13 +95,44 @@ impl FromStr for Address {
             _ => return Err(NotAnAddress),
         };
         let (hosts, prefix) = rest.split_once('/').unwrap_or((rest, ""));
-        if hosts.split(',').any(str::is_empty) {
+        let mut endpoints = Vec::new();
+        let mut credentials = None;
+        // With an unescaped `,` or `/`, a part of a password would pass for a host or a prefix, and
+        // be printed. So whatever looks like that is refused.
+        for host in hosts.split(',') {
+            let mut host = host.to_owned();
+            let has_login = host.contains('@');
+            let found = Credentials::take_from(&mut host);
+            if endpoints.is_empty() {
+                credentials = found;
+            } else if has_login && (found.is_none() || found != credentials) {
+                return Err(NotAnAddress);
+            }
+            if !is_host(&host) {
+                return Err(NotAnAddress);
+            }
+            endpoints.push(format!("{scheme}://{host}"));
+        }
+        let ends_login = |(_, rest): (&str, &str)| credentials.is_some() || has_port(rest);
+        if prefix.rsplit_once('@').is_some_and(ends_login) || rest.contains("password=") {
             return Err(NotAnAddress);
         }
-        let endpoints = hosts.split(',').map(|host| format!("{scheme}://{host}"));
         Ok(Self {
-            endpoints: endpoints.collect(),
+            endpoints,
             prefix: (!prefix.is_empty()).then(|| prefix.to_owned()),
+            credentials,
         })
     }
+}
+
+/// Whether it is a name or an IP address, with a valid port or none.
+fn is_host(text: &str) -> bool {
+    !text.is_empty() && (!text.contains(':') || text.ends_with(']') || has_port(text))
+}
+
+/// Whether the text before the first `/` ends with a port.
+fn has_port(text: &str) -> bool {
+    let host = text.split('/').next().unwrap_or_default();
+    host.rsplit_once(':')
+        .is_some_and(|(_, port)| port.trim().parse::<u16>().is_ok())
 }

@@ -1,6 +1,7 @@
 //! The connection to etcd: which server gets a request, how long it may take, and which threads do
 //! the work.
 
+use crate::credentials::Credentials;
 use crate::fault::Fault;
 use crate::options::Options;
 use crate::server::{Login, Server};
@@ -117,7 +118,10 @@ impl Connection {
     }
 
     /// A connection that uses the threads of a given runtime.
-    pub(crate) fn on(handle: Handle, endpoints: Vec<String>, options: Options) -> Self {
+    pub(crate) fn on(handle: Handle, mut endpoints: Vec<String>, mut options: Options) -> Self {
+        for credentials in endpoints.iter_mut().filter_map(Credentials::take_from) {
+            credentials.add_to(&mut options);
+        }
         let servers: Vec<_> = endpoints.into_iter().map(Server::new).collect();
         let hosts: Vec<_> = servers.iter().map(Server::host).collect();
         let address = format!("etcd://{}/{}", hosts.join(","), options.prefix);

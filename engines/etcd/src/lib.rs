@@ -14,6 +14,7 @@
 mod address;
 mod cluster;
 mod connection;
+mod credentials;
 mod cursor;
 mod fault;
 mod keys;

@@ -20,6 +20,7 @@ use deedbook::pending::{self, Pending};
 use deedbook::state::Entry;
 use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Semaphore;
 
 /// The most appends in progress.
@@ -37,6 +38,8 @@ pub(crate) struct EtcdLog {
     id: LogId,
     /// Holds a permit for each append that may be in progress.
     permits: Arc<Semaphore>,
+    /// Whether etcd has denied the last compaction of its history.
+    was_compaction_denied: Arc<AtomicBool>,
 }
 
 impl EtcdLog {
@@ -47,6 +50,7 @@ impl EtcdLog {
             keys,
             id,
             permits,
+            was_compaction_denied: Arc::default(),
         }
     }
 
@@ -116,17 +120,26 @@ impl EtcdLog {
             self.connection.txn(&Txn::new().and_then(removals)).await?;
         }
         if self.connection.options().compacts_etcd {
-            let compacted = self
-                .connection
-                .request(|client| async move { kv(client).compact(revision, None).await });
-            // It is no problem if another client has compacted further.
-            if let Err(fault) = compacted.await
-                && fault != Fault::Compacted
-            {
-                return Err(fault.into());
-            }
+            self.compact_history(revision).await?;
         }
         Ok(())
+    }
+
+    async fn compact_history(&self, revision: i64) -> Result<(), TrimFailure> {
+        let compact = |client| async move { kv(client).compact(revision, None).await };
+        let fault = self.connection.request(compact).await.err();
+        let is_denied = fault == Some(Fault::Denied);
+        let was_denied = self
+            .was_compaction_denied
+            .swap(is_denied, Ordering::Relaxed);
+        match fault {
+            // It is no problem if another client has compacted further.
+            None | Some(Fault::Compacted) => Ok(()),
+            // The log is trimmed, and each further failure would cost the leader a snapshot.
+            Some(Fault::Denied) if was_denied => Ok(()),
+            Some(Fault::Denied) => Err(TrimFailure::CompactionDenied),
+            Some(fault) => Err(fault.into()),
+        }
     }
 }
 
@@ -136,6 +149,8 @@ enum TrimFailure {
     Fault(Fault),
     /// The snapshot only covers what lies below this position.
     BeyondSnapshot(Position),
+    /// The user may not compact the history of etcd.
+    CompactionDenied,
 }
 
 impl From<Fault> for TrimFailure {
@@ -221,6 +236,14 @@ impl EventLog for EtcdLog {
         let trimmed = trimmed.unwrap_or(Err(TrimFailure::Fault(Fault::NoAnswer)));
         trimmed.map_err(|failure| match failure {
             TrimFailure::Fault(fault) => fault.into_trim_error(self.connection.address()),
+            TrimFailure::CompactionDenied => {
+                let what = format!(
+                    "the history of {} (compact_etcd needs the role root on this server; grant \
+                     it, or use etcd's auto-compaction instead)",
+                    self.connection.address().display()
+                );
+                Fault::Denied.into_trim_error(what.as_ref())
+            }
             TrimFailure::BeyondSnapshot(committed) => TrimError::BeyondSnapshot {
                 wanted: horizon,
                 committed,

@@ -5,7 +5,7 @@ use crate::servers::{Etcd, free_port, patient, until};
 use deedbook::ids::Position;
 use deedbook::log::{Append, AppendError, Guard, TailItem};
 use deedbook::testing::conformance::entry;
-use deedbook_etcd::{Error, EtcdCluster, Options, Tls, TlsFault};
+use deedbook_etcd::{Address, Error, EtcdCluster, Options, Tls, TlsFault};
 use etcd_client::{GetOptions, Permission, PermissionType};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -324,5 +324,103 @@ fn system_root_certificates_are_trusted() {
 fn system_roots_child_process() {
     if let Ok(endpoint) = std::env::var(ENDPOINT) {
         EtcdCluster::connect([endpoint], patient()).unwrap();
+    }
+}
+
+#[test]
+fn login_in_an_address_is_used_and_never_printed() {
+    let etcd = Etcd::one();
+    enable_auth(&etcd);
+    let host = etcd.endpoints()[0].replace("http://", "");
+    for (password, is_right) in [("secre%74", true), ("secret@2", false)] {
+        let address: Address = format!("etcd://root:{password}@{host}/a/").parse().unwrap();
+        for connected in [
+            address.connect(patient()),
+            EtcdCluster::connect([format!("http://root:{password}@{host}")], patient()),
+            EtcdCluster::connect([format!("root:{password}@{host}")], patient()),
+        ] {
+            let printed = format!("{address:?} {:?} {connected:?}", address.endpoints());
+            assert!(!printed.contains("secre"), "{printed}");
+            assert_eq!(connected.is_ok(), is_right, "{printed}");
+        }
+        address.connect(patient().user("root", "secret")).unwrap();
+    }
+}
+
+#[test]
+fn password_with_an_unescaped_separator_is_not_taken_for_a_host_or_prefix() {
+    for rest in [
+        "app:hunter/2@db/a/",
+        "app:12/hunter@db:2379/a/",
+        "app:/hunter@db/a/",
+        "app:x@hunter/2@db/a/",
+        "app:hunter,2@db:2379/a/",
+        "app:12,hunter@db:2379/a/",
+        "app:x@hunter,2@db:2379/a/",
+        "app:hunter",
+        "db:2379/a/?password=hunter",
+    ] {
+        assert!(
+            format!("etcd://{rest}").parse::<Address>().is_err(),
+            "{rest}"
+        );
+    }
+    let address: Address = "etcd://[::1]:2379,[::1],db/team@eu/".parse().unwrap();
+    assert_eq!(address.prefix(), Some("team@eu/"));
+}
+
+/// Name a server of version 3.6 in `ETCD_SERVER` to see the refusal.
+#[test]
+fn compact_etcd_works_for_a_user_without_root_or_fails_once() {
+    let etcd = Etcd::one();
+    add_user(&etcd, "app", PermissionType::Readwrite);
+    enable_auth(&etcd);
+    let user = || Some(("app".to_owned(), "secret".to_owned()));
+    let may_compact = etcd.operate(0, |mut client| async move {
+        client.update_user(user()).await?;
+        Ok(client.compact(1, None).await.is_ok())
+    });
+    println!("a user without root may compact: {may_compact}");
+    let cluster = etcd.connect(patient().user("app", "secret").compact_etcd());
+    let registry = cluster.registry();
+    let session = registry.register(&"a:1".parse().unwrap()).unwrap();
+    let epoch = registry.campaign(session).unwrap().unwrap();
+    let log = cluster.log();
+    let trim = |counter| {
+        let append = Append {
+            entry: entry(9, counter),
+            guard: Guard::None,
+        };
+        let horizon = log.append(append).wait().unwrap().unwrap().position;
+        let mut snapshot = log.put_snapshot(horizon, epoch).unwrap();
+        snapshot.write_block(b"table").unwrap();
+        snapshot.commit().unwrap();
+        log.trim(horizon)
+    };
+    let is_compacted = || {
+        etcd.operate(0, |mut client| async move {
+            client.update_user(user()).await?;
+            let early = GetOptions::new().with_revision(2);
+            Ok(client.get("any", Some(early)).await.is_err())
+        })
+    };
+
+    let first = trim(1);
+    assert_eq!(first.is_ok(), may_compact);
+    assert_eq!(trim(2), Ok(()));
+    assert_eq!(is_compacted(), may_compact);
+    if let Err(error) = first {
+        assert!(
+            error
+                .to_string()
+                .contains("compact_etcd needs the role root"),
+            "{error}"
+        );
+        etcd.operate(0, |mut client| async move {
+            client.update_user(root()).await?;
+            client.user_grant_role("app", "root").await.map(drop)
+        });
+        assert_eq!(trim(3), Ok(()));
+        assert!(is_compacted());
     }
 }
