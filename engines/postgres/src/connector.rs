@@ -97,6 +97,20 @@ impl Connector {
     }
 
     pub(crate) async fn connect(self: &Arc<Self>) -> Result<Open, Error> {
+        let open = self.connect_to_target().await?;
+        if let Some(hints) = &self.hints {
+            let listen = hints.listen(&open.client, &open.canceller.host);
+            if !matches!(timeout(self.timeout, listen).await, Ok(Ok(()))) {
+                // Polling works without it. A proxy may refuse by closing the connection, so this
+                // one is not used.
+                drop(open);
+                return self.connect_to_target().await;
+            }
+        }
+        Ok(open)
+    }
+
+    async fn connect_to_target(self: &Arc<Self>) -> Result<Open, Error> {
         let target = self.address.target;
         if self.address.hosts.len() == 1 || self.only_reads && target != Target::Any {
             return self.race(target).await;
@@ -212,9 +226,7 @@ impl Connector {
             }
         });
 
-        let listen = self.hints.as_ref().map(|hints| hints.listen(host));
-        let first = listen.unwrap_or_default() + IDENTIFY;
-        let row = sql::rows(client.simple_query(&first).await.map_err(failed)?).pop();
+        let row = sql::rows(client.simple_query(IDENTIFY).await.map_err(failed)?).pop();
         let is_read_only = row.as_ref().is_some_and(|row| row.is_true(1));
         if target == Target::Writable && is_read_only {
             return Err(Error::read_only(&self.address));

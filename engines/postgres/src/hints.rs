@@ -3,7 +3,6 @@
 //! A notification is only a hint: it carries no data, and may be lost. `NOTIFY` holds a server-wide
 //! lock during its commit, so it has a transaction of its own that does not wait for the disk.
 
-use crate::pool::Pool;
 use crate::sql;
 use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::{LogId, Position};
@@ -11,7 +10,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio_postgres::Config;
+use tokio_postgres::{Client, Config};
 
 /// A log that has not changed for this long is quiet. Readers of a busier one poll often enough.
 const QUIET: Duration = Duration::from_millis(40);
@@ -76,13 +75,19 @@ impl Hints {
         })
     }
 
-    /// The statement that makes a new connection listen, unless it leads to a pooler.
-    pub(crate) fn listen(&self, host: &Config) -> String {
-        let (channel, direct) = (&self.channel, sql::if_direct(host));
-        format!(
-            "do $$ begin perform {direct}; if found then listen {channel}; end if; \
-             exception when others then null; end $$;"
-        )
+    /// Makes a new connection listen, unless it leads to a pooler.
+    pub(crate) async fn listen(
+        &self,
+        client: &Client,
+        host: &Config,
+    ) -> Result<(), tokio_postgres::Error> {
+        let is_direct = format!("select 1 {}", sql::if_direct(host));
+        if sql::rows(client.simple_query(&is_direct).await?).is_empty() {
+            return Ok(());
+        }
+        client
+            .batch_execute(&format!("listen {}", self.channel))
+            .await
     }
 
     /// Starts to send notifications. The first one opens the connection that listens.
@@ -119,18 +124,15 @@ impl Hints {
         }
     }
 
-    /// Sends the notifications that become due, one at a time. They share the connection of the
-    /// heartbeats, so one gives up soon if a commit of the application holds the lock.
-    pub(crate) async fn send_all(self: Arc<Self>, heartbeats: Arc<Pool>) {
-        let notify = format!(
+    /// Waits until a notification is due, and returns its statements. They share the connection of
+    /// the heartbeats, so they give up soon if a commit of the application holds the lock.
+    pub(crate) async fn next_notification(&self) -> String {
+        self.is_due.notified().await;
+        self.count_notification();
+        format!(
             "set local synchronous_commit = off; set local lock_timeout = 50; notify {}, '{}'",
             self.channel, self.sender
-        );
-        loop {
-            self.is_due.notified().await;
-            self.count_notification();
-            let _ = heartbeats.run(&notify).await;
-        }
+        )
     }
 }
 

@@ -78,7 +78,10 @@ impl Database {
         let log = schema::open(&pool, options).await?;
         let hints = Hints::new(log);
         let heartbeats = Pool::reserved(connector.listening(&hints));
-        tokio::spawn(Arc::clone(&hints).send_all(Arc::clone(&heartbeats)));
+        tokio::spawn(send_notifications(
+            Arc::clone(&hints),
+            Arc::clone(&heartbeats),
+        ));
         Ok(Self {
             log,
             pool,
@@ -156,6 +159,13 @@ impl Database {
     pub(crate) fn unexpected(&self) -> Error {
         let message = "unexpected response; was the schema modified?";
         Error::refused(self.address(), ErrorKind::InvalidData, message)
+    }
+}
+
+async fn send_notifications(hints: Arc<Hints>, heartbeats: Arc<Pool>) {
+    loop {
+        // A notification that fails only delays the readers until their next poll.
+        let _ = heartbeats.run(&hints.next_notification().await).await;
     }
 }
 

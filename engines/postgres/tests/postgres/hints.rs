@@ -3,12 +3,14 @@
 use crate::brokers::LONG;
 use crate::data::Owner;
 use crate::faults::append;
-use crate::server::{PATIENCE, Postgres, connect, options, until};
+use crate::server::{PATIENCE, Postgres, connect, options, until, url};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Position, SessionToken};
 use deedbook::log::TailItem;
 use deedbook::testing::conformance::broker;
 use deedbook_postgres::PostgresCluster;
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
@@ -93,4 +95,57 @@ fn commits_and_heartbeats_never_wait_for_the_lock_of_notify_during_a_sync() {
         cluster.registry().renew(session).unwrap();
         server.log().contains("lock timeout")
     });
+}
+
+#[test]
+fn role_that_may_not_run_code_blocks_or_read_settings_renews_its_session() {
+    for privilege in ["usage on language plpgsql", "select on pg_settings"] {
+        let server = Postgres::start();
+        server.connect(options());
+        server.admin(&format!("revoke {privilege} from public"));
+        let (cluster, session) = member(&server.url(), 1);
+        assert_eq!(cluster.registry().renew(session), Ok(()));
+    }
+}
+
+/// A proxy that answers `LISTEN` with an error, or by closing the connection. Returns its port.
+fn proxy_without_listen(server: u16, disconnects: bool) -> u16 {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let forward_requests = move |mut client: &TcpStream, mut server: &TcpStream| {
+        let mut buffer = [0; 8192];
+        while let Ok(count @ 1..) = client.read(&mut buffer) {
+            match buffer[..count]
+                .windows(7)
+                .position(|word| word == b"listen ")
+            {
+                Some(_) if disconnects => break,
+                Some(start) => buffer[start] = b'x',
+                None => {}
+            }
+            let _ = server.write_all(&buffer[..count]);
+        }
+        let _ = client.shutdown(Shutdown::Both);
+    };
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let server = TcpStream::connect(("127.0.0.1", server)).unwrap();
+            let mut answers = server.try_clone().unwrap();
+            let mut receiver = client.try_clone().unwrap();
+            thread::spawn(move || std::io::copy(&mut answers, &mut receiver));
+            thread::spawn(move || forward_requests(&client, &server));
+        }
+    });
+    port
+}
+
+#[test]
+fn proxy_that_refuses_listen_fails_no_heartbeat() {
+    let server = Postgres::start();
+    for disconnects in [false, true] {
+        let url = url(&[proxy_without_listen(server.port, disconnects)]);
+        let (cluster, session) = member(&url, 1);
+        assert_eq!(cluster.registry().renew(session), Ok(()));
+    }
+    assert!(server.log().contains("xisten"), "it tried to listen");
 }
