@@ -43,6 +43,13 @@ begin
     end loop;
 end $$;
 
+-- Lets a role that only claims deal with a failover or restore, without access to the log. It does
+-- nothing unless the server was interrupted.
+create or replace function deedbook.resume_for_claim() returns void
+language sql security definer set search_path = pg_catalog, pg_temp as $$
+    select deedbook.resume(0);
+$$;
+
 -- Makes `fence` the owner of a key range. Commit it before reading the range. It waits for the
 -- guarded transactions of earlier owners, and terminates those that take longer than `patience`.
 create or replace function deedbook.claim(namespace text, first_key bigint, last_key bigint,
@@ -63,9 +70,17 @@ begin
     perform set_config('idle_in_transaction_session_timeout', '2s', true);
     -- Beside a cluster on another engine, nobody else notices a failover or restore.
     if not exists (select from deedbook.continuous_since()) then
-        perform deedbook.resume(0);
+        perform deedbook.resume_for_claim();
     end if;
     perform pg_advisory_xact_lock(deedbook.gate(namespace, -1, 0));
+    -- The usual takeover: the same range has a lower fence, and no transaction of it is open.
+    update deedbook.fences f set fence = claim.fence
+        where (f.namespace, f.first_key) = (claim.namespace, claim.first_key)
+        and case when f.last_key = claim.last_key and f.fence between 0 and claim.fence - 1
+            then pg_try_advisory_xact_lock(deedbook.gate(f.namespace, f.first_key, f.fence)) end;
+    if found then
+        return;
+    end if;
     -- The ranges are disjoint, so at most one begins below this one and reaches into it. Higher
     -- fences come first: a stale claim fails before it disturbs anyone.
     for earlier in select *, greatest(f.fence, ~f.fence) claimed from deedbook.fences f
@@ -101,7 +116,7 @@ end $$;
 -- first in every transaction that writes keys of the range.
 create or replace function deedbook.guard(namespace text, first_key bigint, last_key bigint,
     fence bigint)
-returns void language plpgsql as $$
+returns void language plpgsql set jit = off as $$
 begin
     -- The usual case runs one query, whose snapshot is taken after the lock.
     if current_setting('transaction_isolation') = 'read committed' and not pg_is_in_recovery()
@@ -150,7 +165,8 @@ end $$;
 -- Ends the doubt about a commit whose outcome is unknown. It waits for all open guarded
 -- transactions of this ownership, and terminates those that take longer than `patience`.
 create or replace function deedbook.settle(namespace text, first_key bigint, last_key bigint,
-    fence bigint, patience interval default '1 second') returns void language plpgsql as $$
+    fence bigint, patience interval default '1 second')
+returns void language plpgsql set jit = off as $$
 begin
     perform deedbook.close_gate(
         deedbook.gate(namespace, first_key, fence), clock_timestamp() + patience);

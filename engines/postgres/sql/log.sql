@@ -38,9 +38,14 @@ begin
         perform from deedbook.lossless
             where writer = concat(tableoid, '/', xmin) and database = deedbook.database_oid();
     end if;
-    if not found or (seen > 0 and not h.recovering and seen >= h.floor
-            and not exists (select from deedbook.records where position = seen)) then
+    if not found then
         return 'loss';
+    end if;
+    -- A statement of its own, so that callers of `guard` need no privilege on `records`.
+    if seen > 0 and not h.recovering and seen >= h.floor then
+        if not exists (select from deedbook.records where position = seen) then
+            return 'loss';
+        end if;
     end if;
     return case when since is distinct from pg_postmaster_start_time() then 'restart' end;
 end $$;
@@ -120,7 +125,7 @@ end $$;
 
 -- For operators: states whether every acknowledged commit survives a crash or failover.
 create or replace function deedbook.declare_lossless(is_lossless boolean default true) returns void
-language sql strict as $$
+language sql strict set jit = off as $$
     select deedbook.resume(0);
     delete from deedbook.lossless;
     insert into deedbook.lossless select deedbook.database_oid() where is_lossless;
@@ -128,7 +133,7 @@ language sql strict as $$
 $$;
 
 -- For operators: starts a recovery after a restore that looks like a restart or a failover.
-create or replace function deedbook.declare_loss() returns void language sql as $$
+create or replace function deedbook.declare_loss() returns void language sql set jit = off as $$
     select deedbook.lock_head();
     delete from deedbook.continuity;
     update deedbook.lossless set writer = null;
@@ -257,7 +262,8 @@ end $$;
 -- Sessions and leadership -----------------------------------------------------------------------
 
 -- Membership as of one snapshot. `number` is the epoch of the leader, or the heartbeat count of a
--- session.
+-- session. A view cannot switch JIT off, so each table has a condition on its key that always
+-- holds: under `enable_seqscan = off` it allows an index scan, whose cost triggers no compilation.
 create or replace view deedbook.members (kind, token, number, ttl_ms, rules, broker, overdue,
     metadata) as
     select case when draining then 'draining' else 'active' end, token, beats + coalesce(beat, 0),
@@ -265,13 +271,15 @@ create or replace view deedbook.members (kind, token, number, ttl_ms, rules, bro
         coalesce(newest.renewed_at, s.renewed_at) + ttl_ms * interval '1 ms' < now(), metadata
         from deedbook.sessions s left join lateral (select beat, renewed_at
             from deedbook.heartbeats where token = s.token order by beat desc limit 1) newest on true
+        where token is not null
     union all select how, token, beats, ttl_ms, null, null, null, null from deedbook.ended_sessions
-        where keep_until > now()
+        where token is not null and keep_until > now()
     union all select 'leader', leader, epoch, null, null, null, null, null from deedbook.head
-        where leader is not null
+        where one is not null and leader is not null
     union all select 'recovering', next, null, ttl_ms, null, null, null, null from deedbook.head
-        where recovering
-    union all select 'newest', newest_member, null, null, null, null, null, null from deedbook.head;
+        where one is not null and recovering
+    union all select 'newest', newest_member, null, null, null, null, null, null from deedbook.head
+        where one is not null;
 
 -- The heartbeat count of a session, which stays as it is until the transaction ends. Null if the
 -- session has ended.

@@ -1,9 +1,10 @@
--- One deedbook cluster: schema version 3. Run this in one transaction. It creates the schema, or
+-- One deedbook cluster: schema version 4. Run this in one transaction. It creates the schema, or
 -- upgrades any earlier version while brokers are running.
 --
 -- The tables are private to the engine.
 
 do $version_1$ begin
+perform set_config('jit', 'off', true);
 if to_regclass('deedbook.head') is not null then
     return;
 end if;
@@ -107,7 +108,7 @@ begin
 perform set_config('lock_timeout', '500ms', true);
 lock table deedbook.head;
 h := (select to_jsonb(head) from deedbook.head);
-if greatest(h -> 'version', h -> 'revision') > '3' then
+if greatest(h -> 'version', h -> 'revision') > '4' then
     raise 'the schema is newer than this script';
 end if;
 
@@ -134,10 +135,6 @@ if to_regclass('deedbook.heartbeats') is null then
         execute format('grant %s on deedbook.heartbeats, deedbook.lossless to %s',
             granted.privilege_type, granted.role);
     end loop;
-end if;
-
-if to_regprocedure('deedbook.register(text, bigint, bigint, boolean)') is not null then
-    drop function deedbook.register(text, bigint, bigint, boolean);
 end if;
 
 if h -> 'revision' is null then

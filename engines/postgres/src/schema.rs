@@ -10,7 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The version of the schema. The engine also runs on the earlier ones.
-const VERSION: u64 = 3;
+const VERSION: u64 = 4;
+
+/// The highest `head.version` of these schemas. A higher one is meant to lock this release out.
+const REQUIRED_VERSION_MAX: u64 = 3;
 
 /// How often to try an upgrade that does not get its locks in time.
 const UPGRADE_ATTEMPTS: usize = 3;
@@ -19,7 +22,8 @@ const UPGRADE_ATTEMPTS: usize = 3;
 const OBJECTS: &str = concat!(
     include_str!("../sql/tables.sql"),
     include_str!("../sql/log.sql"),
-    include_str!("../sql/fences.sql")
+    include_str!("../sql/fences.sql"),
+    include_str!("../sql/upgrade.sql")
 );
 
 impl Address {
@@ -105,7 +109,10 @@ async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, bool)>, Error> {
     let Some(head) = head else {
         return Ok(None);
     };
-    if let Some(version) = head.number(0).filter(|version| *version > VERSION) {
+    if let Some(version) = head
+        .number(0)
+        .filter(|version| *version > REQUIRED_VERSION_MAX)
+    {
         let address = pool.address().to_string();
         return Err(Error::NewerFormat { address, version });
     }

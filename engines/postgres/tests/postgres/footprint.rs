@@ -1,5 +1,6 @@
 //! What the engine costs the server that it shares with the application.
 
+use crate::brokers::{Brokers, LONG};
 use crate::data::Owner;
 use crate::faults::append;
 use crate::fencing::serve;
@@ -107,4 +108,57 @@ fn idle_broker_and_its_store_keep_at_most_two_connections() {
         server.connections("true") <= 2
     });
     assert!(channel.is_ready());
+}
+
+/// A sequential scan that cannot be avoided gets a cost far above `jit_above_cost`.
+#[test]
+fn nothing_is_jit_compiled_for_a_role_without_sequential_scans() {
+    let server = Postgres::start();
+    server.connect(options());
+    server.admin("alter role app set enable_seqscan = off");
+    server.restart_with(
+        "shared_preload_libraries = auto_explain
+         auto_explain.log_min_duration = 0
+         auto_explain.log_nested_statements = on
+         jit_inline_above_cost = -1
+         jit_optimize_above_cost = -1",
+    );
+    let (_pooler, pooled) = server.pooler();
+    for url in [server.url(), pooled] {
+        let owner = Owner::start(&url, options().connections(1));
+        // From its sixth run on, a statement has a cached plan.
+        for _ in 0..7 {
+            owner
+                .run("select 1 / current_setting('jit')::boolean::int")
+                .unwrap();
+        }
+    }
+    let brokers = Brokers::start(&server.url(), LONG);
+    brokers.rotate();
+    brokers.finish();
+    // The calls of other clients and of operators.
+    server.script("select deedbook.declare_lossless(), deedbook.claim('c/d', 0, 9, 1)");
+    server.crash();
+    server.run();
+    server.script(
+        "select deedbook.guard('c/d', 0, 9, 1), deedbook.settle('c/d', 0, 9, 1);
+         select * from deedbook.members;
+         select deedbook.declare_loss()",
+    );
+    let compiled = || {
+        let log = server.log();
+        let plans = log
+            .split("Query Text: ")
+            .filter(|plan| plan.contains("JIT:"));
+        Vec::from_iter(plans.map(|plan| plan.lines().next().unwrap().to_owned()))
+    };
+    assert_eq!(compiled(), [""; 0]);
+
+    server.script("create table data (value int); select sum(value) from data");
+    let has_jit = server.admin("select pg_jit_available()") == "t";
+    assert_eq!(
+        compiled().len(),
+        usize::from(has_jit),
+        "the log shows compiled plans"
+    );
 }

@@ -19,6 +19,7 @@ mod inspection;
 mod outbox;
 mod reading;
 mod recovery;
+mod roles;
 mod server;
 mod switchover;
 mod tls;

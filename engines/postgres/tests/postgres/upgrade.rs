@@ -12,35 +12,42 @@ use deedbook::{BundleId, Fence};
 use deedbook_postgres::{Address, Error, FencedStore, Options};
 use std::time::Duration;
 
-const VERSION_1: &str = include_str!("../golden/v1.sql");
+pub(crate) const VERSION_1: &str = include_str!("../golden/v1.sql");
 pub(crate) const VERSION_2: &str = include_str!("../golden/v2.sql");
+pub(crate) const VERSION_3: &str = include_str!("../golden/v3.sql");
 /// Never released. It locked out the brokers of version 2.
 const VERSION_3_DRAFT: &str = include_str!("../golden/v3_draft.sql");
 
-fn version(server: &Postgres) -> String {
+pub(crate) fn version(server: &Postgres) -> String {
     server.admin("select coalesce(to_jsonb(h) ->> 'revision', version::text) from deedbook.head h")
 }
 
 #[test]
 fn dump_of_schema_version_1_opens_with_and_without_an_upgrade() {
     assert_eq!(opens(VERSION_1, options().existing()), "1");
-    assert_eq!(opens(VERSION_1, options()), "3");
+    assert_eq!(opens(VERSION_1, options()), "4");
 }
 
 #[test]
 fn dump_of_schema_version_2_opens_with_and_without_an_upgrade() {
     assert_eq!(opens(VERSION_2, options().existing()), "2");
-    assert_eq!(opens(VERSION_2, options()), "3");
+    assert_eq!(opens(VERSION_2, options()), "4");
 }
 
 #[test]
 fn dump_of_schema_version_3_opens() {
-    assert_eq!(opens(include_str!("../golden/v3.sql"), options()), "3");
-    assert_eq!(opens(VERSION_3_DRAFT, options()), "3");
+    assert_eq!(opens(VERSION_3, options().existing()), "3");
+    assert_eq!(opens(VERSION_3, options()), "4");
+    assert_eq!(opens(VERSION_3_DRAFT, options()), "4");
+}
+
+#[test]
+fn dump_of_schema_version_4_opens() {
+    assert_eq!(opens(include_str!("../golden/v4.sql"), options()), "4");
 }
 
 /// Creates the schema of a dump, without its log.
-fn create_empty(server: &Postgres, dump: &str) {
+pub(crate) fn create_empty(server: &Postgres, dump: &str) {
     server.script(dump);
     server.admin(
         "set search_path = deedbook;
@@ -61,14 +68,14 @@ fn upgraded_schema_equals_a_new_one() {
         lines.collect::<Vec<_>>().join("\n")
     };
     let new = definition(None);
-    for dump in [VERSION_1, VERSION_2, VERSION_3_DRAFT] {
+    for dump in [VERSION_1, VERSION_2, VERSION_3_DRAFT, VERSION_3] {
         assert_eq!(definition(Some(dump)), new);
     }
 }
 
 #[test]
 fn upgrade_keeps_claims_and_admits_brokers_of_version_2() {
-    for dump in [VERSION_2, VERSION_3_DRAFT] {
+    for dump in [VERSION_2, VERSION_3_DRAFT, VERSION_3] {
         let server = Postgres::start();
         create_empty(&server, dump);
         server.admin("select deedbook.claim('a/b', 0, 9, 1)");
@@ -83,9 +90,9 @@ fn upgrade_keeps_claims_and_admits_brokers_of_version_2() {
 fn compatible_newer_schema_is_used_unchanged() {
     let server = Postgres::start();
     server.connect(options());
-    server.admin("update deedbook.head set revision = 4");
+    server.admin("update deedbook.head set revision = 5");
     append(&server.connect(options()), 1).unwrap();
-    assert_eq!(version(&server), "4");
+    assert_eq!(version(&server), "5");
 }
 
 #[test]
@@ -111,7 +118,7 @@ fn upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     let before = sessions();
 
     server.script(&server.url().parse::<Address>().unwrap().schema_sql());
-    assert_eq!(version(&server), "3");
+    assert_eq!(version(&server), "4");
     brokers.rotate();
     assert_eq!(sessions(), before);
     // The calls of the release that created version 2.
@@ -133,13 +140,13 @@ fn upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
     let Some(program) = std::env::var_os("EARLIER_COUNTER") else {
         return println!("EARLIER_COUNTER is not set");
     };
-    for dump in [VERSION_1, VERSION_2] {
+    for dump in [VERSION_1, VERSION_2, VERSION_3] {
         let server = Postgres::start();
         create_empty(&server, dump);
         let mut world = World::of_program(server, 10, Some(program.clone().into()));
         let before = world.operator.members().sessions().clone();
         world.server.connect(options());
-        assert_eq!(version(&world.server), "3");
+        assert_eq!(version(&world.server), "4");
         pass(Duration::from_secs(12));
         world.progress();
         assert_eq!(*world.operator.members().sessions(), before);
