@@ -13,6 +13,7 @@
 
 mod address;
 mod cancel;
+mod claims;
 mod cluster;
 mod connector;
 mod conninfo;
@@ -36,11 +37,13 @@ mod store;
 mod tail;
 mod tls;
 mod tools;
+mod transaction;
 
 pub use address::Address;
 pub use cluster::PostgresCluster;
 pub use error::Error;
 pub use options::Options;
 pub use pool::Connection;
-pub use store::{FencedStore, Transaction};
+pub use store::FencedStore;
 pub use tokio_postgres;
+pub use transaction::Transaction;

@@ -6,34 +6,50 @@ use deedbook::{BundleId, Fence};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, watch};
 
 /// Set once the commits that were in doubt at its creation are settled.
 type Doubt = Arc<OnceCell<()>>;
 
 /// Guards the newest ownership of each bundle. Its claim has settled the older ones.
 #[derive(Debug, Default)]
-pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, (Fence, Option<Doubt>)>>);
+pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, Ownership>>);
+
+#[derive(Debug)]
+struct Ownership {
+    fence: Fence,
+    doubt: Option<Doubt>,
+    /// Whether each commit that continues in the background has ended.
+    detached: Vec<watch::Receiver<bool>>,
+}
+
+/// What keeps a transaction from beginning.
+enum Obstacle {
+    Detached(watch::Receiver<bool>),
+    Doubt(Doubt),
+}
 
 impl Ownerships {
     /// Whether this fence or a higher one has claimed the bundle.
     pub(crate) fn has_claimed(&self, bundle: &BundleId, fence: Fence) -> bool {
-        let newest = self.0.lock().get(bundle).map(|(known, _)| *known);
+        let newest = self.0.lock().get(bundle).map(|known| known.fence);
         newest >= Some(fence)
     }
 
     pub(crate) fn note_claim(&self, bundle: &BundleId, fence: Fence) {
-        let mut all = self.0.lock();
-        if all.get(bundle).is_none_or(|(known, _)| *known < fence) {
-            all.insert(bundle.clone(), (fence, None));
-        }
+        self.update(bundle, fence, |_| {});
     }
 
     pub(crate) fn note_doubt(&self, bundle: &BundleId, fence: Fence) {
-        let mut all = self.0.lock();
-        if all.get(bundle).is_none_or(|(known, _)| *known <= fence) {
-            all.insert(bundle.clone(), (fence, Some(Doubt::default())));
-        }
+        self.update(bundle, fence, |own| own.doubt = Some(Doubt::default()));
+    }
+
+    /// Holds back new transactions until `true` is sent. If the sender is dropped before, as when
+    /// its runtime shuts down, the commit is in doubt.
+    pub(crate) fn note_detached(&self, bundle: &BundleId, fence: Fence) -> watch::Sender<bool> {
+        let (sender, has_ended) = watch::channel(false);
+        self.update(bundle, fence, |own| own.detached.push(has_ended));
+        sender
     }
 
     /// Returns when the ownership has no commit in doubt. Concurrent callers share one `settle`.
@@ -43,14 +59,75 @@ impl Ownerships {
         fence: Fence,
         settle: impl Fn() -> F,
     ) -> Result<(), Error> {
-        while let Some(doubt) = self.unsettled(bundle, fence) {
-            doubt.get_or_try_init(&settle).await?;
+        while let Some(obstacle) = self.next_obstacle(bundle, fence) {
+            match obstacle {
+                Obstacle::Detached(mut has_ended) => _ = has_ended.changed().await,
+                Obstacle::Doubt(doubt) => _ = doubt.get_or_try_init(&settle).await?,
+            }
         }
         Ok(())
     }
 
-    fn unsettled(&self, bundle: &BundleId, fence: Fence) -> Option<Doubt> {
-        let (known, doubt) = self.0.lock().get(bundle).cloned()?;
-        doubt.filter(|doubt| known == fence && !doubt.initialized())
+    fn next_obstacle(&self, bundle: &BundleId, fence: Fence) -> Option<Obstacle> {
+        let mut all = self.0.lock();
+        let own = all.get_mut(bundle).filter(|known| known.fence == fence)?;
+        while let Some(has_ended) = own.detached.last() {
+            // Read first: a task that ends in between must not look cancelled.
+            let has_task = has_ended.has_changed().is_ok();
+            match *has_ended.borrow() {
+                true => {}
+                false if has_task => return Some(Obstacle::Detached(has_ended.clone())),
+                false => own.doubt = Some(Doubt::default()),
+            }
+            own.detached.pop();
+        }
+        own.doubt
+            .clone()
+            .filter(|doubt| !doubt.initialized())
+            .map(Obstacle::Doubt)
+    }
+
+    /// Records an ownership and changes it, unless a newer one is known.
+    fn update(&self, bundle: &BundleId, fence: Fence, change: impl FnOnce(&mut Ownership)) {
+        let new = || Ownership {
+            fence,
+            doubt: None,
+            detached: Vec::new(),
+        };
+        let mut all = self.0.lock();
+        let known = all.entry(bundle.clone()).or_insert_with(new);
+        if known.fence < fence {
+            *known = new();
+        }
+        if known.fence == fence {
+            change(known);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    #[tokio::test]
+    async fn detached_commit_is_settled_only_if_its_task_is_cancelled() {
+        let ownerships = Ownerships::default();
+        let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
+        let fence = Fence::new(1);
+        let settled = Cell::new(0);
+        let settle = || async {
+            settled.set(settled.get() + 1);
+            Ok(())
+        };
+
+        ownerships.note_detached(&bundle, fence).send_replace(true);
+        ownerships.resolve(&bundle, fence, settle).await.unwrap();
+        assert_eq!(settled.get(), 0);
+
+        drop(ownerships.note_detached(&bundle, fence));
+        drop(ownerships.note_detached(&bundle, fence));
+        ownerships.resolve(&bundle, fence, settle).await.unwrap();
+        assert_eq!(settled.get(), 1);
     }
 }

@@ -98,21 +98,18 @@ impl Pool {
     /// server ends a statement just before the client gives up. Unlike a cancel request, that also
     /// works for a client that is cut off, and never releases a commit that waits for a standby.
     pub(crate) async fn run(self: &Arc<Self>, statements: &str) -> Result<Vec<Row>, Error> {
-        // Each call ahead of this one has a timeout, so a long queue is no failure.
-        let mut connection = self.get(Duration::MAX).await?;
+        let mut connection = self.acquire().await?;
         connection.send(&self.transaction(statements)).await
     }
 
-    /// As [`run`](Self::run), but a call that times out or is dropped is also cancelled, and holds
-    /// its place in the pool until it ends. The server's timeout does not cover the commit.
+    /// See [`Connection::run_or_cancel`].
     pub(crate) async fn run_or_cancel(self: &Arc<Self>, statements: &str) -> Result<(), Error> {
-        let mut connection = self.get(Duration::MAX).await?;
-        connection.cleanup = Some((Handle::current(), ROLL_BACK_IF_OPEN));
-        let answer = connection.send(&self.transaction(statements)).await;
-        if !matches!(answer, Err(Error::Unknown { .. })) {
-            connection.cleanup = None;
-        }
-        answer.map(drop)
+        self.acquire().await?.run_or_cancel(statements).await
+    }
+
+    /// A connection for one call. Each call ahead has a timeout, so a long queue is no failure.
+    pub(crate) async fn acquire(self: &Arc<Self>) -> Result<Connection, Error> {
+        self.get(Duration::MAX).await
     }
 
     fn transaction(&self, statements: &str) -> String {
@@ -166,6 +163,17 @@ impl Pool {
 }
 
 impl Connection {
+    /// As [`Pool::run`], but a call that times out or is dropped is also cancelled, and holds its
+    /// place in the pool until it ends. The server's timeout does not cover the commit.
+    pub(crate) async fn run_or_cancel(mut self, statements: &str) -> Result<(), Error> {
+        self.cleanup = Some((Handle::current(), ROLL_BACK_IF_OPEN));
+        let answer = self.send(&self.pool.transaction(statements)).await;
+        if !matches!(answer, Err(Error::Unknown { .. })) {
+            self.cleanup = None;
+        }
+        answer.map(drop)
+    }
+
     /// Sends one message, and returns the rows of its last query.
     pub(crate) async fn send(&mut self, message: &str) -> Result<Vec<Row>, Error> {
         self.is_reusable = false;

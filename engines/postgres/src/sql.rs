@@ -33,6 +33,18 @@ pub(crate) fn text(value: &str) -> String {
     format!("E'{escaped}'")
 }
 
+/// An array as a single constant, so that `pg_stat_statements` has one entry for all lengths.
+pub(crate) fn array(elements: impl Iterator<Item = impl ToString>) -> String {
+    let quoted = elements.map(|element| {
+        let escaped = element
+            .to_string()
+            .replace('\\', "\\\\")
+            .replace('"', "\\\"");
+        format!("\"{escaped}\"")
+    });
+    text(&format!("{{{}}}", Vec::from_iter(quoted).join(",")))
+}
+
 /// The end of a query that has one row on a direct connection to `host`, and none through a pooler,
 /// whose other clients would inherit session state. Only a direct connection passes its name in the
 /// startup message.

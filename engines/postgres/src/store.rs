@@ -1,24 +1,23 @@
 //! Transactions that only the owner of a bundle can commit.
 
 use crate::address::Address;
+use crate::claims::Claims;
 use crate::cluster::PostgresCluster;
 use crate::connector::Connector;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::ownerships::Ownerships;
 use crate::pool::{Connection, Pool, ROLL_BACK_IF_OPEN};
+use crate::transaction::Transaction;
 use crate::{guard, schema, sql};
 use deedbook::channel::Builder;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
 use std::marker::PhantomData;
-use std::ops::Deref;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio_postgres::Client;
 
-/// The most claims in flight. Those of one namespace wait for each other at the server anyway.
-const CLAIMS_MAX: usize = 4;
+/// The most connections for claims and for settling commits.
+const CLAIM_CONNECTIONS_MAX: usize = 4;
 
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
@@ -53,7 +52,7 @@ const CLAIMS_MAX: usize = 4;
 pub struct FencedStore {
     pool: Arc<Pool>,
     /// Apart from `pool`, so that claims and transactions never wait for each other's connections.
-    claims: Arc<Pool>,
+    claims: Arc<Claims>,
     ownerships: Arc<Ownerships>,
     options: Options,
 }
@@ -70,36 +69,6 @@ impl<T: Default + Send + Sync + 'static> AsyncHandler for Claiming<T> {
     }
 }
 
-/// A guarded transaction. It dereferences to a [`tokio_postgres::Client`], and rolls back if it is
-/// dropped before [`commit`](Self::commit).
-///
-/// Behind PgBouncer in transaction mode, use `query_typed` and `execute_typed`, which prepare no
-/// named statement.
-#[derive(Debug)]
-#[must_use = "it rolls back unless it is committed"]
-pub struct Transaction {
-    // Declared first, so that the doubt is recorded before the connection is free again.
-    outcome: Outcome,
-    connection: Connection,
-}
-
-/// Records a doubt if it is dropped between the start of a commit and its answer.
-#[derive(Debug)]
-struct Outcome {
-    ownerships: Arc<Ownerships>,
-    bundle: BundleId,
-    fence: Fence,
-    is_unknown: bool,
-}
-
-impl Drop for Outcome {
-    fn drop(&mut self) {
-        if self.is_unknown {
-            self.ownerships.note_doubt(&self.bundle, self.fence);
-        }
-    }
-}
-
 impl FencedStore {
     /// Connects to the database at an [`Address`], and creates the schema on first use. The
     /// connections run on the tokio runtime of the caller.
@@ -110,7 +79,10 @@ impl FencedStore {
     pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
         let address: Address = url.parse()?;
         let engine = options.engine_address.as_ref().unwrap_or(&address);
-        let claims = Pool::new(&Connector::new(engine.clone(), &options), CLAIMS_MAX);
+        let claims = Pool::new(
+            &Connector::new(engine.clone(), &options),
+            CLAIM_CONNECTIONS_MAX,
+        );
         let pool = Pool::new(&Connector::new(address, &options), options.connections);
         let log = schema::open(&pool, &options).await?;
         if options.engine_address.is_some() {
@@ -124,7 +96,7 @@ impl FencedStore {
         Ok(Self {
             ownerships: pool.connector.primary.ownerships(log),
             pool,
-            claims,
+            claims: Claims::new(claims),
             options,
         })
     }
@@ -154,26 +126,23 @@ impl FencedStore {
     /// any more, so what you read from then on stays current.
     ///
     /// It waits up to 1 second for open transactions of earlier owners, and then terminates them.
-    /// Four claims run at once. Others wait for their turn, which does not count towards the
-    /// timeout.
+    /// Concurrent claims share a commit, up to 128 at a time, and a stale one fails alone. The wait
+    /// for a turn does not count towards the timeout.
     ///
     /// # Errors
     ///
     /// [`Error::Fenced`] if a later owner has claimed any of the keys, or if the server may have
     /// lost commits since this fence first claimed them. Other errors if the call fails.
     pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let (schema, arguments) = (&self.claims.address().schema, arguments(bundle, fence));
         // If the server has lost the first claim, a second one would revive the ownership.
-        let call = if self.ownerships.has_claimed(bundle, fence) {
+        let claimed = if self.ownerships.has_claimed(bundle, fence) {
             self.settle(bundle, fence).await?;
-            format!("select {schema}.guard({arguments})")
+            let schema = &self.claims.pool.address().schema;
+            let guard = format!("select {schema}.guard({})", arguments(bundle, fence));
+            self.claims.pool.run_or_cancel(&guard).await
         } else {
-            format!(
-                "select {schema}.claim({arguments}, {})",
-                self.lock_timeout()
-            )
+            self.claims.claim(bundle.clone(), fence).await
         };
-        let claimed = self.claims.run_or_cancel(&call).await;
         claimed.map_err(fenced(bundle, fence))?;
         self.ownerships.note_claim(bundle, fence);
         Ok(())
@@ -182,8 +151,9 @@ impl FencedStore {
     /// Begins a transaction, at the database's default isolation level, that a later owner's claim
     /// cannot overtake. Write only keys of this bundle in it. The guard costs no extra round trip.
     ///
-    /// If the outcome of an earlier commit of this ownership is unknown, it first waits up to 1
-    /// second for the ownership's open transactions, and then terminates them.
+    /// It first waits for the answers to this ownership's dropped commits. If a commit got no
+    /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
+    /// them.
     ///
     /// # Errors
     ///
@@ -193,7 +163,8 @@ impl FencedStore {
     /// the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
-        let (schema, arguments) = (&self.pool.address().schema, arguments(bundle, fence));
+        let schema = &self.pool.address().schema;
+        let arguments = arguments(bundle, fence);
         let settle = || self.settle(bundle, fence);
         // The commit in doubt may hold the last connection, and another may arise during the wait.
         self.ownerships.resolve(bundle, fence, settle).await?;
@@ -205,39 +176,30 @@ impl FencedStore {
             served.fence_rejected();
         }
         begun?;
-        let outcome = Outcome {
+        Ok(Transaction {
+            connection,
             ownerships: Arc::clone(&self.ownerships),
             bundle: bundle.clone(),
             fence,
-            is_unknown: false,
-        };
-        Ok(Transaction {
-            outcome,
-            connection,
         })
     }
 
     async fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let (schema, arguments) = (&self.claims.address().schema, arguments(bundle, fence));
-        let lock_timeout = self.lock_timeout();
-        let settle = format!("select {schema}.settle({arguments}, {lock_timeout})");
-        match self.claims.run_or_cancel(&settle).await {
+        let schema = &self.claims.pool.address().schema;
+        let arguments = arguments(bundle, fence);
+        let patience = self.claims.patience();
+        let settle = format!("select {schema}.settle({arguments}, {patience})");
+        match self.claims.pool.run_or_cancel(&settle).await {
             // Schemas before version 3 have only the part that waits.
             Err(error) if error.has_code(code::NO_FUNCTION) => {
                 let namespace = sql::text(bundle.namespace().as_str());
                 let gate = format!("gate({namespace}, {}, {fence})", bundle.range().lower());
                 let close =
-                    format!("select {schema}.close_gate({schema}.{gate}, now() + {lock_timeout})");
-                self.claims.run_or_cancel(&close).await
+                    format!("select {schema}.close_gate({schema}.{gate}, now() + {patience})");
+                self.claims.pool.run_or_cancel(&close).await
             }
             settled => settled,
         }
-    }
-
-    /// How long to wait for open transactions, as SQL. The call must not time out before.
-    fn lock_timeout(&self) -> String {
-        let lock_timeout = Duration::from_secs(1).min(self.options.timeout / 2);
-        format!("interval '{} ms'", lock_timeout.as_millis())
     }
 
     /// A connection without a guard, for migrations and for reading.
@@ -250,7 +212,7 @@ impl FencedStore {
     }
 }
 
-/// The arguments of `claim` and `guard`. Quoted numbers need no cast to `bigint`.
+/// The arguments of `guard` and `settle`. Quoted numbers need no cast to `bigint`.
 fn arguments(bundle: &BundleId, fence: Fence) -> String {
     let (namespace, range) = (sql::text(bundle.namespace().as_str()), bundle.range());
     let (first, last) = (range.lower(), range.last());
@@ -264,34 +226,5 @@ fn fenced(bundle: &BundleId, fence: Fence) -> impl FnOnce(Error) -> Error {
         }
         let bundle = bundle.clone();
         Error::Fenced { bundle, fence }
-    }
-}
-
-impl Transaction {
-    /// Commits. Acknowledge a write only after this has succeeded.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] if it was rolled back, also because an earlier statement failed, or if a
-    /// statement of yours has already ended it.
-    /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys, and
-    /// read them again in a new transaction. That one begins only when the outcome is final. The
-    /// same holds if this future is dropped.
-    pub async fn commit(mut self) -> Result<(), Error> {
-        self.outcome.is_unknown = true;
-        // COMMIT alone reports success for a transaction that has failed or was rolled back.
-        let answer = self.connection.send("savepoint intact; commit").await;
-        self.outcome.is_unknown = matches!(answer, Err(Error::Unknown { .. }));
-        answer?;
-        self.connection.cleanup = None;
-        Ok(())
-    }
-}
-
-impl Deref for Transaction {
-    type Target = Client;
-
-    fn deref(&self) -> &Client {
-        &self.connection
     }
 }

@@ -201,6 +201,7 @@ fn mistyped_address_is_an_error_that_does_not_show_its_password() {
                 text.contains("address:") || text.contains("address;"),
                 "{text}"
             );
+            assert_eq!(text.contains("ETCDCTL_USER"), address.starts_with("etcd:"));
         }
     }
 }

@@ -229,3 +229,41 @@ fn claim_survives_a_clean_restart_and_a_crash_that_is_declared_lossless() {
         assert_eq!(owner.is_fenced(), !is_lossless);
     }
 }
+
+#[test]
+fn dropped_commit_is_awaited_and_spares_the_other_transactions() {
+    let server = Postgres::start();
+    // The commit waits for as long as the test holds the lock.
+    server.script(
+        "create table data (value int);
+         create function stall() returns trigger language plpgsql as $$ begin
+             perform pg_advisory_xact_lock(1); return null;
+         end $$;
+         create constraint trigger stall after insert on data deferrable initially deferred
+             for each row execute function stall()",
+    );
+    let Owner {
+        runtime,
+        store,
+        served,
+        ..
+    } = &Owner::start(&server.url(), options());
+    let stall = server.hold("select pg_advisory_xact_lock(1)");
+    runtime.block_on(async {
+        let other = store.begin(served).await.unwrap();
+        let request = store.begin(served).await.unwrap();
+        request
+            .batch_execute("insert into data values (1)")
+            .await
+            .unwrap();
+        abandon(request.commit());
+
+        let mut next = pin!(store.begin(served));
+        let early = tokio::time::timeout(Duration::from_millis(500), &mut next).await;
+        assert!(early.is_err(), "it began before the outcome was known");
+        drop(stall);
+        let rows = next.await.unwrap().query("table data", &[]).await.unwrap();
+        other.commit().await.unwrap();
+        assert_eq!(rows.len(), 1);
+    });
+}

@@ -4,6 +4,7 @@
 mod access;
 mod brokers;
 mod certificates;
+mod claims;
 mod command;
 mod conformance;
 mod counter;
