@@ -22,7 +22,14 @@ const TARGETS: [(&str, Target); 8] = [
 ];
 
 /// The targets of the command's readers; `cli/tests/command/corpus.rs` replays them.
-const CLI_TARGETS: [&str; 4] = ["broker_conf", "event_files", "load_files", "scenario"];
+const CLI_TARGETS: [&str; 6] = [
+    "broker_conf",
+    "event_files",
+    "load_files",
+    "postgres_address",
+    "postgres_passfile",
+    "scenario",
+];
 
 /// The maximum size of a committed corpus, in bytes.
 const CORPUS_BYTES_MAX: usize = 512 << 10;

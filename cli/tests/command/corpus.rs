@@ -10,6 +10,10 @@ mod broker_conf;
 mod event_files;
 #[path = "../../../tests/corpus/entries/load_files.rs"]
 mod load_files;
+#[path = "../../../tests/corpus/entries/postgres_address.rs"]
+mod postgres_address;
+#[path = "../../../tests/corpus/entries/postgres_passfile.rs"]
+mod postgres_passfile;
 #[path = "../../../tests/corpus/entries/scenario.rs"]
 mod scenario;
 
@@ -45,4 +49,14 @@ fn load_file_corpus_is_replayed() {
 #[test]
 fn scenario_corpus_is_replayed() {
     replay("scenario", scenario::check);
+}
+
+#[test]
+fn postgres_address_corpus_is_replayed() {
+    replay("postgres_address", postgres_address::check);
+}
+
+#[test]
+fn postgres_passfile_corpus_is_replayed() {
+    replay("postgres_passfile", postgres_passfile::check);
 }

@@ -19,6 +19,8 @@ mod connector;
 mod conninfo;
 mod error;
 mod expiry;
+#[doc(hidden)]
+pub mod fuzzing;
 mod guard;
 mod hints;
 mod link;

@@ -1,0 +1,40 @@
+//! The parser of PostgreSQL addresses. Nothing here connects.
+
+use deedbook_postgres::fuzzing::parse_address;
+
+/// Any input is refused or printed as one harmless line. As a password, it is never printed.
+pub(crate) fn check(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let printed = match parse_address(&text) {
+        Ok(address) => address.to_string(),
+        Err(error) => error.to_string(),
+    };
+    assert!(!printed.contains(char::is_control), "{printed:?}");
+    assert!(
+        !printed.to_ascii_lowercase().contains("password="),
+        "{printed}"
+    );
+
+    let encoded = Vec::from_iter(data.iter().map(|byte| format!("%{byte:02x}"))).concat();
+    assert_prints_as(
+        &format!("postgres://app:{encoded}@db/shop"),
+        "postgres://app@db/shop",
+    );
+    assert_prints_as(
+        &format!("postgres://db?password={encoded}&user=app"),
+        "postgres://db?user=app",
+    );
+    // That looks like a pasted shell command, which is refused.
+    if !text.contains("PGPASSWORD=") {
+        let quoted = text.replace('\\', "\\\\").replace('\'', "\\'");
+        assert_prints_as(
+            &format!("password='{quoted}' host=db"),
+            "postgres://?host=db",
+        );
+    }
+}
+
+fn assert_prints_as(text: &str, expected: &str) {
+    let address = parse_address(text).expect("any password can be escaped");
+    assert_eq!(address.to_string(), expected);
+}
