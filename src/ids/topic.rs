@@ -1,6 +1,8 @@
 //! Topics and their keys.
 
 use super::{Error, Namespace};
+use smallvec::SmallVec;
+use std::fmt;
 use std::str::FromStr;
 
 /// Returns the key of a topic or any other name: the CRC-32 (IEEE) of its UTF-8 bytes, as in Apache
@@ -19,11 +21,19 @@ pub fn key_of(name: &str) -> u32 {
 /// The prefix of ordinary topic names.
 const PERSISTENT: &str = "persistent://";
 
+/// A full topic name. One is parsed for each request, so names of the usual length are stored
+/// without an allocation.
+type FullName = SmallVec<[u8; 96]>;
+
 /// A topic: `domain://tenant/namespace/name`. Its name determines its key.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+///
+/// Topics are equal if their full names are. Different topics may have the same key, so index your
+/// data by the topic and not by its key.
+#[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Topic {
     namespace: Namespace,
     key: u32,
+    name: FullName,
 }
 
 impl Topic {
@@ -66,13 +76,14 @@ impl Topic {
         if local.is_empty() {
             return Err(invalid());
         }
-        let mut key = crc32fast::Hasher::new();
+        let mut name = FullName::new();
         for part in [PERSISTENT, namespace.as_str(), "/", local] {
-            key.update(part.as_bytes());
+            name.extend_from_slice(part.as_bytes());
         }
         Ok(Self {
             namespace: Namespace::thread_copy(namespace.as_str())?,
-            key: key.finalize(),
+            key: crc32fast::hash(&name),
+            name,
         })
     }
 
@@ -111,7 +122,18 @@ impl FromStr for Topic {
         Ok(Self {
             namespace: Namespace::thread_copy(namespace)?,
             key: key_of(text),
+            name: FullName::from_slice(text.as_bytes()),
         })
+    }
+}
+
+impl fmt::Debug for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Topic")
+            .field("namespace", &self.namespace)
+            .field("key", &self.key)
+            .field("name", &String::from_utf8_lossy(&self.name))
+            .finish()
     }
 }
 
@@ -127,6 +149,20 @@ mod tests {
         }
         let deep = Topic::in_namespace(&orders, "eu/north").unwrap();
         assert_eq!(deep.key(), key_of("persistent://acme/orders/eu/north"));
+    }
+
+    #[test]
+    fn topics_with_the_same_key_are_different() {
+        let orders = Namespace::new("acme/orders").unwrap();
+        for prefix in [String::new(), "long".repeat(50)] {
+            // These have the same length and CRC-32, and so collide after any prefix.
+            let [one, other] = ["fee72ef6c8dd", "547c1be46ecd"]
+                .map(|name| Topic::in_namespace(&orders, &format!("{prefix}{name}")).unwrap());
+            assert_eq!(one.key(), other.key());
+            assert_ne!(one, other);
+            let full_name = format!("persistent://acme/orders/{prefix}fee72ef6c8dd");
+            assert_eq!(one, full_name.parse().unwrap());
+        }
     }
 
     #[test]
