@@ -1,5 +1,6 @@
 //! `deedbook cluster` on the folder of a log: its output about brokers, moves and times.
 
+mod connections;
 mod offers;
 
 use crate::deedbook;

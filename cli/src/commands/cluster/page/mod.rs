@@ -4,6 +4,7 @@
 mod key_space;
 mod picture;
 mod render;
+mod server;
 
 use super::observer::Observer;
 use super::overview::Overview;
@@ -13,14 +14,14 @@ use crate::text::escape_controls;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::{BootClock, Clock, Tick};
+use hyper::header::{HOST, HeaderValue};
+use hyper::{Method, Request, Response, StatusCode};
 use key_space::KeySpace;
+use parking_lot::Mutex;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::time::Duration;
-use tiny_http::{Header, Method, Request, Response, Server};
-
-/// How often to check for Ctrl-C.
-const PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a state is shown before the cluster is polled again.
 const KEPT: Duration = Duration::from_millis(900);
@@ -42,9 +43,14 @@ pub(super) struct Page {
 
 /// The state of the server.
 struct Site {
+    /// Held while the cluster is read, so that simultaneous requests share one read.
+    cache: Mutex<StateCache>,
+}
+
+struct StateCache {
     observer: Observer,
-    /// The last state, and when it was seen.
-    seen: Option<(Tick, PageState)>,
+    /// The last state or why it is unknown, and when that read ended.
+    seen: Option<(Tick, Result<PageState, String>)>,
 }
 
 /// The state of the cluster, with its picture.
@@ -55,7 +61,7 @@ struct PageState {
 }
 
 /// An answer: its status, its type and its content.
-type Answer = (u16, &'static str, String);
+type Answer = (StatusCode, &'static str, String);
 
 impl Page {
     pub(super) fn run(
@@ -67,41 +73,46 @@ impl Page {
             let address = self.listen;
             return Err(Error::NotLocal { address });
         }
-        let server = Server::http(self.listen).map_err(|error| Error::NoPort {
+        let no_port = |error: io::Error| Error::NoPort {
             address: self.listen,
             reason: error.to_string(),
-        })?;
-        let interrupted = interrupt::flag();
-        printer.print_raw(&format!("http://{}/\n", server.server_addr()))?;
-        let seen = None;
-        let mut site = Site { observer, seen };
-        while !interrupted.is_set() {
-            let asked = server.recv_timeout(PAUSE);
-            if let Some(request) = asked.map_err(Error::Write)? {
-                // A browser that is gone needs no answer.
-                let _ = site.answer(request);
-            }
-        }
+        };
+        let listener = TcpListener::bind(self.listen).map_err(no_port)?;
+        let address = listener.local_addr().map_err(no_port)?;
+        // Whoever has read the address may press Ctrl-C.
+        interrupt::flag();
+        printer.print_raw(&format!("http://{address}/\n"))?;
+        let cache = Mutex::new(StateCache {
+            observer,
+            seen: None,
+        });
+        let site = Site { cache };
+        server::serve(listener, Arc::new(move |request| site.answer(request))).map_err(no_port)?;
         Ok(Status::Good)
     }
 }
 
 impl Site {
-    fn answer(&mut self, request: Request) -> io::Result<()> {
-        let (code, kind, content) = match request.method() {
-            _ if !is_for_this_machine(&request) => {
+    fn answer(&self, request: &Request<()>) -> Response<String> {
+        let (code, kind, content) = match *request.method() {
+            _ if !is_for_this_machine(request) => {
                 let text = "This page can only be opened from localhost.";
-                (403, "text/plain", text.to_owned())
+                (StatusCode::FORBIDDEN, "text/plain", text.to_owned())
             }
-            Method::Get | Method::Head => self.find(request.url()),
-            _ => (405, "text/plain", "This page is read-only.".to_owned()),
+            Method::GET | Method::HEAD => self.find(request.uri().path()),
+            _ => (
+                StatusCode::METHOD_NOT_ALLOWED,
+                "text/plain",
+                "This page is read-only.".to_owned(),
+            ),
         };
         // A name must not change the direction of the text around it. JSON has its own escapes.
         let content = match kind {
             "application/json" => content,
             _ => escape_controls(&content).into_owned(),
         };
-        let mut response = Response::from_string(content).with_status_code(code);
+        let mut response = Response::new(content);
+        *response.status_mut() = code;
         for (name, value) in [
             ("Content-Type", &*format!("{kind}; charset=utf-8")),
             ("Content-Security-Policy", POLICY),
@@ -109,60 +120,66 @@ impl Site {
             ("X-Content-Type-Options", "nosniff"),
             ("Referrer-Policy", "no-referrer"),
         ] {
-            if let Ok(header) = Header::from_bytes(name, value) {
-                response.add_header(header);
+            if let Ok(value) = HeaderValue::from_str(value) {
+                response.headers_mut().insert(name, value);
             }
         }
-        request.respond(response)
+        response
     }
 
-    fn find(&mut self, url: &str) -> Answer {
-        match url {
-            "/" => (
-                200,
-                "text/html",
-                render::page(self.refresh_state().as_ref()),
-            ),
-            "/state" => match self.refresh_state() {
-                Ok(seen) => (200, "text/html", render::state(&seen).into_string()),
-                Err(error) => (503, "text/plain", error),
+    fn find(&self, path: &str) -> Answer {
+        let state = || self.cache.lock().state();
+        match path {
+            "/" => (StatusCode::OK, "text/html", render::page(state().as_ref())),
+            "/state" => match state() {
+                Ok(seen) => (
+                    StatusCode::OK,
+                    "text/html",
+                    render::state(&seen).into_string(),
+                ),
+                Err(error) => (StatusCode::SERVICE_UNAVAILABLE, "text/plain", error),
             },
-            "/status.json" => match self.refresh_state() {
+            "/status.json" => match state() {
                 Ok(seen) => {
                     let json = serde_json::to_string_pretty(&seen.overview);
-                    (200, "application/json", json.unwrap_or_default())
+                    (StatusCode::OK, "application/json", json.unwrap_or_default())
                 }
-                Err(error) => (503, "text/plain", error),
+                Err(error) => (StatusCode::SERVICE_UNAVAILABLE, "text/plain", error),
             },
-            "/page.css" => (200, "text/css", render::STYLE.concat()),
-            "/page.js" => (200, "text/javascript", render::SCRIPT.to_owned()),
-            _ => (404, "text/plain", "Not found.".to_owned()),
+            "/page.css" => (StatusCode::OK, "text/css", render::STYLE.concat()),
+            "/page.js" => (StatusCode::OK, "text/javascript", render::SCRIPT.to_owned()),
+            _ => (StatusCode::NOT_FOUND, "text/plain", "Not found.".to_owned()),
         }
     }
+}
 
+impl StateCache {
     /// The state, not older than a second; or why it is unknown.
-    fn refresh_state(&mut self) -> Result<PageState, String> {
-        let now = BootClock.now();
+    fn state(&mut self) -> Result<PageState, String> {
         if let Some((at, seen)) = &self.seen
-            && now.since(*at) < KEPT
+            && BootClock.now().since(*at) < KEPT
         {
-            return Ok(seen.clone());
+            return seen.clone();
         }
+        // A failure is kept too. Otherwise each waiting request would add a timeout of its own.
+        let seen = self.read();
+        self.seen = Some((BootClock.now(), seen.clone()));
+        seen
+    }
+
+    fn read(&mut self) -> Result<PageState, String> {
         let overview = self.observer.refresh_state();
         let overview = overview.map_err(|error| self.observer.outage(&error).describe())?;
         let keys = KeySpace::new(self.observer.history().table(), &overview);
-        let seen = PageState { overview, keys };
-        self.seen = Some((now, seen.clone()));
-        Ok(seen)
+        Ok(PageState { overview, keys })
     }
 }
 
 /// Whether the browser names this machine. This prevents DNS rebinding, by which a foreign page
 /// could read the responses.
-fn is_for_this_machine(request: &Request) -> bool {
-    let mut headers = request.headers().iter();
-    let host = headers.find(|header| header.field.equiv("Host"));
-    host.is_some_and(|host| is_local(host.value.as_str()))
+fn is_for_this_machine(request: &Request<()>) -> bool {
+    let host = request.headers().get(HOST);
+    host.is_some_and(|host| host.to_str().is_ok_and(is_local))
 }
 
 fn is_local(host: &str) -> bool {
