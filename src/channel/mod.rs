@@ -35,7 +35,7 @@
 // | `SharedReader::reader` | the read position | while entries are read; only the tail thread waits for it | the log's locks, `Queue::state` |
 // | `Replies::waiting` | callers that wait | to add or take one | |
 // | `Shutdown::state` | callers of `close`, and its report | to add or take them | `Shutdown::watchers` |
-// | `Listeners::list` | the listeners | to add one, or to take all out before they are called | |
+// | `Listeners::list` | the listeners | to add or remove one, or to take all out before they are called | |
 // | `OwnerWaits::state` | the waits of proxies | to add or take some | |
 // | `Progress::error` | the read error | to copy it | |
 // | `Outages::dead` | when owners were found dead | to read or replace it | |

@@ -25,6 +25,8 @@ pub(super) struct QueueAccount {
     is_closed: bool,
     /// How many halvings of the limit the queue has followed.
     halvings: u64,
+    /// How many overruns of the limit the queue has seen.
+    overruns: u64,
     /// The last value of the limit's counter of shrink requests that this queue has seen.
     shrink_requests: u64,
 }
@@ -32,6 +34,7 @@ pub(super) struct QueueAccount {
 impl QueueAccount {
     pub(super) fn new(limit: MemoryLimit) -> Self {
         let (halvings, shrink_requests) = (limit.halvings(), limit.shrink_requests());
+        let overruns = limit.overruns();
         limit.join();
         Self {
             limit,
@@ -39,6 +42,7 @@ impl QueueAccount {
             charged: 0,
             is_closed: false,
             halvings,
+            overruns,
             shrink_requests,
         }
     }
@@ -65,6 +69,22 @@ impl QueueAccount {
         let is_requested =
             std::mem::replace(&mut self.shrink_requests, shrink_requests) != shrink_requests;
         is_requested && self.charged > self.limit.fair_share()
+    }
+
+    /// How many of the queue's `count` items fit in its fair share, if it holds more than that
+    /// and the limit was exceeded since the last call. The current usage would not do: a queue that
+    /// always fills before the others would never see it above the limit.
+    pub(super) fn count_within_share(&mut self, count: usize) -> Option<usize> {
+        let overruns = self.limit.overruns();
+        if std::mem::replace(&mut self.overruns, overruns) == overruns {
+            return None;
+        }
+        let share = self.limit.fair_share();
+        if self.charged <= share {
+            return None;
+        }
+        let fitting = count as u128 * u128::from(share) / u128::from(self.charged);
+        usize::try_from(fitting).ok()
     }
 
     /// Charges a new item.

@@ -49,17 +49,18 @@ impl<T> QueueBuilder<T> {
         self
     }
 
-    /// The minimum and initial size, in items, capped at the maximum size. A queue that other
-    /// queues feed should have at least one item for each of them. Default: 1, or what batches
-    /// need.
+    /// The minimum size, in items, capped at the maximum size. The memory limit never reduces the
+    /// size below it. A queue that other queues feed should have at least one item for each of
+    /// them. Default: 1.
     pub fn size_min(mut self, items: usize) -> Self {
         self.size_min = items;
         self
     }
 
-    /// Configures batches. The minimum size becomes twice a batch's maximum item count, minus two,
-    /// so that a batch can fill. If a batch does not fit in the maximum size, batches are smaller.
-    /// Default: [`Batch::default`], which does not affect the minimum size.
+    /// Configures batches. The queue starts with twice a batch's maximum item count, minus two, so
+    /// that a batch can fill. Batches are smaller if they do not fit in the maximum size or, once
+    /// the memory limit is exceeded, in this queue's share of it. Default: [`Batch::default`],
+    /// which does not affect the initial size.
     pub fn batch(mut self, batch: Batch) -> Self {
         self.batch = Some(batch);
         self
@@ -88,7 +89,7 @@ impl<T> QueueBuilder<T> {
         self
     }
 
-    /// Builds an empty queue with the minimum size.
+    /// Builds an empty queue with its initial size.
     #[must_use]
     pub fn build(self) -> Queue<T> {
         let for_batch = self.batch.map_or(1, |batch| batch.size_min());
@@ -96,7 +97,7 @@ impl<T> QueueBuilder<T> {
             Some(_) => Side::Remote,
             None => Side::Local,
         };
-        let flow = Flow::new(self.size_min.max(for_batch), self.size_max, side);
+        let flow = Flow::new(self.size_min, for_batch, self.size_max, side);
         let granted = flow.held();
         let account = self.limit.clone().map(QueueAccount::new);
         let batch = self.batch.unwrap_or_default();

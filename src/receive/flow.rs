@@ -18,6 +18,8 @@ pub(crate) enum Side {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flow {
     size_min: usize,
+    /// The size at the start: the minimum, or more if a full batch needs that.
+    size_initial: usize,
     size_max: usize,
     size: usize,
     side: Side,
@@ -30,12 +32,14 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    /// A queue of the smallest size, with all permits granted.
-    pub(crate) fn new(size_min: usize, size_max: usize, side: Side) -> Self {
+    /// A queue of its initial size, with all permits granted.
+    pub(crate) fn new(size_min: usize, size_for_batch: usize, size_max: usize, side: Side) -> Self {
         let size_max = size_max.max(1);
-        let size = size_min.clamp(1, size_max);
+        let size_min = size_min.clamp(1, size_max);
+        let size = size_for_batch.clamp(size_min, size_max);
         Self {
-            size_min: size,
+            size_min,
+            size_initial: size,
             size_max,
             size,
             side,
@@ -54,6 +58,16 @@ impl Flow {
     /// The largest possible size.
     pub(crate) fn size_max(&self) -> usize {
         self.size_max
+    }
+
+    /// Whether halving would reduce the size.
+    pub(crate) fn can_halve(&self) -> bool {
+        self.size > self.size_initial
+    }
+
+    /// Whether large items have made the queue too small for a batch of the full count.
+    pub(crate) fn is_below_initial_size(&self) -> bool {
+        self.size < self.size_initial
     }
 
     /// How many items are in the queue.
@@ -120,14 +134,21 @@ impl Flow {
         granted
     }
 
-    /// Halves the size this many times under memory pressure, but not below the minimum.
+    /// Halves the size this many times under memory pressure, but not below the initial size: the
+    /// pressure may come from other queues, and should not cost this one its batches.
     pub(crate) fn halve(&mut self, times: u64) {
         for _ in 0..times {
-            if self.size == self.size_min {
+            if !self.can_halve() {
                 break;
             }
-            self.size = (self.size / 2).max(self.size_min);
+            self.size = (self.size / 2).max(self.size_initial);
         }
+        self.drop_excess_permits();
+    }
+
+    /// Reduces the size to at most `size`, but not below the minimum.
+    pub(crate) fn shrink_to(&mut self, size: usize) {
+        self.size = size.clamp(self.size_min, self.size);
         self.drop_excess_permits();
     }
 

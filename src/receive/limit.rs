@@ -18,7 +18,8 @@ use std::time::Duration;
 /// controls the queues' sizes. They may grow only while usage is below 75 %. Above 95 %, all of
 /// them halve their size, whichever queue used the memory. They halve it again each time usage
 /// doubles, until they may grow again. If a queue cannot grow and holds less than its fair share,
-/// each queue that holds more than its share halves its size once.
+/// each queue that holds more than its share halves its size once. After usage has exceeded 100 %,
+/// such a queue shrinks to the number of items that fit in its share, before it grants new permits.
 ///
 /// Producers reserve memory before they allocate it. A reservation succeeds if usage does not
 /// already exceed the limit. A reservation larger than the whole limit therefore succeeds too, and
@@ -146,6 +147,11 @@ impl MemoryLimit {
     /// Whether queues may grow.
     pub(super) fn may_grow(&self) -> bool {
         self.0.usage.may_grow()
+    }
+
+    /// How often usage has grown to more than the limit.
+    pub(super) fn overruns(&self) -> u64 {
+        self.0.usage.overruns()
     }
 
     /// How often queues had to halve their size.

@@ -107,6 +107,15 @@ impl<T> QueueState<T> {
         }
     }
 
+    /// Shrinks to the queue's share of a limit that was exceeded, given the `count` of charged
+    /// items. Halving alone does not enforce the limit: it stops when usage stops doubling.
+    fn fit_in_share(&mut self, count: usize) {
+        let account = self.account.as_mut();
+        if let Some(fitting) = account.and_then(|account| account.count_within_share(count)) {
+            self.flow.shrink_to(fitting);
+        }
+    }
+
     /// Whether a put would not wait: it has a permit, or the queue is closed.
     pub(super) fn is_put_ready(&mut self) -> bool {
         self.apply_memory_pressure();
@@ -141,6 +150,10 @@ impl<T> QueueState<T> {
         self.bytes += bytes;
         if let Some(account) = &mut self.account {
             account.charge(bytes as u64);
+        }
+        if !self.flow.can_halve() {
+            // Nothing else would stop large items from filling a size that is meant for a batch.
+            self.fit_in_share(self.items.len());
         }
         let mut deferred = Deferred {
             takers: self.takers.wake(1),
@@ -186,11 +199,15 @@ impl<T> QueueState<T> {
         deferred: &mut Deferred,
     ) -> TakeResult<Vec<T>> {
         self.apply_memory_pressure();
-        if !self.is_batch_ready() {
-            self.on_demand(deferred);
-        }
         if self.items.is_empty() && self.phase != Phase::Open {
             return TakeResult::Ended;
+        }
+        // With a fast producer, a queue that has shrunk always has a short batch ready. Unless that
+        // counts as demand, it never grows back.
+        let is_cut_short =
+            self.flow.is_below_initial_size() && !self.batch.is_full(self.items.len(), self.bytes);
+        if is_cut_short || !self.is_batch_ready() {
+            self.on_demand(deferred);
         }
         if !allow_partial && !self.is_batch_ready() {
             return TakeResult::Nothing;
@@ -206,7 +223,6 @@ impl<T> QueueState<T> {
         });
         let batch = batch.collect();
         self.on_removed(count, bytes, deferred);
-        self.wake_batch_taker(deferred);
         TakeResult::Got(batch)
     }
 
@@ -228,12 +244,14 @@ impl<T> QueueState<T> {
     }
 
     fn on_removed(&mut self, count: usize, bytes: usize, deferred: &mut Deferred) {
+        self.fit_in_share(self.items.len() + count);
         self.bytes -= bytes;
         if let Some(account) = &mut self.account {
             deferred.released += account.refund(bytes as u64);
         }
         let granted = self.flow.take(count);
         self.issue_permits(granted, deferred);
+        self.wake_batch_taker(deferred);
     }
 
     fn wake_batch_taker(&mut self, deferred: &mut Deferred) {

@@ -24,6 +24,8 @@ pub(super) struct Usage {
     level: AtomicU32,
     /// How often queues had to halve their size.
     halvings: AtomicU64,
+    /// How often a reservation has left the usage above the limit.
+    overruns: AtomicU64,
 }
 
 impl Usage {
@@ -34,6 +36,7 @@ impl Usage {
             used: AtomicU64::new(0),
             level: AtomicU32::new(0),
             halvings: AtomicU64::new(0),
+            overruns: AtomicU64::new(0),
         }
     }
 
@@ -47,6 +50,10 @@ impl Usage {
 
     pub(super) fn halvings(&self) -> u64 {
         self.halvings.load(Ordering::Acquire)
+    }
+
+    pub(super) fn overruns(&self) -> u64 {
+        self.overruns.load(Ordering::Acquire)
     }
 
     /// Whether queues may grow.
@@ -93,6 +100,9 @@ impl Usage {
     /// Raises the pressure level to match this usage. Each level halves the queues once.
     fn raise_pressure_level(&self, used: u64) {
         let Some(limit) = self.limit else { return };
+        if used > limit {
+            self.overruns.fetch_add(1, Ordering::AcqRel);
+        }
         let threshold = percent_of(limit, SHRINK_STARTS_PERCENT);
         let above =
             |level: u32| hundredths(used) > threshold.saturating_mul(1_u128 << level.min(64));

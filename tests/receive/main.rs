@@ -10,6 +10,7 @@
 mod batches;
 mod faults;
 mod limits;
+mod memory;
 mod model;
 mod permits;
 mod rules;

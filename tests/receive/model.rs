@@ -117,9 +117,9 @@ impl World {
             waits: VecDeque::new(),
             model_limit: ModelLimit::default(),
             models: vec![
-                ModelQueue::new(4, 16, false),
-                ModelQueue::new(5, 9, true),
-                ModelQueue::new(2, 2, false),
+                ModelQueue::new(1, 4, 16, false),
+                ModelQueue::new(5, 5, 9, true),
+                ModelQueue::new(1, 2, 2, false),
             ],
             waiter: 0,
         }
@@ -244,7 +244,7 @@ impl World {
         let taken = self.queues[queue_index].try_take();
         let models = &mut self.models[queue_index];
         let expected = if !models.items.is_empty() {
-            Ok(Some(models.remove_items(1, &mut self.model_limit)[0]))
+            Ok(Some(models.take_items(1, &mut self.model_limit)[0]))
         } else if models.open {
             models.on_demand(&mut self.model_limit);
             Ok(None)
@@ -262,11 +262,11 @@ impl World {
             assert_eq!(taken, Err(Closed));
             return;
         }
-        if !models.has_batch() {
+        if models.batch_is_demand() {
             models.on_demand(&mut self.model_limit);
         }
         let count = models.batch_count();
-        assert_eq!(taken, Ok(models.remove_items(count, &mut self.model_limit)));
+        assert_eq!(taken, Ok(models.take_items(count, &mut self.model_limit)));
     }
 
     fn await_batch(&mut self, queue_index: usize) {
@@ -276,12 +276,12 @@ impl World {
             assert_eq!(polled, Poll::Ready(Err(Closed)));
             return;
         }
-        if !models.has_batch() {
+        if models.batch_is_demand() {
             models.on_demand(&mut self.model_limit);
         }
         let expected = if models.has_batch() {
             let count = models.batch_count();
-            Poll::Ready(Ok(models.remove_items(count, &mut self.model_limit)))
+            Poll::Ready(Ok(models.take_items(count, &mut self.model_limit)))
         } else {
             Poll::Pending
         };

@@ -19,6 +19,7 @@ pub(crate) struct ModelLimit {
     pub(crate) used: usize,
     pub(crate) pressure_level: u32,
     pub(crate) halvings: usize,
+    pub(crate) overruns: usize,
     /// How often a queue with less than its share was not allowed to grow.
     pub(crate) shrink_requests: usize,
     pub(crate) waiting: VecDeque<(usize, usize)>,
@@ -32,6 +33,7 @@ impl ModelLimit {
 
     pub(crate) fn add(&mut self, bytes: usize) {
         self.used += bytes;
+        self.overruns += usize::from(self.used > LIMIT);
         while self.used * 100 > LIMIT * 95 * 2_usize.pow(self.pressure_level) {
             self.pressure_level += 1;
             self.halvings += 1;
@@ -55,6 +57,7 @@ impl ModelLimit {
 pub(crate) struct ModelQueue {
     pub(crate) size: usize,
     pub(crate) min: usize,
+    pub(crate) initial: usize,
     pub(crate) max: usize,
     pub(crate) remote: bool,
     pub(crate) items: VecDeque<usize>,
@@ -63,25 +66,28 @@ pub(crate) struct ModelQueue {
     pub(crate) withheld_permits: usize,
     pub(crate) was_full: bool,
     pub(crate) halvings: usize,
+    pub(crate) overruns: usize,
     pub(crate) shrink_requests: usize,
     pub(crate) granted: usize,
     pub(crate) open: bool,
 }
 
 impl ModelQueue {
-    pub(crate) fn new(min: usize, max: usize, remote: bool) -> Self {
+    pub(crate) fn new(min: usize, initial: usize, max: usize, remote: bool) -> Self {
         Self {
-            size: min,
+            size: initial,
+            initial,
             min,
             max,
             remote,
             items: VecDeque::new(),
-            producer_permits: min,
+            producer_permits: initial,
             withheld_permits: 0,
             was_full: false,
             halvings: 0,
+            overruns: 0,
             shrink_requests: 0,
-            granted: min,
+            granted: initial,
             open: true,
         }
     }
@@ -108,7 +114,7 @@ impl ModelQueue {
         let was_halved = self.halvings < model_limit.halvings;
         while self.halvings < model_limit.halvings {
             self.halvings += 1;
-            self.size = self.min.max(self.size / 2);
+            self.size = self.size.min(self.initial).max(self.size / 2);
         }
         // Shrinks in favour of other queues: once for all requests since the last time, and not
         // while it is shrinking already.
@@ -116,7 +122,7 @@ impl ModelQueue {
         self.shrink_requests = model_limit.shrink_requests;
         let is_shrinking = was_halved || self.items.len() > self.size;
         if is_asked && !is_shrinking && self.bytes() > SHARE {
-            self.size = self.min.max(self.size / 2);
+            self.size = self.size.min(self.initial).max(self.size / 2);
         }
         self.trim();
     }
@@ -134,7 +140,24 @@ impl ModelQueue {
         self.producer_permits = self.producer_permits.saturating_sub(1);
         self.items.push_back(bytes);
         self.was_full = self.items.len() + self.withheld_permits >= self.size;
-        model_limit.add(bytes);
+        if bytes > 0 {
+            model_limit.add(bytes);
+        }
+        if self.size <= self.initial {
+            self.fit_in_share(model_limit);
+        }
+    }
+
+    fn fit_in_share(&mut self, model_limit: &ModelLimit) {
+        let was_exceeded = self.overruns < model_limit.overruns;
+        self.overruns = model_limit.overruns;
+        if was_exceeded && self.bytes() > SHARE {
+            // Shrinks until a full queue of average items fits in the share.
+            while self.size > self.min && self.size * self.bytes() > SHARE * self.items.len() {
+                self.size -= 1;
+            }
+            self.trim();
+        }
     }
 
     pub(crate) fn on_demand(&mut self, model_limit: &mut ModelLimit) {
@@ -168,6 +191,11 @@ impl ModelQueue {
         }
     }
 
+    pub(crate) fn take_items(&mut self, count: usize, model_limit: &mut ModelLimit) -> Vec<usize> {
+        self.fit_in_share(model_limit);
+        self.remove_items(count, model_limit)
+    }
+
     pub(crate) fn remove_items(
         &mut self,
         count: usize,
@@ -184,6 +212,12 @@ impl ModelQueue {
         let count = self.items.len();
         let nothing_comes = self.producer_permits == 0 && count > 0;
         !self.open || count >= BATCH_COUNT || self.bytes() >= BATCH_BYTES || nothing_comes
+    }
+
+    /// Whether asking for a batch is a request for more.
+    pub(crate) fn batch_is_demand(&self) -> bool {
+        let is_short = self.items.len() < BATCH_COUNT && self.bytes() < BATCH_BYTES;
+        !self.has_batch() || (is_short && self.size < self.initial)
     }
 
     /// How many items go into the next batch. A single large one makes a batch.

@@ -203,9 +203,9 @@ impl<T> Channel<T> {
     pub fn subscribe_with(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.core().listeners;
-        listeners
+        let guard = listeners
             .add_shared(move |notification| Interest::keep_if(sender.send(notification.shared())));
-        subscription
+        subscription.guarded(guard)
     }
 
     /// Like [`subscribe`](Self::subscribe), for one bundle.

@@ -117,9 +117,9 @@ impl Follower {
     pub fn subscribe(&self, config: &SubscriptionConfig) -> Subscription {
         let (subscription, mut sender) = Subscription::new(config);
         let listeners = &self.shared.listeners;
-        listeners
+        let guard = listeners
             .add_shared(move |notification| Interest::keep_if(sender.send(notification.shared())));
-        subscription
+        subscription.guarded(guard)
     }
 
     /// Completes once the table has applied everything up to `position`, or with

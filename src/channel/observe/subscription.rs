@@ -86,7 +86,7 @@ impl Default for SubscriptionConfig {
 /// ```
 pub struct Subscription {
     queue: Queue<Item>,
-    /// Removes its listener, if that gets the changes of one bundle only.
+    /// Removes its listener.
     guard: Option<OnDrop>,
 }
 

@@ -51,7 +51,10 @@ pub(crate) struct Listeners {
 
 #[derive(Default)]
 struct List {
-    listeners: Vec<Listener>,
+    /// The listeners of all bundles, by number.
+    listeners: BTreeMap<u64, Listener>,
+    /// While those are taken out to be called: the numbers to remove when they return.
+    removed_meanwhile: Option<Vec<u64>>,
     /// The listeners of single bundles, by number. They stay in the list while they are called, so
     /// that they can be removed meanwhile. Only the notifying thread locks one.
     by_bundle: IdMap<BundleId, BTreeMap<u64, Arc<Mutex<Listener>>>>,
@@ -75,18 +78,36 @@ impl List {
 impl Listeners {
     /// Adds a listener. After `close` it drops the listener, which ends its subscription.
     pub(crate) fn add(&self, mut listener: impl FnMut(&RowChange) -> Interest + Send + 'static) {
-        self.add_shared(move |notification| listener(notification.change));
+        self.insert(Box::new(move |notification| listener(notification.change)));
     }
 
-    /// Like [`add`](Self::add), for a listener that retains the shared copy.
+    /// Like [`add`](Self::add), for a listener that retains the shared copy. Dropping the result
+    /// removes it, without waiting for a change that a quiet cluster may never have.
     pub(crate) fn add_shared(
         &self,
         listener: impl FnMut(&Notification<'_>) -> Interest + Send + 'static,
-    ) {
+    ) -> OnDrop {
+        let number = self.insert(Box::new(listener));
+        let list = Arc::clone(&self.list);
+        OnDrop::new(move || {
+            let mut list = list.lock();
+            let _removed = list.listeners.remove(&number);
+            if let Some(numbers) = &mut list.removed_meanwhile {
+                numbers.push(number);
+            }
+            drop(list);
+        })
+    }
+
+    /// Adds a listener of all bundles, and returns its number.
+    fn insert(&self, listener: Listener) -> u64 {
         let mut list = self.list.lock();
+        list.added += 1;
+        let number = list.added;
         if !list.is_closed {
-            list.listeners.push(Box::new(listener));
+            list.listeners.insert(number, listener);
         }
+        number
     }
 
     /// Adds a listener for one bundle, which costs nothing when others change. Dropping the result
@@ -113,23 +134,29 @@ impl Listeners {
     /// held. A listener that panics is dropped; the others still run.
     pub(crate) fn notify<'a>(&self, changes: impl IntoIterator<Item = &'a RowChange>) {
         let mut list = self.list.lock();
-        let (mut listeners, has_single) =
-            (mem::take(&mut list.listeners), !list.by_bundle.is_empty());
-        drop(list);
-        if listeners.is_empty() && !has_single {
+        let has_single = !list.by_bundle.is_empty();
+        if list.listeners.is_empty() && !has_single {
             return;
         }
+        let mut listeners = mem::take(&mut list.listeners);
+        list.removed_meanwhile = Some(Vec::new());
+        drop(list);
         for change in changes {
             let shared = OnceCell::new();
             let notification = Notification { change, shared };
-            listeners.retain_mut(|listener| call_listener(listener, &notification));
+            listeners.retain(|_, listener| call_listener(listener, &notification));
             if has_single {
                 self.notify_single(&notification);
             }
         }
         let mut list = self.list.lock();
         listeners.append(&mut list.listeners);
+        let numbers = list.removed_meanwhile.take().unwrap_or_default();
+        let removed = Vec::from_iter(numbers.iter().map(|number| listeners.remove(number)));
         list.listeners = listeners;
+        // Dropping a listener may wake tasks, which must not happen under the lock.
+        drop(list);
+        drop(removed);
     }
 
     fn notify_single(&self, notification: &Notification<'_>) {
