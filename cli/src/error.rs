@@ -276,7 +276,17 @@ pub enum Error {
         /// The directory.
         path: PathBuf,
     },
-    /// A directory cannot be renamed.
+    /// The time does not bound the positions that a log may have issued since a backup.
+    #[error(
+        "position {end} of the log is ahead of this machine's clock, in microseconds, so a new log \
+         could repeat fencing tokens; correct the clock, or pass --above with the highest position \
+         that was ever issued"
+    )]
+    AheadOfClock {
+        /// The position at which the log would continue.
+        end: Position,
+    },
+    /// A file cannot be renamed.
     #[error("cannot rename {} to {}: {source}", from.display(), to.display())]
     Rename {
         /// Its old name.

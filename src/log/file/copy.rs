@@ -1,5 +1,4 @@
-//! Copies a log file by file, even while another process writes it: as a backup, or as the start of
-//! a new history.
+//! Copies a log file by file, even while another process writes it.
 
 use super::directory::{self, Listing, segment_name, snapshot_name};
 use super::header::{Header, Kind};
@@ -27,6 +26,11 @@ pub enum Identity {
     Same,
     /// A new history that starts where the copy ends. Later positions of the original refer to
     /// different entries, so readers of the original reject the copy.
+    ///
+    /// The copy issues those positions again, and with them the original's fencing tokens. To
+    /// continue safely, save the table to [`create_log`](super::repair::create_log) at a position
+    /// above all of them, as `deedbook log restore` does.
+    #[deprecated(note = "repeats fencing tokens; use `deedbook log restore` or `create_log`")]
     New,
 }
 
@@ -177,6 +181,7 @@ impl Copying {
         }
         let log = match identity {
             Identity::Same => plan.log,
+            #[expect(deprecated, reason = "released programs use it")]
             Identity::New => LogId::random(),
         };
         Ok(Self {

@@ -165,6 +165,9 @@ impl Salvage {
     /// A position above every position that the log can have used. After damage this adds the size
     /// of the last segment in bytes, because each record takes more than one byte.
     ///
+    /// That assumes that the last segment was neither removed nor truncated. If it may have been,
+    /// continue at the time in microseconds, unless this position is higher.
+    ///
     /// # Errors
     ///
     /// [`OpenError::Storage`] if the size of a file cannot be read.

@@ -274,6 +274,7 @@ fn inspect_during_writes_reports_no_damage() {
 
 /// A copy holds what was acknowledged before it began, and nothing that was not written.
 #[test]
+#[expect(deprecated, reason = "released programs use `Identity::New`")]
 fn copy_during_writes_is_complete() {
     let runs = interleave(&SETUPS[..1], |storage, writer| {
         let end = writer.lock().log.end();

@@ -2,10 +2,10 @@
 
 use crate::Error;
 use crate::commands::IMPORTER;
-use crate::folder::check_writable;
+use crate::folder::{LogDirectory, check_writable};
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, Holder, SessionToken};
-use deedbook::log::file::FileLog;
+use deedbook::log::file::{FileLog, FileLogBuilder};
 use deedbook::log::{Append, AppendError, EventLog, Guard, Indeterminate};
 use deedbook::pulsar::ownership::Import;
 use deedbook::registry::{LogRegistry, Registry};
@@ -49,7 +49,7 @@ struct Writer {
 /// with the import: when the broker opens the log, it takes its bundles over.
 pub(super) fn write_log(folder: &Path, import: &Import) -> Result<Written, Error> {
     check_writable(folder)?;
-    let log = Arc::new(FileLog::open(folder)?);
+    let log = Arc::new(FileLogBuilder::on(LogDirectory::create(folder)?).open()?);
     let registry = LogRegistry::new(log.clone(), Arc::new(BootClock), SESSION);
     let name = BrokerId::new(IMPORTER).map_err(|_| Error::NotLeading)?;
     let mut sessions = BTreeMap::new();

@@ -1,13 +1,16 @@
 //! `deedbook log backup` and `restore`: copies a log, and makes a new log from a copy.
 
-use super::{Folder, positions};
-use crate::folder::NewFolder;
+use super::continuation::Continuation;
+use super::{Folder, copy, positions};
+use crate::engine::require_directory;
+use crate::folder::write_new_log;
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{self, count, one_line};
 use crate::{Error, Status};
 use clap::Args;
-use deedbook::log::file::{Copied, Copying, Identity};
+use deedbook::log::file::{Copied, Copying, Identity, inspect};
+use deedbook::storage::FsStorage;
 use serde::Serialize;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -23,6 +26,9 @@ pub(crate) struct Backup {
 
 /// Create a new log from a backup, with a new id so that it is never mistaken for the original
 ///
+/// The new log has the backup's ownership, without its history. Its fencing tokens are above all
+/// that the original issued, also after the backup.
+///
 /// To restore to PostgreSQL or etcd, use `deedbook log copy BACKUP ADDRESS`.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
@@ -30,6 +36,8 @@ pub(crate) struct Restore {
     folder: Folder,
     /// Directory for the new log, empty or new
     target: PathBuf,
+    #[command(flatten)]
+    continuation: Continuation,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,36 +53,44 @@ struct Output {
 
 impl Backup {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        copy(&self.folder, &self.target, Identity::Same, printer)
+        let source = self.folder.storage()?;
+        let copied = write_new_log(&self.folder.dir, &self.target, |target| {
+            let mut copying = Copying::begin(source, target, Identity::Same)?;
+            let tracker = Tracker::bytes(copying.bytes());
+            loop {
+                tracker.at(copying.bytes_done())?;
+                if let Some(copied) = copying.step()? {
+                    return Ok(copied);
+                }
+            }
+        })?;
+        printer.print(&Output::new(&self.target, &copied))?;
+        Ok(Status::Good)
     }
 }
 
 impl Restore {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        copy(&self.folder, &self.target, Identity::New, printer)
-    }
-}
+        let backup = &self.folder.dir;
+        require_directory(backup)?;
+        let (_, reader, end) = copy::read(backup)?;
+        let next = self.continuation.first_position(end)?;
+        copy::create_files(backup, &self.target, next, reader.table())?;
 
-fn copy(
-    folder: &Folder,
-    target: &Path,
-    identity: Identity,
-    printer: &mut Printer<'_>,
-) -> Result<Status, Error> {
-    let source = folder.storage()?;
-    let new = NewFolder::create(target)?;
-    let mut copying = Copying::begin(source, new.storage()?, identity)?;
-    let tracker = Tracker::bytes(copying.bytes());
-    let copied = loop {
-        tracker.at(copying.bytes_done())?;
-        if let Some(copied) = copying.step()? {
-            break copied;
-        }
-    };
-    drop(copying);
-    new.commit()?;
-    printer.print(&Output::new(target, &copied))?;
-    Ok(Status::Good)
+        let stat = inspect::stat(&FsStorage::existing(&self.target)?)?;
+        let segments = stat.segments.iter().map(|file| file.bytes);
+        let sizes = segments.chain(stat.snapshots.iter().map(|file| file.bytes));
+        let restored = Copied {
+            log: stat.log,
+            first: next,
+            end: next,
+            horizon: next,
+            files: sizes.clone().count(),
+            bytes: sizes.sum(),
+        };
+        printer.print(&Output::new(&self.target, &restored))?;
+        Ok(Status::Good)
+    }
 }
 
 impl Output {

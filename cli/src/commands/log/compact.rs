@@ -1,6 +1,7 @@
 //! `deedbook log compact`: writes a snapshot and trims the records before it.
 
 use super::{Source, torn};
+use crate::folder::LogDirectory;
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{count, one_line};
@@ -10,7 +11,7 @@ use deedbook::clock::BootClock;
 use deedbook::compactor::{Attempt, Config, End, Progress, Report};
 use deedbook::ids::{BrokerId, Epoch};
 use deedbook::log::EventLog;
-use deedbook::log::file::FileLog;
+use deedbook::log::file::{FileLog, FileLogBuilder};
 use deedbook::registry::{LogRegistry, Registry};
 use serde::Serialize;
 use std::fmt;
@@ -45,8 +46,10 @@ impl Compact {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         // Opening a missing log for writing would create it.
         drop(self.source.open_read_only()?);
+        let directory = LogDirectory::existing(&self.source.folder.dir)?;
+        let builder = self.source.configure(FileLogBuilder::on(directory));
         // With threads, the log would also prepare its next segment, which is not needed here.
-        let log = self.source.builder().without_threads().open()?;
+        let log = builder.without_threads().open()?;
         if let Some(cut) = log.cut() {
             let _ = writeln!(
                 printer.err,

@@ -1,9 +1,10 @@
 //! `deedbook log copy`: copies ownership into a new log, between files, PostgreSQL and etcd.
 
+use super::continuation::Continuation;
 use super::replay::replay_each;
 use crate::commands::COPIER;
 use crate::engine::{self, is_address};
-use crate::folder::NewFolder;
+use crate::folder::write_new_log;
 use crate::printer::Printer;
 use crate::text::{count, one_line};
 use crate::{Error, Status};
@@ -23,17 +24,16 @@ use std::sync::Arc;
 /// exit status 1 if ownership differs in the end
 ///
 /// For a backup, the brokers may keep running. To move a cluster, stop them first: later changes
-/// are not copied. Neither is history: the new log begins with a snapshot and continues above all
-/// positions of the old one.
+/// are not copied. Neither is history: the new log begins with a snapshot. Its fencing tokens are
+/// above all that were issued before, also if the source is an old backup.
 #[derive(Debug, Args)]
 pub(crate) struct Copy {
     /// Directory with the log, or its postgres:// or etcd:// address
     source: PathBuf,
     /// Empty or new directory for the new log, or an address without a log
     destination: PathBuf,
-    /// Continue above this position as well: after a backup, the last position used since
-    #[arg(long, value_name = "POSITION")]
-    above: Option<Position>,
+    #[command(flatten)]
+    continuation: Continuation,
 }
 
 #[derive(Debug, Serialize)]
@@ -53,11 +53,11 @@ impl Copy {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let (_, source, end) = read(&self.source)?;
         let table = source.table();
-        let next = end.max(self.above.unwrap_or_default().next());
+        let next = self.continuation.first_position(end)?;
         if is_address(&self.destination) {
             create_shared(&self.destination, next, table)?;
         } else {
-            create_files(&self.destination, next, table)?;
+            create_files(&self.source, &self.destination, next, table)?;
         }
         let (log, copy, _) = read(&self.destination)?;
         let output = Output {
@@ -75,7 +75,7 @@ impl Copy {
 
 /// A log, its current ownership, and the position at which it would continue. A log that was
 /// restored from a backup continues far beyond its last record.
-fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Reader, Position), Error> {
+pub(super) fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Reader, Position), Error> {
     let (log, end) = match engine::open(place)? {
         Some(log) => (log, None),
         None => {
@@ -94,12 +94,17 @@ fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Reader, Position), Error> {
     Ok((log, read, continues_at))
 }
 
-fn create_files(destination: &Path, next: Position, table: &Table) -> Result<(), Error> {
-    let new = NewFolder::create(destination)?;
-    let log = LogId::random();
-    let sink = repair::create_log(new.storage()?, log, next, table.facts().epoch)?;
-    table.save(sink, next)?;
-    new.commit()
+/// Creates a log in files, with a new id.
+pub(super) fn create_files(
+    source: &Path,
+    destination: &Path,
+    next: Position,
+    table: &Table,
+) -> Result<(), Error> {
+    write_new_log(source, destination, |storage| {
+        let sink = repair::create_log(storage, LogId::random(), next, table.facts().epoch)?;
+        Ok(table.save(sink, next)?)
+    })
 }
 
 /// Creates a log on a server. The command is its leader until the first snapshot is published.

@@ -6,7 +6,7 @@ use crate::progress::Tracker;
 use crate::text::count;
 use crate::{Error, Status};
 use clap::Args;
-use deedbook::log::file::{Durability, FileLog};
+use deedbook::log::file::{Durability, FileLogBuilder};
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
@@ -59,7 +59,8 @@ fn percent(text: &str) -> Result<u8, String> {
 impl Generate {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         crate::folder::check_unused(&self.dir)?;
-        let log = FileLog::builder(&self.dir).durability(Durability::Never);
+        let directory = crate::folder::LogDirectory::create(&self.dir)?;
+        let log = FileLogBuilder::on(directory).durability(Durability::Never);
         let log = log.open()?;
         let tracker = Tracker::records(self.changes);
         let history = write_log(&log, self.shape(), |left| {

@@ -3,6 +3,7 @@
 mod at;
 mod backup;
 mod compact;
+mod continuation;
 mod copy;
 mod digest;
 mod dump;
@@ -112,8 +113,7 @@ impl Source {
         Ok((Arc::new(self.open_read_only()?), Some(end)))
     }
 
-    fn builder(&self) -> FileLogBuilder {
-        let builder = FileLog::builder(&self.folder.dir);
+    fn configure(&self, builder: FileLogBuilder) -> FileLogBuilder {
         if self.skip_damaged_snapshots {
             builder.without_damaged_snapshots()
         } else {
@@ -123,7 +123,8 @@ impl Source {
 
     fn open_read_only(&self) -> Result<ReadOnlyFileLog, Error> {
         engine::require_directory(&self.folder.dir)?;
-        Ok(self.builder().open_read_only()?)
+        let builder = self.configure(FileLog::builder(&self.folder.dir));
+        Ok(builder.open_read_only()?)
     }
 }
 

@@ -1,8 +1,9 @@
 //! `deedbook log repair`: saves what can be read of a damaged log.
 
 use super::Folder;
+use super::continuation::after_last_change;
 use super::verify::verify;
-use crate::folder::{NewFolder, rename, sync_parent, with_added_extension};
+use crate::folder::{LogDirectory, Staging, log_files};
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{count, one_line};
@@ -17,6 +18,7 @@ use deedbook::table::Table;
 use serde::Serialize;
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// Show what can be recovered from a damaged log; with --apply, replace the log and keep the
 /// original
@@ -66,7 +68,7 @@ struct Salvaged {
 
 impl Repair {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let storage = self.folder.storage()?;
+        let storage = LogDirectory::existing(&self.folder.dir)?;
         let _lock = self.apply.then(|| storage.lock()).transpose()?;
         let report = verify(&*storage, &self.folder.dir)?;
         let mut output = Output {
@@ -83,39 +85,43 @@ impl Repair {
         }
         let last = report.segments.last();
         let end = last.map_or(Position::ZERO, |last| last.end);
-        let salvaged = read_all(repair::salvage(storage)?, end)?;
+        let mut salvaged = read_all(repair::salvage(storage.clone())?, end)?;
+        let saved = &mut salvaged.saved;
+        let is_end_intact = last.is_some_and(|last| last.flaw.is_none());
+        if !is_end_intact || saved.goes_on_at != end.get() {
+            // The files that remain cannot show how many positions the lost ones had.
+            let beyond = after_last_change(storage.path())?;
+            saved.goes_on_at = saved.goes_on_at.max(beyond.get());
+        }
         if self.apply {
-            output.original = Some(self.replace(&salvaged)?.display().to_string());
+            output.original = Some(replace(&storage, &salvaged)?.display().to_string());
             output.applied = true;
         }
         output.saved = Some(salvaged.saved);
         printer.verdict(&output, output.applied)
     }
+}
 
-    /// Replaces the damaged log by the new one, and returns the new path of the damaged one.
-    ///
-    /// A crash leaves either the damaged log in its place, or both under names that say what they
-    /// are.
-    fn replace(&self, salvaged: &Salvaged) -> Result<PathBuf, Error> {
-        // The path may be a link or `.`; the directory itself must be renamed.
-        let dir = &self.folder.dir;
-        let dir = &dir.canonicalize().map_err(Error::reading(dir))?;
-        let repaired = NewFolder::create(&with_added_extension(dir, "repaired"))?;
-        let next = Position::new(salvaged.saved.goes_on_at);
-        let log = salvaged.salvage.log();
-        let sink =
-            repair::create_log(repaired.storage()?, log, next, salvaged.table.facts().epoch)?;
-        salvaged.table.save(sink, next)?;
-        repaired.commit()?;
-        let mut originals =
-            (1..).map(|number: u32| with_added_extension(dir, &format!("damaged-{number}")));
-        let is_free = |path: &PathBuf| !path.exists();
-        let original = originals.find(is_free).unwrap_or_else(|| dir.to_owned());
-        rename(dir, &original)?;
-        rename(&with_added_extension(dir, "repaired"), dir)?;
-        sync_parent(dir)?;
-        Ok(original)
+/// Replaces the damaged log by the new one, and returns the new path of the damaged one.
+///
+/// The old files leave last, so the directory is never empty, which would make a broker start a log
+/// at position 1. After a crash, another repair recovers the same ownership: from the old files, or
+/// from the new snapshot.
+fn replace(directory: &Arc<LogDirectory>, salvaged: &Salvaged) -> Result<PathBuf, Error> {
+    let staging = Staging::begin(Arc::clone(directory))?;
+    let next = Position::new(salvaged.saved.goes_on_at);
+    let epoch = salvaged.table.facts().epoch;
+    let sink = repair::create_log(staging.storage(), salvaged.salvage.log(), next, epoch)?;
+    salvaged.table.save(sink, next)?;
+
+    let old_files = log_files(directory.path())?;
+    let original = directory.preserve_damaged(&old_files)?;
+    let new_files = staging.commit()?;
+    for name in old_files.iter().filter(|name| !new_files.contains(name)) {
+        directory.remove(name)?;
     }
+    directory.sync()?;
+    Ok(original)
 }
 
 /// All damage, one line each.

@@ -18,7 +18,7 @@ use crate::{Error, Status};
 use clap::Args;
 use compare::{Compare, CompareInput};
 use deedbook::ids::Position;
-use deedbook::log::file::{Durability, FileLog};
+use deedbook::log::file::{Durability, FileLogBuilder};
 use deedbook::planner::Shedder;
 use deedbook::sim::run::ClusterRun;
 use deedbook::sim::scenario::Scenario;
@@ -218,7 +218,7 @@ impl Simulate {
         }
         crate::folder::check_unused(folder)?;
         // The log of a simulation need not survive a power cut, so it is never synced.
-        let log = FileLog::builder(folder)
+        let log = FileLogBuilder::on(crate::folder::LogDirectory::create(folder)?)
             .durability(Durability::Never)
             .segment_bytes(SEGMENT_BYTES)
             .open()?;

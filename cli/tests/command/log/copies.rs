@@ -35,12 +35,20 @@ fn copy_has_equal_ownership_and_continues_above_all_positions() {
     assert_eq!(printed, documented("log copy"));
     let original = json(&["log", "digest", &fixture.dir()], 0);
     assert_eq!(copied["destination_digest"], original["digest"]);
-    assert_eq!(copied["goes_on_at"], original["next"]);
+    assert!(copied["goes_on_at"].as_u64() > original["next"].as_u64());
     assert_ne!(copied["log"], original["log"]);
 
-    json(&["log", "copy", &copy, &above, "--above", "5000"], 0);
+    let far = 1_u64 << 52;
+    json(
+        &["log", "copy", &copy, &above, "--above", &far.to_string()],
+        0,
+    );
     let log = FileLog::open(&above).unwrap();
-    assert_eq!(log.end(), Position::new(5002), "its opening stands above");
+    assert_eq!(
+        log.end(),
+        Position::new(far + 2),
+        "its opening stands above"
+    );
     drop(log);
     let digest = json(&["log", "digest", &above], 0);
     assert_eq!(digest["digest"], original["digest"]);
@@ -67,7 +75,7 @@ fn backup_equals_the_log_and_a_restored_log_has_a_new_id() {
     keys(&found, "", &mut printed);
     assert_eq!(printed, documented("log restore"));
     assert_ne!(found["log"], copied["log"]);
-    assert_eq!(payloads(&restored), payloads(&fixture.dir()));
+    assert!(found["first"].as_u64() > copied["end"].as_u64());
     assert_eq!(digest(&restored)["digest"], digest(&copy)["digest"]);
     let log = FileLog::open(&restored).unwrap();
     let next = log.end().get();

@@ -75,6 +75,23 @@ fn read_only_disk_can_be_read_and_is_reported() {
     assert_eq!(lines[4], "status 0", "{said}");
 }
 
+#[test]
+fn mount_point_is_restored_and_repaired_and_keeps_the_damaged_files() {
+    let fixture = super::Fixture::trimmed();
+    let script = format!(
+        r#"mkdir "$2/lost+found"
+        "$1" log restore "{}" "$2" >/dev/null; echo "restore $?"
+        printf damage | dd of="$(ls "$2"/*.log)" bs=1 seek=40 conv=notrunc 2>/dev/null
+        "$1" log repair "$2" --apply >/dev/null; echo "repair $?"
+        "$1" log verify "$2" >/dev/null; echo "repaired $?"
+        "$1" log verify "$2/damaged-1" >/dev/null; echo "original $?""#,
+        fixture.dir()
+    );
+    if let Some(said) = on_a_small_disk(&script) {
+        assert_eq!(said, "restore 0\nrepair 0\nrepaired 0\noriginal 1\n");
+    }
+}
+
 /// Runs a script in which `$1` is the command and `$2` an empty folder.
 fn run(script: &str) -> std::process::Output {
     let folder = tempfile::tempdir().unwrap();

@@ -4,9 +4,12 @@ mod copies;
 mod damage;
 #[cfg(target_os = "linux")]
 mod disks;
+mod fences;
 mod fixture;
 mod refusals;
 mod views;
+#[cfg(unix)]
+mod volumes;
 
 pub(crate) use fixture::Fixture;
 

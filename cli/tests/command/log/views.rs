@@ -177,8 +177,8 @@ fn ctrl_c_leaves_no_partial_result() {
     let (dir, copy) = (place("log"), place("copy"));
     let made = json(&["log", "generate", &dir, "--changes", "5000"], 0);
     let commands = [
-        (vec!["backup", &dir, &copy], place("copy.part")),
-        (vec!["restore", &dir, &copy], place("copy.part")),
+        (vec!["backup", &dir, &copy], place("copy/deedbook-staging")),
+        (vec!["restore", &dir, &copy], place("copy/deedbook-staging")),
         (vec!["compact", &dir], place("log/LOCK")),
     ];
     for (args, begun) in commands {
@@ -201,7 +201,7 @@ fn ctrl_c_leaves_no_partial_result() {
         let is_done = status.success();
         // A compaction may not have begun yet.
         assert!(is_done || status.code() == Some(130) || args[0] == "compact");
-        assert!(!std::path::Path::new(&place("copy.part")).exists());
+        assert!(!std::path::Path::new(&place("copy/deedbook-staging")).exists());
         assert_eq!(
             std::path::Path::new(&copy).exists(),
             is_done && args[0] != "compact"

@@ -1,0 +1,86 @@
+//! The directories into which commands write logs.
+//!
+//! A log's directory is often a mount point, or all that the service's user may write. So commands
+//! work inside it, and never rename or replace it.
+
+mod new_log;
+mod ownership;
+mod staging;
+mod storage;
+
+pub(crate) use new_log::write_new_log;
+pub(crate) use staging::Staging;
+pub(crate) use storage::LogDirectory;
+
+use crate::Error;
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// The file that the writer of a log locks.
+const LOCK: &str = "LOCK";
+
+/// What a directory may contain and still count as empty.
+const IGNORED: [&str; 3] = ["lost+found", LOCK, staging::NAME];
+
+/// Checks that a path is an empty directory, or does not exist.
+pub(crate) fn check_unused(folder: &Path) -> Result<(), Error> {
+    check_has_only(folder, &[])
+}
+
+fn check_has_only(folder: &Path, allowed: &[String]) -> Result<(), Error> {
+    crate::engine::require_directory(folder)?;
+    let is_allowed = |name: &String| IGNORED.contains(&name.as_str()) || allowed.contains(name);
+    match names(folder) {
+        Ok(names) if !names.iter().all(is_allowed) => Err(Error::FolderInUse {
+            path: folder.to_owned(),
+        }),
+        // If it cannot be listed, the attempt to write reports why.
+        _ => Ok(()),
+    }
+}
+
+/// Checks before a long run that a new log can be written into a directory.
+pub(crate) fn check_writable(folder: &Path) -> Result<(), Error> {
+    check_unused(folder)?;
+    let existing = folder.ancestors().find(|above| above.exists());
+    let probe = tempfile::tempfile_in(existing.unwrap_or(Path::new(".")));
+    probe.map(drop).map_err(Error::writing(folder))
+}
+
+/// The path of a directory with an extension added, also for `.`.
+fn with_added_extension(folder: &Path, extension: &str) -> PathBuf {
+    let named = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
+    let mut name = named.components().as_path().as_os_str().to_owned();
+    name.push(".");
+    name.push(extension);
+    PathBuf::from(name)
+}
+
+/// The names in a directory, sorted.
+fn names(folder: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// The names of the files that belong to the log in a directory (docs/format.md), oldest first.
+pub(crate) fn log_files(folder: &Path) -> Result<Vec<String>, Error> {
+    let mut names = names(folder).map_err(Error::reading(folder))?;
+    names.retain(|name| {
+        let digits = name.bytes().take_while(u8::is_ascii_digit).count();
+        digits == 20 || name.starts_with("spare.")
+    });
+    Ok(names)
+}
+
+/// Removes a directory with its content, if it exists.
+fn remove_tree(folder: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(Error::writing(folder)),
+    }
+}

@@ -1,0 +1,73 @@
+//! The owner and mode of new files, so that a command that runs as root does not take a log away
+//! from the service's user.
+
+use super::log_files;
+use crate::Error;
+use std::fs::{self, File, Metadata};
+use std::io;
+use std::path::Path;
+
+/// The directory and the file that new ones should resemble.
+#[derive(Clone, Debug)]
+#[cfg_attr(not(unix), expect(dead_code, reason = "files inherit their ACL"))]
+pub(super) struct Ownership {
+    directory: Metadata,
+    /// The newest segment; none if the directory has no log yet.
+    segment: Option<Metadata>,
+}
+
+impl Ownership {
+    pub(super) fn of(folder: &Path) -> Result<Self, Error> {
+        let names = log_files(folder)?;
+        let segment = names.iter().rfind(|name| name.ends_with(".log"));
+        Ok(Self {
+            directory: fs::metadata(folder).map_err(Error::reading(folder))?,
+            segment: segment.and_then(|name| fs::metadata(folder.join(name)).ok()),
+        })
+    }
+
+    /// Creates a file that must not exist yet.
+    pub(super) fn create_file(&self, path: &Path) -> io::Result<File> {
+        let file = File::create_new(path)?;
+        #[cfg(unix)]
+        {
+            use std::os::unix::fs::MetadataExt;
+            match &self.segment {
+                // The log may be restored from a read-only backup.
+                Some(segment) => imitate(&file, segment, (segment.mode() & 0o666) | 0o600),
+                // A volume may belong to root and admit the service by its group.
+                None => {
+                    let mode = (file.metadata()?.mode() & 0o666) | (self.directory.mode() & 0o060);
+                    imitate(&file, &self.directory, mode);
+                }
+            }
+        }
+        Ok(file)
+    }
+
+    /// Creates a directory that must not exist yet.
+    pub(super) fn create_directory(&self, path: &Path) -> io::Result<()> {
+        fs::create_dir(path)?;
+        #[cfg(unix)]
+        {
+            use rustix::fs::{Mode, OFlags, open};
+            use std::os::unix::fs::MetadataExt;
+            // Whoever may write the parent could have put a link here, to be given its target.
+            let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+            let directory = File::from(open(path, flags, Mode::empty())?);
+            let mode = (self.directory.mode() & 0o3777) | 0o700;
+            imitate(&directory, &self.directory, mode);
+        }
+        Ok(())
+    }
+}
+
+/// Sets as much as this process may. Only root can give a file away, others can choose among their
+/// own groups, and some file systems have no owners at all.
+#[cfg(unix)]
+fn imitate(file: &File, model: &Metadata, mode: u32) {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+    let _ = fchown(file, None, Some(model.gid()));
+    let _ = file.set_permissions(fs::Permissions::from_mode(mode));
+    let _ = fchown(file, Some(model.uid()), None);
+}

@@ -1,0 +1,94 @@
+//! No way of making a log from an older one issues a fencing token twice (I4).
+
+use super::damage::{flip, segments};
+use super::{json, refused};
+use deedbook::{Channel, Cluster, Fence, Route, Topic};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs a broker on the log until it serves the topic, and returns its fencing token.
+fn serve(dir: &str) -> Fence {
+    let topic: Topic = "persistent://t/n/orders".parse().unwrap();
+    let broker = Channel::join(Cluster::file(dir).unwrap(), "a:1".parse().unwrap());
+    let broker = broker.start().unwrap();
+    assert!(broker.wait_ready(TIMEOUT));
+    let created = broker.ensure_namespace(topic.namespace(), None);
+    created.wait_result().unwrap();
+    let fence = match broker.route_within(&topic, TIMEOUT).wait() {
+        Route::Here(served) => served.fence(),
+        other => panic!("the only broker does not serve: {other:?}"),
+    };
+    broker.close(TIMEOUT).wait().unwrap();
+    fence
+}
+
+/// Damages the header of the last segment and cuts off its records, so that not even the size of
+/// the file shows how many there were.
+fn lose_last_segment(dir: &str) {
+    let last = segments(Path::new(dir)).pop().unwrap();
+    let file = File::options().write(true).open(&last).unwrap();
+    file.set_len(64).unwrap();
+    flip(&last, 40);
+}
+
+#[test]
+fn fences_increase_across_any_sequence_of_restores_copies_and_repairs() {
+    for seed in 0..3 {
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
+        let folder = tempfile::tempdir().unwrap();
+        let place = |name: String| folder.path().join(name).display().to_string();
+        let mut live = place("first".to_owned());
+        let mut highest = serve(&live);
+        json(&["log", "compact", &live], 0);
+        let mut backups = Vec::new();
+
+        for step in 0..6 {
+            let backup = place(format!("backup-{step}"));
+            let command = ["backup", "copy"][rng.next_u32() as usize % 2];
+            json(&["log", command, &live, &backup], 0);
+            backups.push(backup);
+            for _ in 0..=rng.next_u32() % 12 {
+                highest = serve(&live);
+            }
+
+            // Any backup will do, also one that was restored before.
+            let backup = &backups[rng.next_u32() as usize % backups.len()];
+            let command = ["restore", "copy", "repair"][(seed as usize + step) % 3];
+            if command == "repair" {
+                lose_last_segment(&live);
+                json(&["log", command, &live, "--apply"], 0);
+            } else {
+                live = place(format!("live-{step}"));
+                json(&["log", command, backup, &live], 0);
+            }
+            let fence = serve(&live);
+            assert!(
+                fence > highest,
+                "seed {seed}, step {step}: fence {fence} follows {highest} after {command}"
+            );
+        }
+    }
+}
+
+#[test]
+fn log_that_is_ahead_of_the_clock_needs_an_explicit_position() {
+    let fixture = super::Fixture::trimmed();
+    let ahead = fixture.place("ahead");
+    let far = "8000000000000000";
+    json(&["log", "copy", &fixture.dir(), &ahead, "--above", far], 0);
+    for command in ["restore", "copy"] {
+        let target = fixture.place(command);
+        let said = refused(&["log", command, &ahead, &target]);
+        assert!(said.contains("clock") && said.contains("--above"), "{said}");
+
+        let farther = "8000000000005000";
+        json(&["log", command, &ahead, &target, "--above", farther], 0);
+        let end = &json(&["log", "stat", &target], 0)["end"];
+        assert_eq!(end, 8_000_000_000_005_001_u64);
+    }
+}
