@@ -87,6 +87,11 @@ impl QueueAccount {
         usize::try_from(fitting).ok()
     }
 
+    /// Whether twice as much as the queue holds would fit in its fair share.
+    pub(super) fn has_room_to_double(&self) -> bool {
+        self.charged <= self.limit.fair_share() / 2
+    }
+
     /// Charges a new item.
     pub(super) fn charge(&mut self, bytes: u64) {
         self.charged += bytes;

@@ -203,9 +203,13 @@ impl<T> QueueState<T> {
             return TakeResult::Ended;
         }
         // With a fast producer, a queue that has shrunk always has a short batch ready. Unless that
-        // counts as demand, it never grows back.
-        let is_cut_short =
-            self.flow.is_below_initial_size() && !self.batch.is_full(self.items.len(), self.bytes);
+        // counts as demand, it never grows back when its items become smaller.
+        let is_cut_short = self.flow.is_below_initial_size()
+            && !self.batch.is_full(self.items.len(), self.bytes)
+            && self
+                .account
+                .as_ref()
+                .is_some_and(QueueAccount::has_room_to_double);
         if is_cut_short || !self.is_batch_ready() {
             self.on_demand(deferred);
         }

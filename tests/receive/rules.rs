@@ -217,7 +217,7 @@ impl ModelQueue {
     /// Whether asking for a batch is a request for more.
     pub(crate) fn batch_is_demand(&self) -> bool {
         let is_short = self.items.len() < BATCH_COUNT && self.bytes() < BATCH_BYTES;
-        !self.has_batch() || (is_short && self.size < self.initial)
+        !self.has_batch() || (is_short && self.size < self.initial && 2 * self.bytes() <= SHARE)
     }
 
     /// How many items go into the next batch. A single large one makes a batch.
