@@ -178,6 +178,14 @@ pub enum Error {
         /// The reason.
         reason: String,
     },
+    /// A table of time, shard and load is invalid or ambiguous.
+    #[error("{} cannot be used as a table of load: {reason}", path.display())]
+    NoLoadTable {
+        /// The file.
+        path: PathBuf,
+        /// The reason, with its line.
+        reason: String,
+    },
     /// A scenario file is invalid.
     #[error("{} is not a valid scenario: {reason}", path.display())]
     NoScenario {

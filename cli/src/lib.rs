@@ -16,6 +16,7 @@ mod interrupt;
 mod json;
 mod judge;
 mod load;
+mod load_table;
 mod measures;
 mod messages;
 mod moment;

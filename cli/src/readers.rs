@@ -6,6 +6,7 @@ use crate::commands::import::count_events;
 use crate::load::{as_text, reports_in};
 use deedbook::planner::{ClusterLoad, Constraints, Mode, Settings};
 use std::path::Path;
+use std::time::Duration;
 
 /// Reads a file of load reports, load topics or metrics, as `plan` does.
 ///
@@ -15,6 +16,16 @@ use std::path::Path;
 pub fn load(bytes: &[u8]) -> Result<ClusterLoad, Error> {
     let mut reports = reports_in(Path::new("input"), bytes)?;
     Ok(reports.take_cluster(None, &[])?.0)
+}
+
+/// Reads a table of time, shard and load, as `simulate` does. Returns the load of each shard in
+/// each minute.
+///
+/// # Errors
+///
+/// Why the table is invalid or ambiguous.
+pub fn load_table(bytes: &[u8]) -> Result<Vec<Vec<f32>>, String> {
+    Ok(crate::load_table::parse(bytes, Duration::from_secs(60))?.rounds)
 }
 
 /// Reads everything that `--broker-conf` takes from a file. Warnings go to `warnings`.

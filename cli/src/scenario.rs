@@ -1,15 +1,18 @@
 //! Scenario files in TOML: a cluster on which to try a strategy.
 
 mod recording;
+mod trace;
 
 use crate::Error;
 use crate::broker_conf::BrokerConf;
 use crate::constraints::{Names, Unknown};
+use crate::judge::MOVE_PRICE;
 use crate::load::read_text;
+use crate::load_table;
 use crate::reference::Reference;
 use crate::text::warn;
 use crate::toml_input::{one_line, parse as parse_toml};
-use crate::trials::Variant;
+use crate::trials::{NO_STRATEGY, Variant};
 use deedbook::ids::{BrokerId, Namespace};
 use deedbook::planner::{Constraints, Mode, PlacementKind, Settings, Strategy, split};
 use deedbook::sim::Reporting;
@@ -17,7 +20,7 @@ use deedbook::sim::load::{
     Described, DescribedBroker, DescribedNamespace, SyntheticHooks, SyntheticMetric,
 };
 use deedbook::sim::scenario::{CrashLoop, Deploy, Event, Rounds, Scenario};
-use recording::{Recording, recorded};
+use recording::{Recording, Sampling, recorded};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -40,12 +43,47 @@ pub(crate) struct Loaded {
     pub(crate) notes: Vec<String>,
     /// The directory whose reports are the load from each moment on, if there are several.
     pub(crate) moments: Vec<(Duration, String)>,
+    /// Whether the load comes from a table of time, shard and load.
+    pub(crate) is_trace: bool,
+    sampling: Option<Sampling>,
     pub(crate) reference: Reference,
     /// The settings of the brokers themselves.
     conf: Option<BrokerConf>,
 }
 
+/// The length of a history, in rounds.
+pub(crate) struct RecordedRounds {
+    pub(crate) total: u32,
+    pub(crate) per_sample: u32,
+}
+
 impl Loaded {
+    /// None unless the load is a trace or a history of reports.
+    pub(crate) fn recorded_rounds(&self) -> Option<RecordedRounds> {
+        let Sampling { length, step } = self.sampling?;
+        let interval = self.scenario.rounds.interval;
+        Some(RecordedRounds {
+            total: rounds_in(length, interval),
+            per_sample: rounds_in(step, interval),
+        })
+    }
+
+    /// The price of moving all traffic once in a run of this length. Balance is an average while
+    /// moves add up, so a trace pays per day: otherwise doing nothing would win on any long one.
+    pub(crate) fn move_price(&self, rounds: u32) -> f64 {
+        let days = self.scenario.rounds.interval.as_secs_f64() * f64::from(rounds) / 86_400.0;
+        if !self.is_trace || days <= 1.0 {
+            return MOVE_PRICE;
+        }
+        // It is rounded because `tune` prints it.
+        (MOVE_PRICE / days * 1e4).round() / 1e4
+    }
+
+    /// The default number of seeds. They do not change the load of a trace, so one is enough there.
+    pub(crate) const fn seeds_or(&self, usual: u32) -> u32 {
+        if self.is_trace { 1 } else { usual }
+    }
+
     /// The placement for destinations that a strategy leaves open.
     pub(crate) fn placement(&self) -> Option<PlacementKind> {
         self.scenario.placement.map(|(kind, _)| kind)
@@ -56,10 +94,16 @@ impl Loaded {
         let mode = self.shedder.mode();
         self.shedder = conf.settings(conf.strategy()?, mode)?;
         let placement = self.placement().or_else(|| conf.placement());
+        let trace = self.sampling.filter(|_| self.is_trace);
         let scenario = &mut self.scenario;
+        let Rounds { interval, max, .. } = scenario.rounds;
         scenario.placement = placement.map(|kind| (kind, mode));
         scenario.constraints = conf.constrain(mem::take(&mut scenario.constraints))?;
         scenario.rounds.interval = conf.interval()?.unwrap_or(scenario.rounds.interval);
+        if let Some(trace) = trace.filter(|trace| max == rounds_in(trace.length, interval)) {
+            // The run still lasts as long as the trace.
+            scenario.rounds.max = rounds_in(trace.length, scenario.rounds.interval);
+        }
         scenario.balance.cool_down = conf.cool_down()?.unwrap_or(scenario.balance.cool_down);
         scenario.check()?;
         self.reference = self.reference.configured_by(&conf)?;
@@ -127,6 +171,10 @@ struct File {
     /// The time from one of those directories to the next.
     #[serde(default = "minute", with = "humantime_serde")]
     reports_every: Duration,
+    /// A table of time, shard and load, relative to this file.
+    trace: Option<PathBuf>,
+    /// The average CPU usage to which its load is scaled.
+    trace_cpu_percent: Option<f64>,
     #[serde(default)]
     brokers: Vec<DescribedBroker>,
     #[serde(default)]
@@ -207,6 +255,12 @@ struct BalanceForm {
     roll_out_pause: Option<Duration>,
 }
 
+/// How many rounds begin within a time.
+fn rounds_in(time: Duration, interval: Duration) -> u32 {
+    let rounds = time.as_nanos().div_ceil(interval.as_nanos().max(1));
+    rounds.try_into().unwrap_or(u32::MAX)
+}
+
 const fn one() -> u64 {
     1
 }
@@ -233,19 +287,24 @@ fn parse(toml: &str) -> Result<(File, Settings), String> {
         let strategy = shedder.strategy();
         return Err(format!("the {strategy} strategy {NEEDS_PLACEMENT}"));
     }
+    if let Some(percent) = file.trace_cpu_percent
+        && (file.trace.is_none() || !(1.0..=100.0).contains(&percent))
+    {
+        return Err("`trace_cpu_percent` needs `trace`, and must be from 1 to 100".to_owned());
+    }
     Ok((file, shedder))
 }
 
 /// Reads a scenario file and the load reports that it names. The brokers' settings file may be
 /// beside them.
 pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
-    // Load reports are a scenario with defaults for everything else.
-    let text = match path.components().next_back() {
-        Some(reports) if has_reports(path) => {
-            let reports = reports.as_os_str().to_string_lossy();
-            format!("reports = {}\n", toml::Value::from(reports.as_ref()))
+    // A table or load reports are a scenario with defaults for everything else.
+    let text = match path.components().next_back().zip(key_for_load(path)) {
+        Some((name, key)) => {
+            let name = name.as_os_str().to_string_lossy();
+            format!("{key} = {}\n", toml::Value::from(name.as_ref()))
         }
-        _ => read_text(path)?,
+        None => read_text(path)?,
     };
     let no_scenario = |reason| Error::NoScenario {
         path: path.to_owned(),
@@ -262,29 +321,19 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
         scenario,
         mut notes,
         moments,
-    } = match &file.reports {
-        Some(folder) if file.brokers.is_empty() && file.namespaces.is_empty() => {
-            let folder = path.parent().unwrap_or(Path::new("")).join(folder);
-            let others = Vec::from_iter(conf.into_iter().chain([path]));
-            recorded(&folder, file.reports_every, &others)?
-        }
-        _ => Recording {
-            scenario: file.described().map_err(no_scenario)?,
-            notes: Vec::new(),
-            moments: Vec::new(),
-        },
-    };
+        sampling,
+    } = file.cluster(path, conf)?;
+    let is_trace = file.trace.is_some();
     let has_rounds_max = file.rounds.max.is_some();
     let mut scenario = file.complete(scenario, &shedder).map_err(no_scenario)?;
-    if let Some((last, _)) = moments.last().filter(|_| !has_rounds_max) {
-        let needed = last
-            .as_nanos()
-            .div_ceil(scenario.rounds.interval.as_nanos().max(1))
-            + 1;
-        scenario.rounds.max = scenario
-            .rounds
-            .max
-            .max(needed.try_into().unwrap_or(u32::MAX));
+    if let Some(Sampling { length, step }) = sampling.filter(|_| !has_rounds_max) {
+        let rounds = &mut scenario.rounds;
+        rounds.max = if is_trace {
+            rounds_in(length, rounds.interval)
+        } else {
+            let before_last = rounds_in(length - step, rounds.interval);
+            rounds.max.max(before_last.saturating_add(1))
+        };
     }
     let names = Names::from(&scenario);
     scenario.constraints = names.expand(scenario.constraints);
@@ -304,22 +353,36 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
         text,
         notes,
         moments,
+        is_trace,
+        sampling,
         conf: None,
     })
 }
 
 impl VariantForm {
     fn variant(&self, own: &Settings, placement: Option<PlacementKind>) -> Result<Variant, String> {
-        let shedder = self
-            .shedder
-            .clone()
-            .map_or_else(|| Ok(own.clone()), settings)?;
+        let placement = self.placement.or(placement);
+        let is_none = |table: &toml::Table| {
+            table.len() == 1 && table.get("strategy") == Some(&NO_STRATEGY.into())
+        };
+        let variant = match &self.shedder {
+            None => Variant::new(own.clone(), placement),
+            Some(table) if is_none(table) => Variant::without_strategy(placement),
+            Some(table) => Variant::new(settings(table.clone())?, placement),
+        };
         Ok(Variant {
             name: self.name.clone(),
-            shedder,
-            placement: self.placement.or(placement),
+            ..variant
         })
     }
+}
+
+/// The key by which a scenario would name the load at a path; none if it is a scenario itself.
+fn key_for_load(path: &Path) -> Option<&'static str> {
+    if load_table::is_table(path) {
+        return Some("trace");
+    }
+    has_reports(path).then_some("reports")
 }
 
 /// Whether a path leads to load reports: a directory, or a file that is not TOML.
@@ -332,8 +395,39 @@ fn has_reports(path: &Path) -> bool {
 }
 
 impl File {
+    /// The cluster with its load: from a trace, from reports, or as described.
+    fn cluster(&self, path: &Path, conf: Option<&Path>) -> Result<Recording, Error> {
+        let no_scenario = |reason| Error::NoScenario {
+            path: path.to_owned(),
+            reason,
+        };
+        let folder = path.parent().unwrap_or(Path::new(""));
+        match (&self.trace, &self.reports) {
+            (Some(trace), None) if self.namespaces.is_empty() => {
+                let interval = self.rounds.interval.unwrap_or(Rounds::default().interval);
+                let table = load_table::read(&folder.join(trace), interval)?;
+                let cpu_percent = self.trace_cpu_percent.unwrap_or(trace::CPU_PERCENT);
+                trace::traced(table, interval, &self.brokers, cpu_percent).map_err(no_scenario)
+            }
+            (None, Some(reports)) if self.brokers.is_empty() && self.namespaces.is_empty() => {
+                let others = Vec::from_iter(conf.into_iter().chain([path]));
+                recorded(&folder.join(reports), self.reports_every, &others)
+            }
+            _ => Ok(Recording {
+                scenario: self.described().map_err(no_scenario)?,
+                notes: Vec::new(),
+                moments: Vec::new(),
+                sampling: None,
+            }),
+        }
+    }
+
     /// The cluster that the file describes.
     fn described(&self) -> Result<Scenario, String> {
+        if self.trace.is_some() {
+            let reason = "it has both `trace` and reports or namespaces; keep one of them";
+            return Err(reason.to_owned());
+        }
         if self.reports.is_some() {
             let reason = "it has both `reports` and brokers or namespaces; keep one of them";
             return Err(reason.to_owned());

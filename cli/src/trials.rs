@@ -2,19 +2,41 @@
 
 use crate::reference::Reference;
 use crate::{Error, interrupt};
-use deedbook::planner::{Mode, PlacementKind, Settings};
+use deedbook::planner::{ClusterLoad, Constraints, Mode, PlacementKind, Plan, Settings, Shedder};
 use deedbook::sim::run::FastRun;
 use deedbook::sim::scenario::Scenario;
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+/// The name of the variant that does not balance.
+pub(crate) const NO_STRATEGY: &str = "none";
+
 /// A strategy with its settings, and the placement for destinations that it leaves open.
 #[derive(Clone, Debug)]
 pub(crate) struct Variant {
     pub(crate) name: String,
-    pub(crate) shedder: Settings,
+    /// None to show what happens without balancing.
+    pub(crate) shedder: Option<Settings>,
     pub(crate) placement: Option<PlacementKind>,
+    pub(crate) switch: Option<Switch>,
+}
+
+/// A change of settings in the middle of a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Switch {
+    pub(crate) after_round: u32,
+    pub(crate) to: Settings,
+}
+
+/// The strategy that never moves a bundle.
+#[derive(Clone, Debug)]
+struct NoShedder;
+
+impl Shedder for NoShedder {
+    fn plan(&mut self, _: &ClusterLoad, _: &Constraints) -> Plan {
+        Plan::default()
+    }
 }
 
 /// One run: a variant with a seed.
@@ -43,9 +65,28 @@ impl Variant {
         };
         Self {
             name,
-            shedder,
+            shedder: Some(shedder),
             placement,
+            switch: None,
         }
+    }
+
+    pub(crate) fn without_strategy(placement: Option<PlacementKind>) -> Self {
+        Self {
+            name: NO_STRATEGY.to_owned(),
+            shedder: None,
+            placement,
+            switch: None,
+        }
+    }
+
+    pub(crate) fn strategy_name(&self) -> &'static str {
+        let shedder = self.shedder.as_ref();
+        shedder.map_or(NO_STRATEGY, |shedder| shedder.strategy().name())
+    }
+
+    pub(crate) fn mode(&self) -> Mode {
+        self.shedder.as_ref().map_or(Mode::Safe, Settings::mode)
     }
 
     /// The same variant with another placement, which is added to its name.
@@ -109,19 +150,30 @@ fn run_one(
     let stop = interrupt::flag();
     let mut scenario = scenario.clone();
     scenario.seed = seed;
-    scenario.placement = variant.placement.map(|kind| (kind, variant.shedder.mode()));
-    let shedder = reference.shedder(variant.shedder.clone(), &mut scenario)?;
+    scenario.placement = variant.placement.map(|kind| (kind, variant.mode()));
+    let mut build = |settings: &Settings| reference.shedder(settings.clone(), &mut scenario);
+    let shedder = match &variant.shedder {
+        Some(settings) => build(settings)?,
+        None => Box::new(NoShedder),
+    };
+    let switch = variant.switch.as_ref();
+    let mut successor = switch.map(|switch| build(&switch.to)).transpose()?;
     let mut run = prepare(FastRun::with_shedder(scenario, shedder)?);
-    let mut left = u64::from(run.rounds_max());
+    let mut round = 0;
     while run.next_round()? {
         bar.inc(1);
-        left -= 1;
+        round += 1;
+        if switch.is_some_and(|switch| switch.after_round == round)
+            && let Some(successor) = successor.take()
+        {
+            run.decide_by(successor);
+        }
         if stop.is_set() {
             return Ok((run, End::Cut));
         }
     }
     // The cluster may have settled before the last round.
-    bar.inc(left);
+    bar.inc(u64::from(run.rounds_max() - round));
     Ok((run, End::Whole))
 }
 

@@ -22,10 +22,11 @@ const TARGETS: [(&str, Target); 8] = [
 ];
 
 /// The targets of the command's readers; `cli/tests/command/corpus.rs` replays them.
-const CLI_TARGETS: [&str; 6] = [
+const CLI_TARGETS: [&str; 7] = [
     "broker_conf",
     "event_files",
     "load_files",
+    "load_table",
     "postgres_address",
     "postgres_passfile",
     "scenario",

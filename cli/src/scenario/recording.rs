@@ -10,11 +10,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-/// A scenario with the load of reports.
+/// A scenario with what is known about the origin of its load.
 pub(super) struct Recording {
     pub(super) scenario: Scenario,
     pub(super) notes: Vec<String>,
     pub(super) moments: Vec<(Duration, String)>,
+    /// None unless the load was recorded over time.
+    pub(super) sampling: Option<Sampling>,
+}
+
+/// For how long a load was recorded, and how often.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sampling {
+    pub(super) length: Duration,
+    pub(super) step: Duration,
 }
 
 /// Reads the load in one directory, or in a directory for each point in time.
@@ -62,6 +71,10 @@ pub(super) fn recorded(
     Ok(Recording {
         scenario,
         notes,
+        sampling: moments.last().map(|(last, _)| Sampling {
+            length: last.saturating_add(every),
+            step: every,
+        }),
         moments,
     })
 }

@@ -10,6 +10,8 @@ mod broker_conf;
 mod event_files;
 #[path = "../../../tests/corpus/entries/load_files.rs"]
 mod load_files;
+#[path = "../../../tests/corpus/entries/load_table.rs"]
+mod load_table;
 #[path = "../../../tests/corpus/entries/postgres_address.rs"]
 mod postgres_address;
 #[path = "../../../tests/corpus/entries/postgres_passfile.rs"]
@@ -44,6 +46,11 @@ fn event_file_corpus_is_replayed() {
 #[test]
 fn load_file_corpus_is_replayed() {
     replay("load_files", load_files::check);
+}
+
+#[test]
+fn load_table_corpus_is_replayed() {
+    replay("load_table", load_table::check);
 }
 
 #[test]

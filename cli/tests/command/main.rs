@@ -19,6 +19,7 @@ mod imports;
 mod keys;
 mod limits;
 mod load_reports;
+mod load_tables;
 mod load_topics;
 mod log;
 mod names;

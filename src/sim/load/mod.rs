@@ -20,6 +20,7 @@ mod random;
 mod shape;
 mod synthetic;
 mod timeline;
+mod trace;
 mod usage;
 
 pub(super) use demand::symmetric;

@@ -6,6 +6,7 @@ use super::keyed_rng::KeyedRng;
 use super::machine::Machine;
 use super::metric::SyntheticMetric;
 use super::shape::Shape;
+use super::trace::LoadTrace;
 use crate::ids::{BrokerId, BundleId, Namespace, key_of};
 use crate::planner::{Labels, Traffic};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,8 @@ pub struct LoadModel {
     pub(super) brokers: BTreeSet<BrokerId>,
     /// What the bundles of each namespace have in common.
     pub(super) groups: Vec<Group>,
+    /// The measured load of each group, which replaces its shape.
+    pub(super) trace: Option<LoadTrace>,
     /// The factor of all traffic that events have set, and those of single namespaces.
     pub(super) factor: f64,
     pub(super) factors: BTreeMap<Namespace, f64>,
@@ -78,6 +81,7 @@ impl LoadModel {
             moments,
             brokers,
             groups,
+            trace: None,
             factor: 1.0,
             factors: BTreeMap::new(),
             topics: Vec::new(),
@@ -105,6 +109,14 @@ impl LoadModel {
         let labels = self.labels.get(original).cloned();
         self.labels
             .extend(labels.map(|labels| (copy.clone(), labels)));
+    }
+
+    /// Replaces the shapes of a described cluster's load. There is a row for each `step` in time,
+    /// with a factor for each namespace in the order of the description.
+    #[doc(hidden)]
+    pub fn set_trace(&mut self, step: Duration, rows: Vec<Vec<f32>>) {
+        let rows = rows.into();
+        self.trace = Some(LoadTrace { step, rows });
     }
 
     /// The same model with this random seed.
@@ -142,6 +154,7 @@ impl LoadModel {
             .iter()
             .flat_map(|moment| moment.machines.values());
         self.moments.len() < 2
+            && self.trace.is_none()
             && self.groups.iter().all(|group| group.shape.is_constant())
             && machines
                 .into_iter()

@@ -112,10 +112,14 @@ impl LoadModel {
     }
 
     fn demanded(&self, demand: &Demand, bundle: &BundleId, at: Duration) -> ServedLoad {
-        let group = demand.group.and_then(|group| self.groups.get(group));
-        let shaped = group.map_or(1.0, |group| {
-            group.shape.factor(at, self.rng, demand.streams())
+        let shaped = demand.group.and_then(|group| match &self.trace {
+            Some(trace) => trace.factor(group, at),
+            None => {
+                let shape = &self.groups.get(group)?.shape;
+                Some(shape.factor(at, self.rng, demand.streams()))
+            }
         });
+        let shaped = shaped.unwrap_or(1.0);
         let factor = if self.factors.is_empty() {
             1.0
         } else {

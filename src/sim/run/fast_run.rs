@@ -112,6 +112,12 @@ impl FastRun {
         Ok(either!(&mut self.rounds, rounds => rounds.next_round()?.is_some()))
     }
 
+    /// Lets another strategy decide from the next round on.
+    #[doc(hidden)]
+    pub fn decide_by(&mut self, shedder: Box<dyn Shedder>) {
+        either!(&mut self.rounds, rounds => rounds.balancer.decide_by(shedder));
+    }
+
     /// The maximum number of rounds.
     #[must_use]
     pub const fn rounds_max(&self) -> u32 {

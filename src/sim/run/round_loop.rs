@@ -26,7 +26,7 @@ pub(super) struct RoundLoop<B> {
     /// The least possible spread of each round so far, if it is measured.
     pub(super) ideal: Option<Vec<f64>>,
     scenario: Scenario,
-    balancer: Balancer,
+    pub(super) balancer: Balancer,
     slow_moves: SlowMoves,
     splitter: Option<Splitter>,
     round: u32,

@@ -23,7 +23,8 @@ const ABOVE_MAX: u64 = 1 << 62;
 pub(super) struct Continuation {
     /// Continue above this position as well; needed only if positions are ahead of this machine's
     /// clock, in microseconds
-    #[arg(long, value_name = "POSITION", value_parser = clap::value_parser!(u64).range(..=ABOVE_MAX))]
+    #[arg(long, value_name = "POSITION",
+          value_parser = clap::value_parser!(u64).range(..=ABOVE_MAX))]
     above: Option<u64>,
 }
 

@@ -43,10 +43,12 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// compacted in the middle of the first transfer. At the end, ownership is rebuilt twice: from the
 /// whole history, and from the compacted log.
 ///
+/// A table of load is replayed without brokers and log, and compared with doing nothing.
+///
 /// Exit status 0 if both agree, 1 if not, 2 if the scenario or the log cannot be used.
 #[derive(Debug, Args)]
 pub(crate) struct Simulate {
-    /// Scenario: a TOML file, or a directory of load reports
+    /// Scenario: a TOML file, a directory of load reports, or a CSV table of time, shard and load
     #[arg(required_unless_present_any = ["queue", "chaos"])]
     scenario: Option<PathBuf>,
     /// Write the log to this directory, which must be empty or new [default: a temporary one]
@@ -62,8 +64,8 @@ pub(crate) struct Simulate {
     /// Stop after this many rounds [default: the scenario's]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// Number of seeds, starting at --seed: to compare strategies [default: 5], or with --chaos,
-    /// until one fails [default: 1]
+    /// Number of seeds, starting at --seed: to compare strategies [default: 5; 1 for a table], or
+    /// with --chaos, until one fails [default: 1]
     #[arg(long, value_name = "N", conflicts_with = "queue",
           value_parser = clap::value_parser!(u64).range(1..=SEEDS_MAX))]
     seeds: Option<u64>,
@@ -106,10 +108,12 @@ impl Simulate {
         let scenario = &mut loaded.scenario;
         scenario.seed = self.seed.unwrap_or(scenario.seed);
         scenario.rounds.max = self.rounds.unwrap_or(scenario.rounds.max);
-        if self.seeds.is_some() || self.compare.is_wanted() {
+        // Real brokers take far too long for the days that a table covers.
+        let is_replay = loaded.is_trace && self.log.is_none() && self.engine.is_none();
+        if is_replay || self.seeds.is_some() || self.compare.is_wanted() {
             let asked = CompareInput {
                 path,
-                seeds: self.seeds.unwrap_or(compare::SEEDS),
+                seeds: self.seeds.unwrap_or(loaded.seeds_or(compare::SEEDS).into()),
                 rounds: self.rounds,
                 details: self.details,
             };

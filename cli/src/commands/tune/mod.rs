@@ -1,5 +1,6 @@
 //! `deedbook tune`: searches for better settings of a strategy.
 
+mod holdout;
 mod output;
 mod search;
 mod space;
@@ -19,18 +20,21 @@ use search::Search;
 use std::io::Write;
 use std::path::PathBuf;
 
+/// The default number of seeds of the search.
+const SEEDS: u32 = 3;
+
 /// Search for better settings of a strategy by simulating scenarios
 ///
 /// The best settings have the lowest standard deviation of the brokers' scores, plus a cost for
 /// the traffic that moves. The search tries the current settings, then random ones, then ones near
-/// the best, and validates the result on held-back seeds. Keys for broker.conf are printed only if
-/// they also help when the strategy decides as Apache Pulsar does. With --broker-conf the whole
-/// search runs that way.
+/// the best. It validates the result on held-back seeds, or on the last third of a history. Keys
+/// for broker.conf are printed only if they also help when the strategy decides as Apache Pulsar
+/// does. With --broker-conf the whole search runs that way.
 ///
-/// Exit status 0 if the validation confirms a gain of at least half a point, 1 if not.
+/// Exit status 0 if it advises a change, which must gain at least half a point; 1 if not.
 #[derive(Debug, Args)]
 pub(crate) struct Tune {
-    /// Scenarios: TOML files, load reports or scrapes
+    /// Scenarios: TOML files, load reports, scrapes, or CSV tables of time, shard and load
     #[arg(required = true)]
     scenarios: Vec<PathBuf>,
     #[command(flatten)]
@@ -42,17 +46,18 @@ pub(crate) struct Tune {
     #[arg(long, value_name = "N", default_value_t = 60,
           value_parser = clap::value_parser!(u32).range(2..=100_000))]
     tries: u32,
-    /// Number of seeds on which to try each
-    #[arg(long, value_name = "N", default_value_t = 3,
-          value_parser = clap::value_parser!(u32).range(1..=1000))]
-    seeds: u32,
-    /// Number of held-back seeds on which to validate the best; confirming a gain needs two
+    /// Number of seeds on which to try each [default: 3; 1 for tables]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    seeds: Option<u32>,
+    /// Number of held-back seeds, or periods of a history, on which to validate the best;
+    /// confirming a gain needs two
     #[arg(long, value_name = "N", default_value_t = 10,
           value_parser = clap::value_parser!(u32).range(1..=1000))]
     held_back: u32,
-    /// Cost of moving all traffic once, in points of deviation
-    #[arg(long, value_name = "POINTS", default_value_t = MOVE_PRICE, value_parser = number)]
-    move_price: f64,
+    /// Cost of moving all traffic once, in points of deviation [default: 1; for a table, divided by
+    /// the days searched]
+    #[arg(long, value_name = "POINTS", value_parser = number)]
+    move_price: Option<f64>,
     #[command(flatten)]
     details: Details,
 }
@@ -94,13 +99,19 @@ impl Tune {
         };
         self.warn(&loaded, printer.err);
         let is_pulsar_strategy = pulsar_class(base.strategy()).is_some();
-        let mut search = Search::new(&loaded, base, self.move_price);
+        let prices = loaded
+            .iter()
+            .map(|one| one.move_price(holdout::search_rounds(one)));
+        let move_price = self.move_price.unwrap_or(prices.fold(MOVE_PRICE, f64::min));
+        let mut search = Search::new(&loaded, base, move_price);
         if is_pulsar_strategy && first.conf().is_some() {
             search = search.as_pulsar()?;
         }
-        search.show_progress(self.tries, self.seeds, self.held_back);
+        let usual_seeds = loaded.iter().map(|one| one.seeds_or(SEEDS)).max();
+        let seed_count = self.seeds.or(usual_seeds).unwrap_or(SEEDS);
+        search.show_progress(self.tries, seed_count, self.held_back);
         let mut unused = first.scenario.seed..=u64::MAX;
-        let seeds: Vec<u64> = unused.by_ref().take(self.seeds as usize).collect();
+        let seeds: Vec<u64> = unused.by_ref().take(seed_count as usize).collect();
         let (mut candidates, interrupted) = search.run(self.tries, &seeds)?;
         if !interrupted && let Some(best) = candidates.first().cloned() {
             let best = search.simplify(best, &seeds)?;
@@ -115,7 +126,7 @@ impl Tune {
         let scenarios = self.scenarios.iter().map(|path| path.display().to_string());
         let mut output = Output::new(
             scenarios.collect(),
-            self.seeds,
+            seed_count,
             &search,
             &candidates,
             &checked,

@@ -1,5 +1,6 @@
 //! The output of `tune`.
 
+use super::holdout::{Basis, Validation};
 use super::search::{Candidate, Search};
 use crate::broker_conf::{BrokerConf, as_keys, pulsar_class};
 use crate::judge::{Gain, Outcome};
@@ -10,7 +11,7 @@ use deedbook::sim::measures::Measure;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The best settings compared with the current ones, on seeds that were not used to choose them.
+/// The best settings compared with the current ones, if possible on unseen load.
 #[derive(Debug, Serialize)]
 pub(super) struct HeldBack {
     pub(super) runs: usize,
@@ -26,6 +27,8 @@ pub(super) struct HeldBack {
     pub(super) is_sure: bool,
     #[serde(skip)]
     is_clear: bool,
+    #[serde(skip)]
+    pub(super) basis: Basis,
 }
 
 /// A measure with the current and with the best settings.
@@ -81,7 +84,12 @@ pub(super) struct Point {
 
 impl HeldBack {
     /// Compares the outcomes of the same runs with the current and with the best settings.
-    fn new([now, best]: &[Vec<Outcome>; 2], move_price: f64) -> Self {
+    fn new(validation: &Validation, move_price: f64) -> Self {
+        let Validation {
+            current: now,
+            best,
+            basis,
+        } = validation;
         let costs = |outcomes: &[Outcome]| {
             let costs = outcomes.iter().map(|outcome| outcome.cost(move_price));
             costs.collect::<Vec<_>>()
@@ -112,6 +120,7 @@ impl HeldBack {
             // One run has no standard error.
             is_sure: gain.runs > 1 && gain.is_significant(),
             is_clear: gain.runs > 1 && gain.is_clear(),
+            basis: *basis,
         }
     }
 }
@@ -122,7 +131,7 @@ impl Output {
         seeds: u32,
         search: &Search<'_>,
         candidates: &[Candidate],
-        checked: &[Vec<Outcome>; 2],
+        checked: &Validation,
         details: Details,
     ) -> Self {
         let changes =
@@ -176,12 +185,17 @@ impl Output {
     pub(super) fn advise_pulsar(
         &mut self,
         search: &Search<'_>,
-        checked: &[Vec<Outcome>; 2],
+        checked: &Validation,
         conf: Option<&BrokerConf>,
     ) {
         let strategy = search.base.strategy();
         let class = pulsar_class(strategy).unwrap_or_default();
-        let HeldBack { gain, is_clear, .. } = HeldBack::new(checked, search.move_price);
+        let HeldBack {
+            gain,
+            is_clear,
+            basis,
+            ..
+        } = HeldBack::new(checked, search.move_price);
         let unmodelled = conf.and_then(|conf| conf.unmodelled().into_iter().next());
         self.pulsar_verdict = Some(if let Some(difference) = unmodelled {
             format!(
@@ -205,12 +219,13 @@ impl Output {
         } else {
             format!(
                 "Do not copy these settings to Apache Pulsar: its {class} decides differently, and \
-                 the held-back seeds confirm no gain there. Pass --broker-conf to tune for Pulsar."
+                 the {} confirm no gain there. Pass --broker-conf to tune for Pulsar.",
+                basis.noun()
             )
         });
     }
 
-    /// Whether better settings were found, and gain enough on the held-back seeds.
+    /// Whether better settings were found, and gain enough in the validation.
     pub(super) fn holds(&self) -> bool {
         !self.best.is_empty() && self.held_back.is_clear
     }
@@ -225,8 +240,9 @@ impl Output {
         }
         if !self.held_back.is_sure {
             return format!(
-                "Keep the current settings: {settings} did better in the search, but the held-back \
-                 seeds do not confirm it."
+                "Keep the current settings: {settings} did better in the search, but the {} do not \
+                 confirm it.",
+                self.held_back.basis.noun()
             );
         }
         if !self.held_back.is_clear {
@@ -244,8 +260,8 @@ impl Output {
         let (best, moved) = figures(|point| point.is_best);
         format!(
             "Set {settings}: the standard deviation of the scores is then {best:.1} points instead \
-             of {now:.1}, and {moved:.0} % of the traffic moves instead of {moved_now:.0} %. \
-             Held-back seeds confirm the gain."
+             of {now:.1}, and {moved:.0} % of the traffic moves instead of {moved_now:.0} %. {}",
+            self.held_back.basis.claim()
         )
     }
 }

@@ -1,14 +1,16 @@
 //! The search for better settings: random ones first, then those near the best.
 
+use super::holdout::{Basis, Holdout, Validation, search_rounds};
 use super::space::{Choice, Parameter, any, near, parameters};
 use crate::Error;
 use crate::broker_conf::default_placement;
 use crate::change::{part, set};
 use crate::judge::Outcome;
 use crate::scenario::Loaded;
-use crate::trials::{End, Run, Variant, progress, run_all};
+use crate::trials::{End, Run, Switch, Variant, progress, run_all};
 use deedbook::planner::{Mode, Settings};
 use deedbook::sim::FastRun;
+use deedbook::sim::measures::History;
 use indicatif::ProgressBar;
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::SeedableRng;
@@ -72,14 +74,17 @@ impl<'a> Search<'a> {
     /// Shows progress. `tries` settings are tried on `seeds` seeds, and the best one is checked on
     /// `held_back` others.
     pub(super) fn show_progress(&mut self, tries: u32, seeds: u32, held_back: u32) {
-        let rounds = self.loaded.iter();
-        let rounds: u64 = rounds
-            .map(|loaded| u64::from(loaded.scenario.rounds.max))
-            .sum();
         // The best settings are simplified parameter by parameter, and compared with the current
         // ones.
         let tries = u64::from(tries) + self.parameters.len() as u64;
-        self.bar = progress(rounds * (tries * u64::from(seeds) + 2 * u64::from(held_back)));
+        let runs = tries * u64::from(seeds);
+        let rounds = self.loaded.iter().map(|loaded| match Holdout::of(loaded) {
+            Some(holdout) => {
+                runs * u64::from(holdout.search_rounds) + 2 * u64::from(holdout.last_round)
+            }
+            None => (runs + 2 * u64::from(held_back)) * u64::from(loaded.scenario.rounds.max),
+        });
+        self.bar = progress(rounds.sum());
     }
 
     /// Tries settings on these seeds. Returns them with the best first, and whether Ctrl-C stopped
@@ -207,41 +212,124 @@ impl<'a> Search<'a> {
         let mut outcomes_by_choice = vec![Vec::new(); choices.len()];
         let settings = choices.iter().map(|choice| self.settings(choice));
         let settings: Vec<Settings> = settings.collect::<Result<_, _>>()?;
-        let runs = seeds
-            .iter()
-            .flat_map(|&seed| (0..choices.len()).map(move |variant| Run { seed, variant }));
-        let runs: Vec<Run> = runs.collect();
         for loaded in self.loaded {
-            let of_pulsar = default_placement(self.base.strategy());
-            let of_pulsar = (self.base.mode() == Mode::Reference).then_some(of_pulsar);
-            let placement = loaded.placement().or(of_pulsar);
-            let variants = settings
-                .iter()
-                .map(|tried| Variant::new(tried.clone(), placement));
-            // Averages compare only over equal lengths, so no run ends early.
-            let mut scenario = loaded.scenario.clone();
-            scenario.rounds.quiet = scenario.rounds.max;
-            let variants: Vec<Variant> = variants.collect();
-            let outcome =
-                |run: FastRun, end| (end == End::Whole).then(|| Outcome::new(&run.finish()));
-            let executed = (&scenario, loaded.reference);
-            let outcomes = run_all(executed, &variants, &runs, &self.bar, |run| run, outcome)?;
-            for (run, outcome) in outcomes {
-                if let Some(outcomes) = outcomes_by_choice.get_mut(run.variant) {
-                    outcomes.push(outcome);
-                }
+            let variants = Vec::from_iter(settings.iter().map(|tried| self.variant(loaded, tried)));
+            let rounds = search_rounds(loaded);
+            let outcomes = self.run_variants(loaded, rounds, &variants, seeds, Outcome::new)?;
+            for (all, new) in outcomes_by_choice.iter_mut().zip(outcomes) {
+                all.extend(new);
             }
         }
         Ok(outcomes_by_choice)
     }
 
-    /// The outcomes of the same runs with the current settings and with a choice.
-    pub(super) fn check(&self, choice: &Choice, seeds: &[u64]) -> Result<[Vec<Outcome>; 2], Error> {
-        let current = vec![None; self.parameters.len()];
-        let mut outcomes = self
-            .run_choices(&[current, choice.clone()], seeds)?
-            .into_iter();
-        Ok([(); 2].map(|()| outcomes.next().unwrap_or_default()))
+    fn variant(&self, loaded: &Loaded, settings: &Settings) -> Variant {
+        let of_pulsar = default_placement(self.base.strategy());
+        let of_pulsar = (self.base.mode() == Mode::Reference).then_some(of_pulsar);
+        Variant::new(settings.clone(), loaded.placement().or(of_pulsar))
+    }
+
+    /// Measures the complete runs of each variant, in order of seeds.
+    fn run_variants<T: Clone + Send>(
+        &self,
+        loaded: &Loaded,
+        rounds: u32,
+        variants: &[Variant],
+        seeds: &[u64],
+        measure: impl Fn(&History) -> T + Sync,
+    ) -> Result<Vec<Vec<T>>, Error> {
+        let runs = seeds
+            .iter()
+            .flat_map(|&seed| (0..variants.len()).map(move |variant| Run { seed, variant }));
+        let runs: Vec<Run> = runs.collect();
+        // Averages compare only over equal lengths, so no run ends early.
+        let mut scenario = loaded.scenario.clone();
+        scenario.rounds.max = rounds;
+        scenario.rounds.quiet = rounds;
+        let keep = |run: FastRun, end| (end == End::Whole).then(|| measure(&run.finish()));
+        let executed = (&scenario, loaded.reference);
+        let mut by_variant = vec![Vec::new(); variants.len()];
+        for (run, measured) in run_all(executed, variants, &runs, &self.bar, |run| run, keep)? {
+            if let Some(all) = by_variant.get_mut(run.variant) {
+                all.push(measured);
+            }
+        }
+        Ok(by_variant)
+    }
+
+    /// Compares a choice with the current settings on what the search has not seen: these seeds, or
+    /// as many periods at the end of a history.
+    pub(super) fn check(&self, choice: &Choice, seeds: &[u64]) -> Result<Validation, Error> {
+        let settings = [self.base.clone(), self.settings(choice)?];
+        let mut parts = Vec::new();
+        for loaded in self.loaded {
+            parts.push(match Holdout::of(loaded) {
+                Some(holdout) => self.check_on_history(loaded, holdout, &settings, seeds)?,
+                None => self.check_on_seeds(loaded, &settings, seeds)?,
+            });
+        }
+        let basis = parts.iter().map(|part| part.basis).reduce(Basis::and);
+        Ok(Validation {
+            current: parts.iter().flat_map(|part| part.current.clone()).collect(),
+            best: parts.iter().flat_map(|part| part.best.clone()).collect(),
+            basis: basis.unwrap_or(Basis::Seeds),
+        })
+    }
+
+    fn check_on_seeds(
+        &self,
+        loaded: &Loaded,
+        settings: &[Settings; 2],
+        seeds: &[u64],
+    ) -> Result<Validation, Error> {
+        let variants = settings.each_ref().map(|one| self.variant(loaded, one));
+        let rounds = loaded.scenario.rounds.max;
+        let outcomes = self.run_variants(loaded, rounds, &variants, seeds, Outcome::new)?;
+        let [current, best]: [Vec<Outcome>; 2] = outcomes.try_into().unwrap_or_default();
+        let are_copies = |outcomes: &[Outcome]| match outcomes {
+            [] | [_] => false,
+            [first, rest @ ..] => rest
+                .iter()
+                .all(|other| (other.deviation - first.deviation).abs() < 1e-9),
+        };
+        let is_recorded = loaded.recorded_rounds().is_some();
+        let basis = if is_recorded || (are_copies(&current) && are_copies(&best)) {
+            Basis::SameLoad
+        } else {
+            Basis::Seeds
+        };
+        Ok(Validation {
+            current,
+            best,
+            basis,
+        })
+    }
+
+    fn check_on_history(
+        &self,
+        loaded: &Loaded,
+        holdout: Holdout,
+        settings: &[Settings; 2],
+        seeds: &[u64],
+    ) -> Result<Validation, Error> {
+        // Both runs use the current settings until the held-back rounds. Otherwise the best ones
+        // would start those with the lucky assignment for which the search may have chosen them.
+        let variants = settings.clone().map(|to| Variant {
+            switch: Some(Switch {
+                after_round: holdout.search_rounds,
+                to,
+            }),
+            ..self.variant(loaded, &self.base)
+        });
+        let measure = |history: &History| holdout.outcomes(history, seeds.len());
+        let seed = seeds.get(..1).unwrap_or_default();
+        let outcomes = self.run_variants(loaded, holdout.last_round, &variants, seed, measure)?;
+        let [current, best]: [Vec<Vec<Outcome>>; 2] = outcomes.try_into().unwrap_or_default();
+        Ok(Validation {
+            current: current.concat(),
+            best: best.concat(),
+            basis: Basis::LaterHistory,
+        })
     }
 
     pub(super) fn hide_progress(&self) {

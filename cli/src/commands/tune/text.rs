@@ -1,5 +1,6 @@
 //! The output of `tune` as text for people.
 
+use super::holdout::Basis;
 use super::output::{HeldBack, Output, settings};
 use crate::measures::{MOVED_OFTEN, label, moved_often, shown};
 use crate::text::{Grid, count, one_line, paragraph};
@@ -55,10 +56,10 @@ impl fmt::Display for Output {
 }
 
 impl Output {
-    /// Both settings on the held-back seeds.
+    /// Both settings in the validation.
     fn show_check(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.held_back.runs == 0 {
-            return writeln!(f, "\nStopped before the validation on held-back seeds.");
+            return writeln!(f, "\nStopped before the validation.");
         }
         let measures = &self.held_back.measures;
         let headings = Vec::from_iter(measures.iter().map(|checked| label(&checked.measure)));
@@ -75,7 +76,7 @@ impl Output {
             };
             table = table.number(heading, |name| shown(value(name)));
         }
-        table.section(f, "On held-back seeds")?;
+        table.section(f, &format!("On {}", self.held_back.basis.noun()))?;
         let mut values = measures
             .iter()
             .flat_map(|checked| [(checked, checked.now), (checked, checked.best)]);
@@ -115,13 +116,17 @@ impl fmt::Display for HeldBack {
                 "One run cannot tell a gain from noise; raise --held-back."
             );
         }
-        if error < 1e-9 {
-            return writeln!(
-                f,
-                "The scenario is deterministic: the best settings gain {gain:.2} with every seed."
-            );
-        }
-        let (runs, better) = (count(self.runs, "run"), self.better);
+        let runs = match self.basis {
+            Basis::SameLoad => {
+                return writeln!(
+                    f,
+                    "The best settings gain {gain:.2} on the load of the search."
+                );
+            }
+            Basis::LaterHistory => count(self.runs, "period"),
+            Basis::Seeds | Basis::SeedsAndLaterHistory => count(self.runs, "run"),
+        };
+        let better = self.better;
         let verdict = if self.is_sure {
             "is significant"
         } else {

@@ -13,7 +13,7 @@ use crate::broker_conf::BrokerConf;
 use crate::printer::Printer;
 use crate::scenario::{Loaded, is_open};
 use crate::text::{Details, count, joined};
-use crate::trials::{End, Run, Variant, progress, run_all};
+use crate::trials::{End, NO_STRATEGY, Run, Variant, progress, run_all};
 use crate::{Error, Status};
 use clap::Args;
 use comparable::Comparable;
@@ -31,7 +31,7 @@ use verdict::judge;
 #[derive(Debug, Args)]
 pub(super) struct Compare {
     /// Compare these strategies with the same load and seeds, such as avg,threshold:reference, or
-    /// all
+    /// all; none shows what happens without balancing
     #[arg(long, value_name = "NAME[:MODE],...", value_delimiter = ',', value_parser = strategy_arg)]
     strategy: Vec<StrategyArg>,
     /// Compare each strategy with these placements
@@ -46,7 +46,7 @@ pub(super) struct Compare {
 }
 
 /// The default number of seeds.
-pub(super) const SEEDS: u64 = 5;
+pub(super) const SEEDS: u32 = 5;
 
 /// The scenario and the runs to compare.
 #[derive(Debug)]
@@ -142,10 +142,16 @@ impl Compare {
             chosen => chosen.to_vec(),
         };
         let histories = &comparable.histories;
+        let move_price = loaded.move_price(loaded.scenario.rounds.max);
         let outputs = comparable.variants.iter().filter_map(|index| {
             let own = histories.iter().filter(|(run, _)| run.variant == *index);
             let own: Vec<_> = own.map(|(_, history)| history).collect();
-            Some(VariantOutput::new(variants.get(*index)?, &measures, &own))
+            Some(VariantOutput::new(
+                variants.get(*index)?,
+                &measures,
+                &own,
+                move_price,
+            ))
         });
         let outputs: Vec<VariantOutput> = outputs.collect();
         let (verdict, best) = judge(&outputs);
@@ -176,6 +182,9 @@ impl Compare {
         let mut variants = Vec::new();
         for StrategyArg { named, mode, .. } in &self.strategy {
             let mode = mode.unwrap_or(loaded.shedder.mode());
+            if named.is_empty() {
+                variants.push(Variant::without_strategy(loaded.placement()));
+            }
             for &strategy in named {
                 let shedder = loaded.settings(strategy, mode)?;
                 variants.push(Variant::new(shedder, loaded.placement()));
@@ -184,6 +193,9 @@ impl Compare {
         if variants.is_empty() {
             variants.push(loaded.own_variant());
             variants.extend(loaded.variants.iter().cloned());
+            if loaded.is_trace && loaded.variants.is_empty() {
+                variants.push(Variant::without_strategy(loaded.placement()));
+            }
         }
         if !self.placement.is_empty() {
             let placed = variants.iter().flat_map(|variant| {
@@ -193,12 +205,11 @@ impl Compare {
             });
             variants = placed.collect();
         }
-        match variants
-            .iter()
-            .find(|one| is_open(&one.shedder) && one.placement.is_none())
-        {
+        let unplaced = variants.iter().filter(|one| one.placement.is_none());
+        let mut shedders = unplaced.filter_map(|one| one.shedder.as_ref());
+        match shedders.find(|shedder| is_open(shedder)) {
             Some(open) => Err(Error::NobodyPlaces {
-                strategy: open.shedder.strategy(),
+                strategy: open.strategy(),
             }),
             None => Ok(variants),
         }
@@ -273,6 +284,7 @@ fn ideal_rows(
 #[derive(Clone, Debug)]
 struct StrategyArg {
     text: String,
+    /// Empty for `none`.
     named: Vec<Strategy>,
     /// The mode; none is that of the scenario.
     mode: Option<Mode>,
@@ -288,6 +300,7 @@ fn strategy_arg(text: &str) -> Result<StrategyArg, String> {
         }
     };
     let named = match name {
+        NO_STRATEGY => Vec::new(),
         "all" => Strategy::all().collect(),
         name => vec![Strategy::from_str(name).map_err(|error| error.to_string())?],
     };

@@ -73,7 +73,12 @@ pub(super) struct Figure {
 
 impl VariantOutput {
     /// `histories` are in order of the seeds.
-    pub(super) fn new(variant: &Variant, measures: &[Measure], histories: &[&History]) -> Self {
+    pub(super) fn new(
+        variant: &Variant,
+        measures: &[Measure],
+        histories: &[&History],
+        move_price: f64,
+    ) -> Self {
         let rounds = histories.iter().map(|history| over_time(history, measures));
         let rounds: Vec<_> = rounds.collect();
         let figure = |(index, measure): (usize, &Measure)| {
@@ -82,12 +87,12 @@ impl VariantOutput {
         };
         Self {
             name: variant.name.clone(),
-            strategy: variant.shedder.strategy().name(),
-            mode: variant.shedder.mode().to_string(),
+            strategy: variant.strategy_name(),
+            mode: variant.mode().to_string(),
             placement: variant.placement.map(|kind| kind.to_string()),
             runs: histories.len(),
             measures: measures.iter().enumerate().map(figure).collect(),
-            standing: Performance::new(histories),
+            standing: Performance::new(histories, move_price),
         }
     }
 }
@@ -114,8 +119,7 @@ impl EventOutput {
     /// The events of a run.
     pub(super) fn all(history: &History) -> Vec<Self> {
         let events = history.events.iter().map(|(round, text)| {
-            let mut moments = history.moments.iter();
-            let moment = moments.find(|moment| moment.round == *round);
+            let moment = history.moments.get(round.saturating_sub(1) as usize);
             Self {
                 round: *round,
                 at_s: moment.map_or(0, |moment| moment.at.as_secs()),

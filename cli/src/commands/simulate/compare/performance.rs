@@ -1,6 +1,6 @@
 //! How a strategy did, for the verdict.
 
-use crate::judge::{MOVE_PRICE, Outcome};
+use crate::judge::Outcome;
 use crate::measures::Range;
 use deedbook::sim::measures::{History, Measure, Moment};
 
@@ -18,7 +18,7 @@ pub(super) struct Performance {
 }
 
 impl Performance {
-    pub(super) fn new(histories: &[&History]) -> Self {
+    pub(super) fn new(histories: &[&History], move_price: f64) -> Self {
         let value = |name| {
             let measure = Measure::named(name)?;
             Range::new(histories.iter().map(|history| measure.of(history))).median
@@ -31,7 +31,7 @@ impl Performance {
             Range::new(moments.map(Moment::spread)).median
         };
         Self {
-            costs: outcomes.map(|outcome| outcome.cost(MOVE_PRICE)).collect(),
+            costs: outcomes.map(|outcome| outcome.cost(move_price)).collect(),
             spread: value("spread"),
             moved: value("moved"),
             spreads: (0..rounds).map(spread).collect(),

@@ -82,7 +82,7 @@ mod tests {
             name: name.to_owned(),
             ..Variant::new(Strategy::Avg.settings(Mode::Safe), None)
         };
-        let mut output = VariantOutput::new(&variant, &[], &[]);
+        let mut output = VariantOutput::new(&variant, &[], &[], 1.0);
         output.standing = Performance {
             costs: costs.to_vec(),
             spread: Some(costs[0] * 2.0),

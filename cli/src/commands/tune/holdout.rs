@@ -1,0 +1,141 @@
+//! What the search does not see, so that its result can be validated.
+//!
+//! Another seed gives a described cluster another load. A recorded history is the same with every
+//! seed, so its last third is held back instead.
+
+use crate::judge::Outcome;
+use crate::scenario::Loaded;
+use deedbook::sim::measures::History;
+use std::ops::Range;
+
+/// The fewest rounds of a period.
+const PERIOD_ROUNDS_MIN: u32 = 5;
+
+/// The division of a recorded history.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Holdout {
+    /// The search sees this many rounds.
+    pub(super) search_rounds: u32,
+    /// The validation measures the others, up to this one.
+    pub(super) last_round: u32,
+    /// Into how many periods those can be divided.
+    periods_max: u32,
+}
+
+/// On what the best settings were compared with the current ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Basis {
+    Seeds,
+    LaterHistory,
+    /// Each scenario used one of the two.
+    SeedsAndLaterHistory,
+    /// Some scenario has no load that the search did not see.
+    SameLoad,
+}
+
+/// The outcomes of the same runs, or periods, with the current and with the best settings.
+#[derive(Debug)]
+pub(super) struct Validation {
+    pub(super) current: Vec<Outcome>,
+    pub(super) best: Vec<Outcome>,
+    pub(super) basis: Basis,
+}
+
+impl Holdout {
+    /// None unless the scenario has a history that is long enough for two periods.
+    pub(super) fn of(loaded: &Loaded) -> Option<Self> {
+        let recorded = loaded.recorded_rounds()?;
+        // After the end of a history, its last load only repeats.
+        let last_round = recorded.total.min(loaded.scenario.rounds.max);
+        let held_back = last_round / 3;
+        let periods_max = held_back / recorded.per_sample.max(PERIOD_ROUNDS_MIN);
+        (periods_max >= 2).then_some(Self {
+            search_rounds: last_round - held_back,
+            last_round,
+            periods_max,
+        })
+    }
+
+    /// Measures the held-back rounds of a run in up to `periods` parts, whose variation shows
+    /// whether a gain is more than luck.
+    pub(super) fn outcomes(self, history: &History, periods: usize) -> Vec<Outcome> {
+        let periods = periods.min(self.periods_max as usize);
+        let start = self.search_rounds as usize;
+        let length = self.last_round as usize - start;
+        let whole = Outcome::new(&part(history, start..start + length));
+        let boundary = |period: usize| start + length * period / periods;
+        let outcomes = (0..periods).map(|period| {
+            let rounds = boundary(period)..boundary(period + 1);
+            // Deviation is an average, but moves add up. They must weigh as much as in the search.
+            let weight = start as f64 / rounds.len() as f64;
+            let outcome = Outcome::new(&part(history, rounds));
+            Outcome {
+                deviation: outcome.deviation,
+                moved: outcome.moved * weight,
+                summary: whole.summary,
+            }
+        });
+        outcomes.collect()
+    }
+}
+
+/// How many rounds of a scenario the search sees.
+pub(super) fn search_rounds(loaded: &Loaded) -> u32 {
+    Holdout::of(loaded).map_or(loaded.scenario.rounds.max, |holdout| holdout.search_rounds)
+}
+
+/// Some rounds of a history, counted from 0.
+fn part(history: &History, rounds: Range<usize>) -> History {
+    let is_within = |round: u32| rounds.contains(&(round as usize - 1));
+    let moves = history.moves.iter().filter(|made| is_within(made.round));
+    let events = history.events.iter().filter(|(round, _)| is_within(*round));
+    History {
+        brokers: history.brokers.clone(),
+        moments: history
+            .moments
+            .get(rounds.clone())
+            .unwrap_or_default()
+            .to_vec(),
+        moves: moves.cloned().collect(),
+        events: events.cloned().collect(),
+    }
+}
+
+impl Basis {
+    /// The basis of two scenarios together.
+    pub(super) fn and(self, other: Self) -> Self {
+        match (self, other) {
+            (Self::SameLoad, _) | (_, Self::SameLoad) => Self::SameLoad,
+            _ if self == other => self,
+            _ => Self::SeedsAndLaterHistory,
+        }
+    }
+
+    /// What was measured, as a plural noun.
+    pub(super) const fn noun(self) -> &'static str {
+        match self {
+            Self::Seeds => "held-back seeds",
+            Self::LaterHistory => "later periods of the history",
+            Self::SeedsAndLaterHistory => "held-back seeds and later periods",
+            Self::SameLoad => "repeated runs",
+        }
+    }
+
+    /// What a clear gain proves.
+    pub(super) const fn claim(self) -> &'static str {
+        match self {
+            Self::Seeds => "Held-back seeds confirm the gain.",
+            Self::LaterHistory => {
+                "Those figures are for the first two thirds of the history. The last third, which \
+                 the search did not see, confirms a gain."
+            }
+            Self::SeedsAndLaterHistory => {
+                "Held-back seeds and the last third of each history together confirm a gain."
+            }
+            Self::SameLoad => {
+                "This was measured on load that the search has seen, so nothing confirms it for \
+                 other load. For that, tune on a longer history."
+            }
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! Turns samples at any times into the average load of each round. Times are in milliseconds.
+
+use super::samples::{Samples, Series};
+use super::{LoadTable, quoted};
+use crate::text::count;
+use humantime::format_duration;
+use std::time::Duration;
+
+/// The most rounds of a table: a year of minutes.
+const ROUNDS_MAX: u64 = 366 * 24 * 60;
+
+/// The most rounds times shards. Each takes four bytes of memory.
+const LOADS_MAX: u64 = 50_000_000;
+
+pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTable, String> {
+    let Samples {
+        shards,
+        times,
+        mut notes,
+    } = samples;
+    let interval = u64::from(
+        u32::try_from(interval.as_millis())
+            .unwrap_or(u32::MAX)
+            .max(1),
+    );
+    let step = usual_step(&shards).unwrap_or(interval);
+    let last = *times.last().ok_or("it has no row with a load")?;
+    let end = last + step;
+    check_length(end, interval, shards.len())?;
+
+    // An incomplete last round would look like a drop in load.
+    let mut rounds = vec![vec![0.0; shards.len()]; (end / interval) as usize];
+    // Shards are not all sampled at the same instant. So one that is less than this late is not
+    // missing, and neither is one whose first sample is within the first step.
+    let gap_max = step + step / 2;
+    let mut shards_with_gaps = Vec::new();
+    for (column, Series { name, samples }) in shards.iter().enumerate() {
+        let mut covered = 0;
+        for (index, sample) in samples.iter().enumerate() {
+            let from = if index == 0 && sample.at < step {
+                0
+            } else {
+                sample.at
+            };
+            let until = match samples.get(index + 1) {
+                Some(next) if next.at - sample.at <= gap_max => next.at,
+                // Exports omit idle shards. But where all shards are missing, the monitoring was
+                // down, so the load lasts until any shard is sampled again.
+                _ => {
+                    let later = times.partition_point(|time| *time < sample.at + step);
+                    times.get(later).copied().unwrap_or(end)
+                }
+            };
+            covered += until - from;
+            for round in from / interval..until.div_ceil(interval) {
+                let overlap = until.min((round + 1) * interval) - from.max(round * interval);
+                let row = rounds.get_mut(round as usize);
+                if let Some(load) = row.and_then(|row| row.get_mut(column)) {
+                    *load += sample.load * (overlap as f32 / interval as f32);
+                }
+            }
+        }
+        if end - covered >= step {
+            shards_with_gaps.push(name);
+        }
+    }
+
+    if !rounds.iter().flatten().any(|load| *load > 0.0) {
+        return Err("all loads are 0, so there is nothing to balance".to_owned());
+    }
+    if let Some(first) = shards_with_gaps.first() {
+        let first = quoted(first);
+        let shards = count(shards_with_gaps.len(), "shard");
+        notes.push(format!(
+            "missing rows count as no load, for {shards} such as {first}"
+        ));
+    }
+    Ok(LoadTable {
+        shards: shards.into_iter().map(|series| series.name).collect(),
+        rounds,
+        step: Duration::from_millis(step),
+        notes,
+    })
+}
+
+/// The time between two samples of a shard. It is a low quantile, because omitted rows make many
+/// gaps longer, while an extra sample makes only a few shorter.
+fn usual_step(shards: &[Series]) -> Option<u64> {
+    let mut gaps = Vec::new();
+    for Series { samples, .. } in shards {
+        let pairs = samples.iter().zip(samples.iter().skip(1));
+        gaps.extend(pairs.map(|(earlier, later)| later.at - earlier.at));
+    }
+    let decile = gaps.len() / 10;
+    (!gaps.is_empty()).then(|| *gaps.select_nth_unstable(decile).1)
+}
+
+fn check_length(end: u64, interval: u64, shards: usize) -> Result<(), String> {
+    let length = format_duration(Duration::from_millis(end));
+    let rounds = end / interval;
+    if rounds == 0 {
+        return Err(format!(
+            "it covers {length}, less than one round; numbers are read as seconds unless the \
+             heading says otherwise, such as \"time (minutes)\" or \"time (days)\""
+        ));
+    }
+    let rounds_max = ROUNDS_MAX.min(LOADS_MAX / shards.max(1) as u64);
+    if rounds > rounds_max {
+        return Err(format!(
+            "it covers {length}, or {rounds} rounds, and the limit for {} is {rounds_max}; check \
+             its first and last time, or raise `interval` under [rounds] in a scenario",
+            count(shards, "shard")
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,193 @@
+//! The column of times: numbers, or dates with or without a time zone.
+
+use super::notation::{Evidence, NUMBER_AMBIGUITY, Notation, Readings, number};
+use super::{at_line, quoted};
+use jiff::Timestamp;
+use jiff::civil::{Date, DateTime, Time};
+use jiff::tz::Offset;
+use std::collections::HashMap;
+
+/// The most different times of a table.
+const TIMES_MAX: usize = 2_000_000;
+
+/// No time is longer than this many bytes.
+const TIME_BYTES_MAX: usize = 80;
+
+/// The seconds since 1970 that are taken for a Unix time: the years 2001 to 2128.
+const UNIX_TIMES: std::ops::Range<f64> = 1e9..5e9;
+
+/// The years 2009 to 2064 in a spreadsheet, which stores a date as a number of days.
+const DAY_NUMBERS: std::ops::Range<f64> = 40_000.0..60_000.0;
+
+const YEAR_FIRST: &[&str] = &["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d"];
+const MONTH_FIRST: &[&str] = &["%m/%d/%Y", "%m-%d-%Y"];
+const DAY_FIRST: &[&str] = &["%d/%m/%Y", "%d-%m-%Y", "%d.%m.%Y"];
+const NAMED_MONTH: &[&str] = &["%d-%b-%Y", "%d %b %Y", "%d %B %Y", "%b %d, %Y", "%B %d, %Y"];
+const TIMES_OF_DAY: &[&str] = &["%H:%M:%S%.f", "%H:%M", "%I:%M:%S%.f %p", "%I:%M %p"];
+
+/// Times of different kinds cannot be put in order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Number,
+    LocalDate,
+    ZonedDate,
+}
+
+/// The different times of a table. Each is parsed once, although every shard repeats it.
+#[derive(Debug, Default)]
+pub(super) struct Times {
+    /// The seconds in one unit of a number, if the heading names it.
+    unit: Option<f64>,
+    indexes: HashMap<String, u32>,
+    /// In seconds.
+    readings: Vec<Readings>,
+    kind: Option<Kind>,
+    evidence: Evidence,
+    first_line: Option<u32>,
+}
+
+impl Times {
+    /// Numbers are seconds, unless the heading names another unit.
+    pub(super) fn new(heading_words: &[String]) -> Self {
+        let unit = heading_words.iter().find_map(|word| match word.as_str() {
+            "ms" | "millis" | "milliseconds" => Some(0.001),
+            "s" | "sec" | "seconds" => Some(1.0),
+            "min" | "minute" | "minutes" => Some(60.0),
+            "h" | "hour" | "hours" => Some(3_600.0),
+            "day" | "days" => Some(86_400.0),
+            _ => None,
+        });
+        Self {
+            unit,
+            ..Self::default()
+        }
+    }
+
+    /// Returns the index that this time will have in the result of [`finish`](Self::finish).
+    pub(super) fn add(&mut self, text: &str, line: u32) -> Result<u32, String> {
+        if let Some(index) = self.indexes.get(text) {
+            return Ok(*index);
+        }
+        let Some((kind, readings)) = self.parse(text) else {
+            return Err(format!(
+                "{} is not a time; write seconds, or a date such as 2026-01-31 14:05",
+                quoted(text)
+            ));
+        };
+        if *self.kind.get_or_insert(kind) != kind {
+            return Err(format!(
+                "{} cannot be compared with the earlier times; write all as numbers, all as dates \
+                 with a time zone, or all without one",
+                quoted(text)
+            ));
+        }
+        self.first_line.get_or_insert(line);
+        self.evidence.add(readings, text, line)?;
+        if self.readings.len() == TIMES_MAX {
+            return Err(format!(
+                "there are more than {TIMES_MAX} different times; round them"
+            ));
+        }
+        let index = self.readings.len() as u32;
+        self.readings.push(readings);
+        self.indexes.insert(text.to_owned(), index);
+        Ok(index)
+    }
+
+    fn parse(&self, text: &str) -> Option<(Kind, Readings)> {
+        if text.len() > TIME_BYTES_MAX {
+            return None;
+        }
+        let Some(Readings { american, european }) = number(text) else {
+            return date(text);
+        };
+        let seconds = |value: f64| {
+            // The size of a Unix time shows its unit. Other large numbers, such as 202601311405,
+            // do not count time evenly.
+            let scaled = [1.0, 1e3, 1e6, 1e9].map(|per_second| value / per_second);
+            let unix = scaled.into_iter().find(|time| UNIX_TIMES.contains(time));
+            let stated =
+                Some(value * self.unit.unwrap_or(1.0)).filter(|time| time.abs() < UNIX_TIMES.end);
+            stated.or(unix)
+        };
+        let readings = Readings::new(american.and_then(seconds), european.and_then(seconds))?;
+        Some((Kind::Number, readings))
+    }
+
+    /// The times in milliseconds since the earliest one.
+    pub(super) fn finish(self) -> Result<Vec<u64>, String> {
+        let explanation = match self.kind {
+            Some(Kind::Number) => NUMBER_AMBIGUITY,
+            _ => "either the day or the month may come first; write dates as 2026-01-31",
+        };
+        // Within one day, it does not matter which day that is.
+        let is_safe = || self.offsets(Notation::American) == self.offsets(Notation::European);
+        let notation = self.evidence.notation(is_safe, explanation)?;
+
+        let is_day_number = |time: &Readings| DAY_NUMBERS.contains(&time.get(notation));
+        if let Some(line) = self.first_line
+            && self.kind == Some(Kind::Number)
+            && self.unit.is_none()
+            && self.readings.iter().all(is_day_number)
+        {
+            let reason = "the times may be seconds, or a spreadsheet's day numbers; format them as \
+                          dates, or name the column \"time (seconds)\" or \"time (days)\"";
+            return Err(at_line(line, reason));
+        }
+        Ok(self.offsets(notation))
+    }
+
+    fn offsets(&self, notation: Notation) -> Vec<u64> {
+        let seconds = self.readings.iter().map(|time| time.get(notation));
+        let first = seconds.clone().fold(f64::INFINITY, f64::min);
+        let offsets = seconds.map(|time| ((time - first) * 1000.0).round() as u64);
+        offsets.collect()
+    }
+}
+
+/// Reads a date, with or without a time of day, as seconds since 1970.
+pub(super) fn date(text: &str) -> Option<(Kind, Readings)> {
+    let seconds = |time: Timestamp| time.as_duration().as_secs_f64();
+    let zoned = text.parse::<Timestamp>();
+    let zoned = zoned.or_else(|_| Timestamp::strptime("%Y-%m-%d %H:%M:%S%.f %z", text));
+    if let Ok(time) = zoned {
+        let time = Some(seconds(time));
+        return Some((Kind::ZonedDate, Readings::new(time, time)?));
+    }
+    let (kind, text) = match text.strip_suffix(" UTC") {
+        Some(text) => (Kind::ZonedDate, text),
+        None => (Kind::LocalDate, text),
+    };
+
+    let (day, time) = split_time_of_day(text)?;
+    let read = |formats: &[&str]| {
+        let mut days = formats.iter().map(|format| Date::strptime(format, day));
+        let local = DateTime::from_parts(days.find_map(Result::ok)?, time);
+        Offset::UTC.to_timestamp(local).ok().map(seconds)
+    };
+    let starts_with_year = day.bytes().take_while(u8::is_ascii_digit).count() == 4;
+    let readings = match read(if starts_with_year {
+        YEAR_FIRST
+    } else {
+        NAMED_MONTH
+    }) {
+        Some(time) => Readings::new(Some(time), Some(time)),
+        None => Readings::new(read(MONTH_FIRST), read(DAY_FIRST)),
+    };
+    Some((kind, readings?))
+}
+
+/// Returns the text before the time of day, and that time: midnight if there is none.
+fn split_time_of_day(text: &str) -> Option<(&str, Time)> {
+    let Some((until_hour, _)) = text.split_once(':') else {
+        return Some((text, Time::midnight()));
+    };
+    let day = until_hour.trim_end_matches(|c: char| c.is_ascii_digit());
+    // Recent locales put a narrow no-break space before AM and PM.
+    let time = text.strip_prefix(day)?.replace(char::is_whitespace, " ");
+    let mut times = TIMES_OF_DAY
+        .iter()
+        .map(|format| Time::strptime(format, &time));
+    let day = day.trim_end().trim_end_matches(['T', ',']);
+    Some((day, times.find_map(Result::ok)?))
+}
