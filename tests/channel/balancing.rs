@@ -1,5 +1,6 @@
 //! The balancer's thread: strategies that panic or hang, earlier leaders, and shutdown.
 
+use crate::setup::pause;
 use deedbook::balance::{self, Balancer, LeaderBalancer, LoadStore, Reported, Schedule, Switch};
 use deedbook::channel::{Balancing, Channel, Cluster, Completion, Ignore, OwnershipHandler};
 use deedbook::clock::BootClock;
@@ -74,7 +75,7 @@ fn until(channel: &Channel, wanted: impl Fn(&Balancing) -> bool) -> Balancing {
         if wanted(&found) {
             return found;
         }
-        thread::yield_now();
+        pause();
     }
 }
 
@@ -215,7 +216,7 @@ fn plan_is_discarded_after_switch_off_or_loss_of_leadership() {
         if resigns {
             cluster.registry().resign(epoch.unwrap()).unwrap();
             while a.status().epoch == epoch {
-                thread::yield_now();
+                pause();
             }
         }
         barrier.wait();
@@ -239,7 +240,7 @@ fn deploy_without_load_reports_moves_each_bundle_once() {
     };
     let mut pods = Vec::from_iter((0..3).map(|number| start(format!("old-{number}:1"))));
     while pods[0].members().sessions().len() < 3 {
-        thread::yield_now();
+        pause();
     }
     let (namespace, cuts) = (whole().namespace().clone(), Cuts::even(KeyRange::FULL, 30));
     pods[0]
@@ -252,7 +253,7 @@ fn deploy_without_load_reports_moves_each_bundle_once() {
         pods.push(start(name.clone()));
         assert!(pods.remove(0).close(LIMIT).wait().unwrap().left.is_empty());
         while pods.iter().map(|pod| pod.owned().len()).sum::<usize>() < 30 {
-            thread::yield_now();
+            pause();
         }
         assert_eq!(pods[2].owned().len(), 10, "{name}");
     }
@@ -297,7 +298,7 @@ fn balancer_uses_the_current_constraints() {
     assert_eq!(reported(), [broker("b:1")]);
     a.constrain(drained("c:1"));
     while reported() != [broker("c:1")] {
-        thread::yield_now();
+        pause();
     }
 }
 
@@ -337,7 +338,7 @@ fn two_brokers(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, C
     let own = a.on(&whole()).assign(broker("a:1")).wait();
     own.unwrap().unwrap();
     while a.status().leader != Some(broker("a:1")) {
-        thread::yield_now();
+        pause();
     }
     let b = start("b:1", cluster, MoveToB, deedbook::channel::Ignore);
     a.report_load(BrokerLoad {
@@ -388,7 +389,7 @@ impl Shedder for SlowStrategy {
     fn plan(&mut self, _: &ClusterLoad, _: &Constraints) -> Plan {
         self.began.store(true, Ordering::SeqCst);
         while !self.may_finish.load(Ordering::SeqCst) {
-            thread::yield_now();
+            pause();
         }
         Plan::default()
     }
@@ -408,7 +409,7 @@ fn slow_plan_does_not_block_commands_or_status() {
         deedbook::channel::Ignore,
     );
     while !strategy.began.load(Ordering::SeqCst) {
-        thread::yield_now();
+        pause();
     }
     let namespace = whole().namespace().clone();
     a.create_namespace(&namespace, None)
@@ -435,7 +436,7 @@ impl LoadStore for SlowStore {
     fn collect(&self) -> Vec<Reported> {
         self.was_called.store(true, Ordering::SeqCst);
         while !self.may_finish.load(Ordering::SeqCst) {
-            thread::yield_now();
+            pause();
         }
         Vec::new()
     }
@@ -448,7 +449,7 @@ fn slow_load_store_does_not_block_the_switch() {
     let cluster = cluster().loads_in(Arc::new(store.clone()));
     let a = start("a:1", &cluster, MoveToB, deedbook::channel::Ignore);
     while !store.was_called.load(Ordering::SeqCst) {
-        thread::yield_now();
+        pause();
     }
     a.switch_balancing(Switch::Off);
     let balancing = a.balancing().unwrap();
@@ -495,6 +496,6 @@ fn by_count_balances_without_load_reports() {
         counts
     };
     while counts() != [15, 16, 16] {
-        thread::yield_now();
+        pause();
     }
 }

@@ -1,5 +1,6 @@
 //! Placement under `ByCount`, and merges and splits by the application's metrics.
 
+use crate::setup::pause;
 use deedbook::balance::{
     Balancer, ByCount, Config, LeaderBalancer, MergeConfig, Schedule, Splitter, Switch,
 };
@@ -91,7 +92,7 @@ fn bundles_that_are_big_in_a_metric_are_not_merged() {
     broker.report(backlog(&bundles, [35.0, 35.0, 6.0, 6.0]));
     // The left pair would have been merged first.
     while broker.read(|table| table.deleted().count()) == 0 {
-        std::thread::yield_now();
+        pause();
     }
     let merged = broker.read(|table| {
         table

@@ -22,8 +22,8 @@ fn read_may_call_the_channel_while_a_step_waits_for_the_table() {
     }
     let moved = a.read(|_| {
         let moved = a.move_away(&whole());
-        for _ in 0..1000 {
-            std::thread::yield_now();
+        for _ in 0..50 {
+            pause();
             assert!(matches!(
                 a.route_key(whole().namespace(), 7),
                 Route::Here(_)
@@ -161,8 +161,8 @@ fn read_may_switch_the_balancer_while_a_step_waits_for_the_table() {
         let a = start(Channel::join(Cluster::memory(), name("a")).balance(ByCount::default()));
         let placed = a.read(|_| {
             let placed = a.place(&whole());
-            for _ in 0..200 {
-                std::thread::yield_now();
+            for _ in 0..50 {
+                pause();
                 assert!(a.switch_balancing(Switch::On));
             }
             placed
@@ -206,8 +206,8 @@ impl Placement for Observer {
     fn observe_profiles(&mut self, _: &Profiles) {
         let channel = self.0.get().unwrap();
         drop(channel.place(&whole()));
-        for _ in 0..200 {
-            std::thread::yield_now();
+        for _ in 0..50 {
+            pause();
             drop(channel.members());
         }
     }

@@ -1,5 +1,6 @@
 //! Load reports of brokers on real threads: owners split by them, and placement chooses by them.
 
+use crate::setup::pause;
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Splitter, Switch};
 use deedbook::channel::{Channel, Cluster, CommandError, Splitting};
 use deedbook::clock::ManualClock;
@@ -10,7 +11,6 @@ use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, LeastLoaded, Mode, 
 use deedbook::planner::{Resource, Strategy, UsageConfig};
 use deedbook::protocol::{Answer, Refused};
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::Duration;
 
 /// A generous timeout; reaching it fails the test.
@@ -31,7 +31,7 @@ fn wait_for_splits(channel: &Channel) -> Splitting {
         if !splitting.reports.is_empty() {
             return splitting;
         }
-        thread::yield_now();
+        pause();
     }
 }
 

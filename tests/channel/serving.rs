@@ -1,5 +1,6 @@
 //! Readiness, routing and the member list, as a service uses them.
 
+use crate::setup::pause;
 use deedbook::channel::{
     Channel, Cluster, CommandError, Completion, Ignore, Loss, NotServed, OwnershipHandler, Route,
 };
@@ -12,7 +13,6 @@ use deedbook::registry::{Error, LogRegistry, Registry};
 use deedbook::state::Rejection;
 use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::Duration;
 
 /// A generous timeout; reaching it fails the test.
@@ -233,7 +233,7 @@ fn route_to_a_dead_owner_has_the_takeover_delay() {
         broker: broker("b"),
     };
     while !matches!(a.route(&topic()), Route::NotYet { why, .. } if why == dead) {
-        thread::yield_now();
+        pause();
     }
     clock.advance(Duration::from_secs(1000));
     let expected = Route::NotYet {
@@ -256,7 +256,7 @@ fn closed_broker_redirects_to_the_new_owner() {
     a.on(&whole()).assign(broker("a")).wait_result().unwrap();
     // It hands the bundle over only to a broker that it knows.
     while a.members().session_of(&broker("b")).is_none() {
-        thread::yield_now();
+        pause();
     }
     assert!(a.close(LIMIT).wait().unwrap().left.is_empty());
     let owners = [
@@ -350,7 +350,7 @@ fn members_list_the_leader_and_drained_brokers() {
         if all.any(|member| member.draining) && members.leader().is_some() {
             break members;
         }
-        thread::yield_now();
+        pause();
     };
     let all = members.sessions().values();
     let all: Vec<_> = all

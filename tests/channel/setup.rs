@@ -11,7 +11,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// A generous timeout; reaching it fails the test.
+/// Ends a wait that hangs. It must cover one event, never a long series of them.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn name(name: &str) -> BrokerId {
@@ -41,13 +41,19 @@ pub(crate) fn runtime() -> Runtime {
     builder.worker_threads(1).build().unwrap()
 }
 
+/// Lets other threads run between two polls. Yielding instead would keep an idle machine busy, and
+/// would cost a whole time slice for each poll on a busy one.
+pub(crate) fn pause() {
+    std::thread::park_timeout(Duration::from_millis(1));
+}
+
 /// Waits until a condition holds.
 #[track_caller]
 pub(crate) fn until(mut holds: impl FnMut() -> bool) {
     let deadline = BootClock.now().after(LIMIT);
     while !holds() {
         assert!(BootClock.now() < deadline, "the condition never held");
-        std::thread::yield_now();
+        pause();
     }
 }
 
@@ -86,19 +92,26 @@ pub(crate) fn catch_up<T>(broker: &Channel<T>) {
 }
 
 /// Advances the clock in small steps, which the brokers follow, until a condition holds.
+///
+/// The limit is a number of steps. A limit in real time would make the result depend on how many
+/// steps the machine manages.
 #[track_caller]
 pub(crate) fn advance_until<T>(
     clock: &ManualClock,
     brokers: &[&Channel<T>],
     mut holds: impl FnMut() -> bool,
 ) {
-    until(|| {
+    const STEP: Duration = Duration::from_millis(100);
+    const STEPS_MAX: u32 = 30_000;
+
+    for _ in 0..STEPS_MAX {
         brokers.iter().for_each(|broker| catch_up(broker));
-        holds() || {
-            // The threads that renew sessions have no other way to keep up.
-            std::thread::park_timeout(Duration::from_millis(1));
-            clock.advance(Duration::from_millis(100));
-            false
+        if holds() {
+            return;
         }
-    });
+        // `catch_up` does not wait for the threads that renew sessions and plan rounds.
+        pause();
+        clock.advance(STEP);
+    }
+    panic!("the condition did not hold within {:?}", STEP * STEPS_MAX);
 }
