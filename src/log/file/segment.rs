@@ -268,7 +268,12 @@ impl SegmentReader {
         if unread(&self.buffer, self.buffer_start, self.offset).len() >= bytes_wanted {
             return Ok(false);
         }
-        self.buffer.resize(bytes_wanted.max(self.chunk_bytes), 0);
+        let size = bytes_wanted.max(self.chunk_bytes);
+        if self.buffer.len() < size {
+            // In a debug build, `resize` writes byte by byte, which takes longer than the read.
+            self.buffer = vec![0; size];
+        }
+        self.buffer.truncate(size);
         self.buffer_start = self.offset;
         let count = self.file.read_at(self.offset, &mut self.buffer)?;
         self.buffer.truncate(count);
