@@ -65,20 +65,30 @@ pub trait Clock: Send + Sync + fmt::Debug {
     fn now(&self) -> Tick;
 }
 
-/// The time since the machine booted. On Linux this includes time spent suspended.
+/// The system's monotonic clock. On Linux, macOS and Windows it keeps running while the machine
+/// is suspended.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct BootClock;
 
 impl Clock for BootClock {
-    #[cfg(target_os = "linux")]
+    // On these systems, `Instant` reads a clock that stops during a suspend. A broker would wake up
+    // and serve for the rest of a lease that has expired for everybody else.
+    #[cfg(any(target_os = "linux", target_vendor = "apple"))]
     fn now(&self) -> Tick {
-        let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
+        #[cfg(target_os = "linux")]
+        let clock = rustix::time::ClockId::Boottime;
+        // Unlike the Linux clock of this name, Apple's includes the time asleep.
+        #[cfg(target_vendor = "apple")]
+        let clock = rustix::time::ClockId::Monotonic;
+
+        let now = rustix::time::clock_gettime(clock);
         let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
         let nanos = u64::try_from(now.tv_nsec).unwrap_or(0);
         Tick(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
     }
 
-    #[cfg(not(target_os = "linux"))]
+    // On Windows, `Instant` reads the performance counter, which includes standby and hibernation.
+    #[cfg(not(any(target_os = "linux", target_vendor = "apple")))]
     #[expect(
         clippy::disallowed_methods,
         reason = "only this module reads the system's clocks"
@@ -136,6 +146,7 @@ mod tests {
         let clock = BootClock;
         let first = clock.now();
         assert!(clock.now() >= first);
+        #[cfg(target_os = "linux")]
         assert!(first > Tick::ZERO);
     }
 

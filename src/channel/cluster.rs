@@ -65,7 +65,7 @@ impl Cluster {
     /// let cluster = Cluster::file(dir)?;
     /// # Ok::<(), deedbook::log::file::OpenError>(())
     /// ```
-    #[cfg(unix)]
+    #[cfg(any(unix, windows))]
     pub fn file(dir: impl Into<PathBuf>) -> Result<Self, OpenError> {
         let clock = Arc::new(BootClock);
         let log = FileLog::builder(dir).clock(clock.clone()).open()?;

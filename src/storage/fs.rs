@@ -5,13 +5,21 @@ use crate::clock::{BootClock, Clock};
 use crate::sync::Mutex;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 #[cfg(target_os = "linux")]
 mod direct;
+#[cfg(unix)]
+mod unix;
+#[cfg(windows)]
+mod windows;
+
+#[cfg(unix)]
+use unix as os;
+#[cfg(windows)]
+use windows as os;
 
 /// The file that a writer locks. It stays in the directory, empty.
 const LOCK: &str = "LOCK";
@@ -119,9 +127,7 @@ fn sync_directory(dir: &Path) -> Result<(), Error> {
     } else {
         dir
     };
-    fs::File::open(dir)
-        .and_then(|dir| dir.sync_all())
-        .map_err(|error| Error::of(dir, &error))
+    os::sync_directory(dir).map_err(|error| Error::of(dir, &error))
 }
 
 impl Storage for FsStorage {
@@ -248,7 +254,7 @@ impl File for FsFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, Error> {
         let mut count = 0;
         while let Some(rest) = buffer.get_mut(count..).filter(|rest| !rest.is_empty()) {
-            match self.file.read_at(rest, offset + count as u64) {
+            match os::read_at(&self.file, rest, offset + count as u64) {
                 Ok(0) => break,
                 Ok(read) => count += read,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
@@ -260,7 +266,7 @@ impl File for FsFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), Error> {
         // Continues after a short write and after an interruption.
-        self.with_path(self.file.write_all_at(bytes, offset))
+        self.with_path(os::write_all_at(&self.file, bytes, offset))
     }
 
     fn set_size(&self, bytes: u64) -> Result<(), Error> {
@@ -283,45 +289,12 @@ impl File for FsFile {
     }
 
     fn check_name(&self) -> Result<(), Error> {
-        if self.with_path(link_count(&self.file))? > 0 {
+        if self.with_path(os::link_count(&self.file))? > 0 {
             return Ok(());
         }
         let path = self.path.clone();
         Err(Error::NotFound { path })
     }
-}
-
-/// Reads a file's link count without reading its timestamps. Once a process has read them, the next
-/// write must update them. Linux then syncs the file's metadata with its data, and a durable append
-/// takes 50 % longer.
-#[cfg(target_os = "linux")]
-fn link_count(file: &fs::File) -> io::Result<u64> {
-    use rustix::fs::{AtFlags, StatxFlags, statx};
-    link_count_or_fstat(
-        file,
-        statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::NLINK),
-    )
-}
-
-/// Falls back to `fstat` if `statx` fails: kernels before 4.11 lack it, and some containers forbid
-/// it.
-#[cfg(target_os = "linux")]
-fn link_count_or_fstat(
-    file: &fs::File,
-    found: rustix::io::Result<rustix::fs::Statx>,
-) -> io::Result<u64> {
-    match found {
-        Ok(found) => Ok(u64::from(found.stx_nlink)),
-        // The width of the number depends on the CPU.
-        #[allow(clippy::useless_conversion, reason = "needed only on some CPUs")]
-        Err(_) => Ok(u64::from(rustix::fs::fstat(file)?.st_nlink)),
-    }
-}
-
-#[cfg(not(target_os = "linux"))]
-fn link_count(file: &fs::File) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
-    Ok(file.metadata()?.nlink())
 }
 
 #[cfg(test)]
@@ -364,21 +337,7 @@ mod tests {
         assert_eq!(unsynced_parents(Path::new("one-part")), [Path::new("")]);
     }
 
-    /// As on old kernels, and in containers that forbid it.
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn link_count_works_without_statx() {
-        use rustix::io::Errno;
-        let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().join("a");
-        let file = fs::File::create(&path).unwrap();
-        for missing in [Errno::NOSYS, Errno::PERM] {
-            assert_eq!(link_count_or_fstat(&file, Err(missing)).unwrap(), 1);
-        }
-        fs::remove_file(path).unwrap();
-        assert_eq!(link_count_or_fstat(&file, Err(Errno::NOSYS)).unwrap(), 0);
-    }
-
+    #[cfg(unix)]
     #[test]
     fn sync_keeps_failing_after_one_failure() {
         let (_, pipe) = io::pipe().unwrap();

@@ -6,13 +6,13 @@
 //! every operation.
 
 mod error;
-#[cfg(unix)]
+#[cfg(any(unix, windows))]
 mod fs;
 mod memory;
 
 pub use error::Error;
 pub(crate) use error::advice;
-#[cfg(unix)]
+#[cfg(any(unix, windows))]
 pub use fs::FsStorage;
 pub use memory::{MemoryStorage, Unsynced};
 
@@ -244,7 +244,7 @@ mod tests {
         check_storage_contract(&MemoryStorage::new());
     }
 
-    #[cfg(unix)]
+    #[cfg(any(unix, windows))]
     #[test]
     fn fs_storage_meets_the_contract() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,6 +1,7 @@
 //! Three brokers in one process, on real threads: assign, transfer, unload, split, and a broker
 //! that dies and returns.
 
+use crate::setup::pause;
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Switch};
 use deedbook::channel::{
     Channel, Cluster, CommandError, CommandResult, Completion, Follower, OwnershipHandler,
@@ -299,7 +300,7 @@ fn close_hands_over_and_the_last_broker_leaves_the_bundles_wanted() {
     }
     // It hands bundles over only to a broker that it knows.
     while a.members().session_of(&broker("b")).is_none() {
-        std::thread::yield_now();
+        pause();
     }
     let report = a.close(LIMIT).wait().unwrap();
     assert!(report.left.is_empty(), "{report:?}");
@@ -362,7 +363,6 @@ fn leader_compacts_and_new_readers_start_from_the_snapshot() {
     assert_eq!(follower.row(&whole()), a.row(&whole()));
 }
 
-#[cfg(unix)]
 #[test]
 fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
     let folder = tempfile::tempdir().unwrap();

@@ -35,7 +35,6 @@ fn workload() -> Vec<Arc<Entry>> {
     (1..=50).map(sized).collect()
 }
 
-#[cfg(unix)]
 #[test]
 fn direct_io_writes_the_same_files_and_readers_see_each_entry() {
     let [direct, cached] = [Durability::Direct, Durability::Always].map(|durability| {

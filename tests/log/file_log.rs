@@ -432,7 +432,6 @@ fn inspect_lists_every_record_with_its_location() {
 }
 
 /// A log with its own threads on real files, with many writers, some readers and small segments.
-#[cfg(unix)]
 #[test]
 fn concurrent_appends_to_real_files_have_one_order() {
     const WRITERS: u64 = 8;

@@ -5,7 +5,6 @@
 //!
 //! `DEEDBOOK_KILLS=n` sets the number of kills. `DEEDBOOK_SEED=n` repeats a run, as far as the
 //! timing of the machine allows.
-#![cfg(unix)]
 
 use crate::support::files;
 use deedbook::compactor::{Compactor, Config, End};

@@ -1,6 +1,5 @@
 //! A directory or a file is moved away while a log is open, on a real file system, and comes back
 //! (I8). Each case is an error with a path and advice. After that the log continues without loss.
-#![cfg(unix)]
 
 use crate::support::files;
 use crate::support::files::watched::Watched;

@@ -144,7 +144,7 @@ const CHANGES: [Change; 15] = [
 ];
 
 #[test]
-#[ignore = "slow; part of scripts/verify test"]
+#[ignore = "slow; part of scripts/verify slow"]
 fn comparison_detects_each_changed_value() {
     let mut found = BTreeSet::new();
     for file in FILES {

@@ -125,7 +125,6 @@ impl World {
         }
     }
 
-    #[allow(clippy::too_many_lines, reason = "one arm for each operation")]
     fn apply(&mut self, op: &Op) {
         match *op {
             Op::Put(queue_index, bytes) => {

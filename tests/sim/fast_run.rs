@@ -1,6 +1,7 @@
 //! A fast run decides like a run on the whole cluster, and both are measured alike: in scenarios
 //! without random choices they make the same moves in the same rounds.
 
+use crate::cases::selected;
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::planner::payback::{Config, Places};
@@ -110,7 +111,7 @@ fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
     let scenario = scenario(60_000.0);
     let transfer = Strategy::Transfer.settings(Mode::Reference);
     let strategies = Strategy::all().chain([Strategy::Count]);
-    for settings in strategies.map(safe).chain([transfer]) {
+    for settings in selected(strategies.map(safe).chain([transfer])) {
         let strategy = format!("{}, {}", settings.strategy(), settings.mode());
         let fast = fast_run(&scenario, settings.clone());
         let whole = cluster_run(&scenario, settings);

@@ -45,7 +45,7 @@ fn seeds_from_45() {
     let once_failed = [
         1_358, 1_732, 1_846, 2_169, 2_212, 2_500, 3_791, 4_749, 6_097, 6_892, 7_009, 7_276, 75_690,
     ];
-    check(selected(45..90).chain(once_failed));
+    check(selected((45..90).chain(once_failed)));
 }
 
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.

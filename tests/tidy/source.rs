@@ -1,7 +1,6 @@
 //! A Rust file as the rules see it: tokens without comments and literals, and the spans of items.
 
-use std::collections::HashSet;
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 
 /// A Rust file. Lines count from 1.
 pub(crate) struct Source<'a> {
@@ -9,7 +8,6 @@ pub(crate) struct Source<'a> {
     pub(crate) text: &'a str,
     tokens: Vec<Token<'a>>,
     tests: Vec<RangeInclusive<usize>>,
-    modules: Vec<RangeInclusive<usize>>,
 }
 
 /// A word, or one character of punctuation; `::` counts as one.
@@ -19,33 +17,15 @@ struct Token<'a> {
     text: &'a str,
 }
 
-/// One name that a file imports.
-#[derive(Debug)]
-pub(crate) struct Import {
-    pub(crate) line: usize,
-    pub(crate) path: String,
-    pub(crate) name: String,
-    /// Whether it is a re-export.
-    pub(crate) is_public: bool,
-}
-
-/// A function: its name and the lines from `fn` to its closing brace.
-pub(crate) struct Function<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) lines: RangeInclusive<usize>,
-}
-
 impl<'a> Source<'a> {
     pub(crate) fn new(path: &'a str, text: &'a str) -> Self {
         let tokens = tokens(text);
         let tests = test_items(&tokens);
-        let modules = inline_modules(&tokens);
         Self {
             path,
             text,
             tokens,
             tests,
-            modules,
         }
     }
 
@@ -57,12 +37,6 @@ impl<'a> Source<'a> {
     /// Whether the line belongs to an item under `#[cfg(test)]`.
     pub(crate) fn in_test_item(&self, line: usize) -> bool {
         self.tests.iter().any(|lines| lines.contains(&line))
-    }
-
-    /// How many inline modules enclose the line.
-    pub(crate) fn depth(&self, line: usize) -> usize {
-        let around = self.modules.iter().filter(|lines| lines.contains(&line));
-        around.count()
     }
 
     fn is_test_file(&self) -> bool {
@@ -86,47 +60,6 @@ impl<'a> Source<'a> {
             }
         }
         found
-    }
-
-    /// The names that the file imports with `use`, and their paths.
-    pub(crate) fn imports(&self) -> Vec<Import> {
-        let mut found = Vec::new();
-        for at in (0..self.tokens.len()).filter(|&at| self.token_is(at, "use")) {
-            let mut paths = Vec::new();
-            let end = self.parse_path(at + 1, "", &mut paths);
-            // `pub use`, `pub(crate) use`.
-            let is_public = at > 0 && (self.token_is(at - 1, "pub") || self.token_is(at - 1, ")"));
-            found.extend(paths.into_iter().map(|(line, path)| {
-                let path = path.strip_suffix("::self").unwrap_or(&path).to_owned();
-                let name = self.local_name(at..end + 1, &path);
-                Import {
-                    line,
-                    path,
-                    name,
-                    is_public,
-                }
-            }));
-        }
-        found
-    }
-
-    /// The name after `as` in these tokens, or else the last segment of the path.
-    fn local_name(&self, tokens: Range<usize>, path: &str) -> String {
-        let last = path.rsplit("::").next().unwrap_or(path);
-        let mut places =
-            tokens.filter(|&at| self.token_is(at, last) && self.token_is(at + 1, "as"));
-        let name = places.next().and_then(|at| self.tokens.get(at + 2));
-        name.map_or(last, |name| name.text).to_owned()
-    }
-
-    /// The names of all items of the file, at any depth.
-    pub(crate) fn items(&self) -> HashSet<&'a str> {
-        let keywords = [
-            "const", "enum", "fn", "mod", "static", "struct", "trait", "type", "union",
-        ];
-        let pairs = self.tokens.windows(2);
-        let items = pairs.filter(|pair| keywords.contains(&pair[0].text) && pair[1].is_word());
-        items.map(|pair| pair[1].text).collect()
     }
 
     /// Reads the path that begins at a token and returns where it ends.
@@ -170,22 +103,6 @@ impl<'a> Source<'a> {
             }
         }
         at
-    }
-
-    /// Every function with a body.
-    pub(crate) fn functions(&self) -> Vec<Function<'_>> {
-        let starts = (0..self.tokens.len()).filter(|&at| self.token_is(at, "fn"));
-        starts
-            .filter_map(|at| {
-                let name = self.tokens.get(at + 1).filter(|token| token.is_word())?;
-                let end = item_end(&self.tokens, at);
-                let has_body = self.token_is(end, "}");
-                has_body.then(|| Function {
-                    name: name.text,
-                    lines: self.tokens[at].line..=self.tokens[end].line,
-                })
-            })
-            .collect()
     }
 
     fn token_is(&self, at: usize, text: &str) -> bool {
@@ -235,15 +152,6 @@ fn test_items(tokens: &[Token<'_>]) -> Vec<RangeInclusive<usize>> {
             let end = item_end(tokens, at + mark.len());
             window[0].line..=tokens[end].line
         })
-        .collect()
-}
-
-/// The lines of all inline modules: `mod name { ... }`.
-fn inline_modules(tokens: &[Token<'_>]) -> Vec<RangeInclusive<usize>> {
-    let starts = tokens.windows(3).enumerate();
-    let starts = starts.filter(|(_, window)| window[0].text == "mod" && window[2].text == "{");
-    starts
-        .map(|(at, window)| window[0].line..=tokens[item_end(tokens, at)].line)
         .collect()
 }
 

@@ -8,7 +8,7 @@ const USAGE: &str = "\
 compare [SECTION...] [--quick] [--json] [--only TEXT] [--rounds N] [--dir PATH] [--list]
 
 Measures the sections named, or all of them. Other libraries are included if this was built with
-the feature `peers`. For meaningful figures, build with --profile bench and use a quiet machine.
+the feature `peers`. For meaningful figures, build with --release and use a quiet machine.
 
   --quick     one round with very little work
   --json      one line of JSON for each section, instead of tables

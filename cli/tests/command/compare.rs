@@ -169,7 +169,7 @@ fn contest(name: &str, flags: &str) -> Value {
 }
 
 #[test]
-#[ignore = "slow; part of scripts/verify test"]
+#[ignore = "slow; part of scripts/verify slow"]
 fn payback_is_closest_to_the_ideal_of_the_day() {
     let found = contest("day", "--seeds 3 --strategy payback,avg,global,greedy");
     let lookup = |row: usize, key: &str| found["ideal"][row][key]["median"].as_f64().unwrap();
@@ -206,7 +206,7 @@ fn leases_are_spread_in_one_round() {
 
 /// Days of 1440 minutes.
 #[test]
-#[ignore = "slow; part of scripts/verify test"]
+#[ignore = "slow; part of scripts/verify slow"]
 fn spread_stays_low_unless_few_bundles_carry_most_load() {
     let even = experiment_with("fluctuations", "2");
     let [most, least, _] = measure(&even, "avg", "even");

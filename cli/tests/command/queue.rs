@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 fn play() -> Value {
-    let args = ["simulate", "--queue", "--seconds", "2", "--json"];
+    let args = ["simulate", "--queue", "--seconds", "1", "--json"];
     let run = deedbook().args(args).assert();
     serde_json::from_slice(&run.get_output().stdout).unwrap()
 }

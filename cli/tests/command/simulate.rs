@@ -1,5 +1,6 @@
 //! `deedbook simulate` on the scenarios of the project, and `deedbook log` on their logs.
 
+use crate::cases::selected;
 use crate::keys::{documented, keys};
 use crate::{deedbook, number, root, text};
 use deedbook::planner::Strategy;
@@ -57,7 +58,7 @@ fn log() -> (TempDir, String) {
 
 #[test]
 fn every_scenario_ends_with_equal_rebuilds_and_all_bundles_owned() {
-    for name in SCENARIOS {
+    for name in selected(SCENARIOS) {
         let found = simulate(name);
         assert_eq!(found["end"]["agree"], true, "{name}");
         let wanted = found["rounds"][0]["brokers"].as_array().unwrap();

@@ -2,7 +2,7 @@
 //! with one server that syncs and three brokers.
 //!
 //! ```sh
-//! cargo test --profile bench -p deedbook-etcd --test beside_postgres figures -- \
+//! cargo test --release -p deedbook-etcd --test beside_postgres figures -- \
 //!     --ignored --nocapture --test-threads 1
 //! ```
 #![cfg(test)]

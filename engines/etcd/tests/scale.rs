@@ -2,7 +2,7 @@
 //! table. It fails only if something grows without bound.
 //!
 //! ```sh
-//! cargo test --profile bench -p deedbook-etcd --test scale -- \
+//! cargo test --release -p deedbook-etcd --test scale -- \
 //!     --ignored --nocapture --test-threads 1
 //! ```
 #![cfg(test)]

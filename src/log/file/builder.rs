@@ -20,7 +20,7 @@ use crate::ids::{LogId, Position, SessionToken};
 use crate::log::codec::Dictionary;
 use crate::log::{AppendError, Indeterminate};
 use crate::pending;
-#[cfg(unix)]
+#[cfg(any(unix, windows))]
 use crate::storage::FsStorage;
 use crate::storage::Storage;
 use std::collections::VecDeque;
@@ -68,7 +68,7 @@ pub struct FileLogBuilder {
     snapshots: OnDamagedSnapshot,
 }
 
-#[cfg(unix)]
+#[cfg(any(unix, windows))]
 impl FileLog {
     /// Opens the log in a directory with the default settings of [`builder`](Self::builder).
     /// Creates the directory and the log if needed. Ends all sessions of earlier openings.
@@ -97,13 +97,13 @@ impl FileLog {
 
 #[derive(Clone, Debug)]
 enum Location {
-    #[cfg(unix)]
+    #[cfg(any(unix, windows))]
     Directory(PathBuf),
     Storage(Arc<dyn Storage>),
 }
 
 impl FileLogBuilder {
-    #[cfg(unix)]
+    #[cfg(any(unix, windows))]
     pub(super) fn for_directory(dir: PathBuf) -> Self {
         Self::new(Location::Directory(dir))
     }
@@ -198,7 +198,7 @@ impl FileLogBuilder {
     /// [`OpenError`]. No data is lost, and opening succeeds once the cause is fixed.
     pub fn open(self) -> Result<FileLog, OpenError> {
         let storage: Arc<dyn Storage> = match &self.location {
-            #[cfg(unix)]
+            #[cfg(any(unix, windows))]
             Location::Directory(dir) => Arc::new(FsStorage::create(dir)?),
             Location::Storage(storage) => Arc::clone(storage),
         };
@@ -262,7 +262,7 @@ impl FileLogBuilder {
     /// [`OpenError`]; [`OpenError::Empty`] if there is no log.
     pub fn open_read_only(self) -> Result<ReadOnlyFileLog, OpenError> {
         let storage: Arc<dyn Storage> = match &self.location {
-            #[cfg(unix)]
+            #[cfg(any(unix, windows))]
             Location::Directory(dir) => Arc::new(FsStorage::existing(dir)?),
             Location::Storage(storage) => Arc::clone(storage),
         };

@@ -3,7 +3,6 @@
 //! memory and on real ones. No reader sees half an entry, an entry from another place, or damage
 //! where there is none. A reader that was overtaken notices it and continues from the snapshot.
 
-#[cfg(unix)]
 mod processes;
 
 use crate::support::cases::{case_count, selected};

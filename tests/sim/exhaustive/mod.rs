@@ -58,7 +58,7 @@ fn splits_and_merges_survive_a_failed_hook() {
 }
 
 #[test]
-#[ignore = "takes minutes; part of scripts/verify --full"]
+#[ignore = "takes minutes; part of scripts/verify slow"]
 fn two_operations_succeed_in_any_order() {
     let pairs = [
         (Transfer, Split),
@@ -72,7 +72,7 @@ fn two_operations_succeed_in_any_order() {
 }
 
 #[test]
-#[ignore = "takes minutes; part of scripts/verify --full"]
+#[ignore = "takes minutes; part of scripts/verify slow"]
 fn operation_survives_several_faults() {
     let two = |operation| Scope::of(2).asking(0, operation);
     check([
@@ -86,7 +86,7 @@ fn operation_survives_several_faults() {
 }
 
 #[test]
-#[ignore = "takes minutes; part of scripts/verify --full"]
+#[ignore = "takes minutes; part of scripts/verify slow"]
 fn restarts_succeed_in_any_order() {
     check([
         Scope::of(1).crashes(2).supervised(),
@@ -97,7 +97,7 @@ fn restarts_succeed_in_any_order() {
 }
 
 #[test]
-#[ignore = "takes minutes; part of scripts/verify --full"]
+#[ignore = "takes minutes; part of scripts/verify slow"]
 fn three_brokers_survive_faults() {
     let three = |operation| Scope::of(3).asking(2, operation);
     check([

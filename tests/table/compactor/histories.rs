@@ -117,7 +117,6 @@ impl World {
         }
     }
 
-    #[allow(clippy::too_many_lines, reason = "one arm for each step")]
     fn run(&mut self, op: &Op) {
         let cluster = &mut self.cluster;
         match *op {

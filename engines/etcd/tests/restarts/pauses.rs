@@ -152,6 +152,8 @@ fn kill(program: Program, seconds: u64, victim: Victim) {
 
 /// Upgrades one broker after the other. `leader` leads while the last old broker is a member.
 fn upgrade(leader: Program) {
+    let old_version = std::env::var("RELEASED_PROTOCOL").expect("run this by scripts/upgrade");
+    let old_version: u32 = old_version.parse().unwrap();
     let (mut world, mut pauses) = (
         World::start(Settings::for_program(Released)),
         Pauses::default(),
@@ -161,7 +163,7 @@ fn upgrade(leader: Program) {
         world.settings.program = Current;
         pauses.measure_broker_event(&mut world, index, |world| {
             world.drain(index);
-            assert_eq!(world.rules(), 1, "an old broker is a member");
+            assert_eq!(world.rules(), old_version, "an old broker is a member");
             assert!(world.processes[index].terminate().success());
         });
         world.start_again(index);

@@ -1,5 +1,6 @@
-//! The broker as a program of release 0.1.0. Only `scripts/upgrade` builds this file, in a copy of
-//! that release.
+//! The broker as a program of an earlier release. Only `scripts/upgrade` builds this file, in a
+//! copy of that release.
+#![allow(unexpected_cfgs, reason = "the script sets `protocol`")]
 #![allow(dead_code, reason = "the test runs the storage")]
 
 mod broker;
@@ -10,6 +11,12 @@ mod remote;
 
 use deedbook::channel::Channel;
 
+#[cfg(protocol = "1")]
 fn main() {
     broker::run(|cluster, name, bundles| Channel::builder(name).cluster(cluster).handler(bundles));
+}
+
+#[cfg(not(protocol = "1"))]
+fn main() {
+    broker::run(|cluster, name, bundles| Channel::join(cluster, name).handler(bundles));
 }

@@ -1,7 +1,7 @@
 //! Figures that need no comparison with etcd.
 //!
 //! ```sh
-//! cargo test --profile bench -p deedbook-postgres figures -- \
+//! cargo test --release -p deedbook-postgres figures -- \
 //!     --ignored --nocapture --test-threads 1
 //! ```
 

@@ -61,6 +61,8 @@ pub(super) fn record() -> impl Strategy<Value = Record> {
             .prop_map(|(source, cuts)| Record::Splitting { source, cuts }),
         Just(Record::Deleted),
     ]
+    // Unboxed, the nested generators overflow the stack of an unoptimised build.
+    .boxed()
 }
 
 pub(super) fn change() -> impl Strategy<Value = Change> {
@@ -84,6 +86,7 @@ pub(super) fn body() -> impl Strategy<Value = Body> {
         1 => Just(Body::LeaderStarted),
         1 => any::<u32>().prop_map(|version| Body::RaiseRules { version }),
     ]
+    .boxed()
 }
 
 pub(super) fn payload() -> impl Strategy<Value = Payload> {

@@ -27,7 +27,8 @@ impl SimulatedCluster {
     /// If the log does not take the snapshot, because its disk has a fault.
     #[doc(hidden)]
     pub fn lose_tail(&mut self, surviving: Table, hold: Duration) -> Result<(), Box<Failure>> {
-        let what = format_args!("the log loses everything from {} on", surviving.next());
+        let first_lost = surviving.next();
+        let what = format_args!("the log loses everything from {first_lost} on");
         self.trace
             .line(self.queue.now(), format_args!("fault"), what);
         let unreachable = Arc::new(Unreachable(self.registry.ttl()));
