@@ -2,6 +2,7 @@
 //! results so far.
 
 use crate::root;
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 use serde_json::Value;
@@ -12,7 +13,9 @@ use std::process::{Command, Stdio};
 
 /// Both ends of a terminal with this many columns.
 fn terminal(columns: u16) -> (File, File) {
-    let shown = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).unwrap();
+    let shown = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
+    // macOS cannot set this flag while opening.
+    fcntl_setfd(&shown, FdFlags::CLOEXEC).unwrap();
     grantpt(&shown).unwrap();
     unlockpt(&shown).unwrap();
     let size = Winsize {

@@ -6,8 +6,11 @@ use crate::keys::{documented, keys};
 use crate::{deedbook, text};
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::io::Read;
-use std::process::{Command, Stdio};
+#[cfg(unix)]
+use std::{
+    io::Read,
+    process::{Command, Stdio},
+};
 
 fn has_documented_keys(command: &str, found: &Value) {
     let mut printed = BTreeSet::new();
