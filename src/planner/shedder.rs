@@ -47,6 +47,18 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         None
     }
 
+    /// Returns the difference between two scores up to which it does nothing, if it has one.
+    #[doc(hidden)]
+    fn spread_tolerated(&self) -> Option<f64> {
+        None
+    }
+
+    /// Returns how far reports typically stray from the lasting load, in points.
+    #[doc(hidden)]
+    fn noise(&self) -> f64 {
+        0.0
+    }
+
     /// Whether it balances by count whatever the brokers report.
     #[doc(hidden)]
     fn ignores_load(&self) -> bool {

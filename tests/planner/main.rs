@@ -10,6 +10,7 @@ mod constraints;
 mod documented_examples;
 mod explanations;
 mod global_planner;
+mod noisy_load;
 mod payback;
 mod placement_constraints;
 mod placement_properties;

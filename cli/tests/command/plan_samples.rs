@@ -132,10 +132,11 @@ fn hot_bundle_stays_and_the_small_ones_go() {
 }
 
 #[test]
-fn bundles_larger_than_the_amount_stay() {
+fn bundle_larger_than_the_amount_moves_only_in_safe_mode() {
     // Each bundle of the hotter broker has 24,750 + 37,125 messages, each of the colder one 5,400 +
     // 8,100; half of 123,750 - 27,000 is 48,375.
-    let plan = plan(&sample("simple-shape"), &[]);
+    assert_eq!(moved(&plan(&sample("simple-shape"), &[])).len(), 1);
+    let plan = plan(&sample("simple-shape"), &["--mode", "reference"]);
     assert_eq!(moved(&plan), [""; 0]);
     assert_eq!(plan["pairs"][0]["amount"]["wanted"], 48_375.0);
     assert_eq!(

@@ -225,3 +225,38 @@ fn scenario_that_is_too_large_is_refused_before_it_is_built() {
         assert_eq!(deedbook_cli::parse_scenario(&text).unwrap_err(), reason);
     }
 }
+
+/// The bundles need 12 cores, which is 60 % of the 20 that remain.
+#[test]
+fn drain_fills_machines_in_proportion_to_their_size() {
+    let text = r#"
+rounds = { max = 4 }
+shedder = { strategy = "avg", low_hits = 99, high_hits = 99 }
+events = [{ round = 3, drain = "old" }]
+brokers = [
+  { name = "small", cores = 4 },
+  { name = "large", cores = 16 },
+  { name = "old", cores = 8 },
+]
+
+[[namespaces]]
+name = "a/everywhere"
+bundles = 60
+messages_per_second = 6_000
+bytes_per_message = 100
+messages_per_core = 1_000
+
+[[namespaces]]
+name = "a/old"
+bundles = 60
+messages_per_second = 6_000
+bytes_per_message = 100
+messages_per_core = 1_000
+on = ["old"]
+"#;
+    let found = play(&tempfile::tempdir().unwrap(), text);
+    for broker in ["small", "large"] {
+        let score = scores(&found, broker)[3].unwrap();
+        assert!((score - 60.0).abs() < 5.0, "{broker}: {score}");
+    }
+}

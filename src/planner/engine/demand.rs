@@ -11,6 +11,8 @@ pub(crate) struct Demand {
     pub(crate) minimum: f64,
     /// The maximum traffic that it sheds, per second.
     pub(crate) amount: f64,
+    /// Whether a somewhat larger bundle may move if none within the amount can.
+    pub(crate) may_overshoot: bool,
     /// It stops once it has shed this much, per second.
     pub(crate) enough: f64,
     /// The maximum number of bundles that it sheds.
@@ -37,6 +39,7 @@ impl Demand {
             measure,
             minimum: 0.0,
             amount,
+            may_overshoot: true,
             enough: to_traffic(enough).min(amount),
             bundles_max: usize::MAX,
             limit_points: f64::INFINITY,

@@ -1,23 +1,30 @@
 //! The safety rules for every plan of a safe mode.
 //!
 //! A bundle moves only if its load is known and usable, no rule keeps it, its destination may have
-//! it, and both brokers are better off afterwards. Each accepted move counts for the checks after
-//! it.
+//! it, both brokers are better off afterwards, and the gain is worth a move. Each accepted move
+//! counts for the checks after it.
 
 use super::legality::{Legality, ProposedMove};
+use super::model::LastingLoad;
 use super::projection::{LoadShare, Projection, Scores};
+use super::worth::{self, RelativeSize, Uncertainty};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::{
-    BrokerLoad, BundleLoad, ClusterLoad, Constraints, KeepReason, Measure, Move, Weights,
+    BrokerLoad, BundleLoad, ClusterLoad, Constraints, KeepReason, Measure, Move, Traffic, Weights,
 };
 
 /// Reserves memory for the move of one in this many bundles.
 const MOVING_FRACTION_DIVISOR: usize = 16;
 
+/// A bundle of this many times the amount that evens out two brokers still halves their difference.
+const OVERSHOOT_MAX: f64 = 1.5;
+
 /// The safety rules, and the moves accepted so far.
 #[derive(Debug)]
 pub(crate) struct Guard<'a> {
     load: &'a ClusterLoad,
+    /// The estimate that `load` comes from; `None` in reference mode.
+    pub(crate) lasting: Option<&'a LastingLoad<'a>>,
     pub(crate) legality: Legality<'a>,
     /// The bundles that move. Used for lookups only, so its order is never visible.
     moving: IdMap<&'a BundleId, ()>,
@@ -63,6 +70,13 @@ impl<'a> BrokerState<'a> {
     pub(crate) fn score(&self) -> f64 {
         self.projection.scores().worst()
     }
+
+    /// Returns traffic as a multiple of its average bundle, by the measure in which that is more.
+    fn relative_size(&self, traffic: &Traffic) -> f64 {
+        let share = |measure: Measure| measure.of(traffic) / measure.of(&self.load.traffic);
+        // A measure without traffic gives NaN, which `max` ignores.
+        share(Measure::Messages).max(share(Measure::Bytes)) * self.load.bundles.len() as f64
+    }
 }
 
 impl AfterMove {
@@ -89,6 +103,17 @@ impl AfterMove {
             && imbalance(hot_after, cold_after).improves_on(imbalance(hot, cold))
     }
 
+    /// Whether the source gets colder and remains the hotter of the two, in both forecasts.
+    fn narrows_gap(&self, source: &Projection) -> bool {
+        [Measure::Messages, Measure::Bytes]
+            .into_iter()
+            .all(|measure| {
+                let after = self.source.scores().by(measure);
+                after < source.scores().by(measure)
+                    && self.destination.scores().by(measure) <= after
+            })
+    }
+
     /// Builds the move with this result; `shown` picks the forecast of the scores.
     pub(crate) fn build_move(
         &self,
@@ -112,6 +137,7 @@ impl<'a> Guard<'a> {
     pub(crate) fn new(constraints: &'a Constraints, load: &'a ClusterLoad) -> Self {
         Self {
             load,
+            lasting: None,
             legality: Legality::new(constraints, load),
             moving: IdMap::default(),
         }
@@ -130,6 +156,23 @@ impl<'a> Guard<'a> {
         }
     }
 
+    /// Returns the traffic of the smallest movable bundle that exceeds an amount only moderately.
+    /// If nothing within the amount can move, that bundle still makes two brokers more even.
+    pub(crate) fn next_larger(
+        &self,
+        broker: &'a BrokerLoad,
+        measure: Measure,
+        amount: f64,
+    ) -> Option<f64> {
+        let larger = broker.bundles.iter().filter_map(|(bundle, load)| {
+            let load = load.as_ref()?;
+            let traffic = measure.of(&load.short_term);
+            let is_near = traffic > amount && traffic <= amount * OVERSHOOT_MAX;
+            (is_near && self.keep(bundle, load).is_none()).then_some(traffic)
+        });
+        larger.min_by(f64::total_cmp)
+    }
+
     /// Returns the result of moving one more bundle, or the rule that keeps it.
     pub(crate) fn check(
         &mut self,
@@ -138,11 +181,25 @@ impl<'a> Guard<'a> {
         to: &BrokerState<'a>,
     ) -> Result<AfterMove, KeepReason> {
         let after = AfterMove::new(&from.projection, &to.projection, &movable.load_share);
-        if after.improves_on(&from.projection, &to.projection) {
-            self.permit(movable, from, to).map(|()| after)
-        } else {
-            Err(KeepReason::WouldNotGain)
+        let equalizes = self.lasting.is_some_and(|lasting| lasting.equalizes_scores);
+        let helps = after.improves_on(&from.projection, &to.projection)
+            || equalizes && after.narrows_gap(&from.projection);
+        if !helps {
+            return Err(KeepReason::WouldNotGain);
         }
+        if let Some(lasting) = self.lasting {
+            let traffic = movable.load.short_term;
+            let present = lasting.present(from.id, movable.bundle).unwrap_or(traffic);
+            let size = RelativeSize {
+                lasting: from.relative_size(&traffic),
+                present: from.relative_size(&present),
+            };
+            let gain = from.score() - after.destination.scores().worst();
+            let uncertainty =
+                Uncertainty::between(lasting.uncertainty(from.id), lasting.uncertainty(to.id));
+            worth::check(gain, size, uncertainty)?;
+        }
+        self.permit(movable, from, to).map(|()| after)
     }
 
     /// Checks whether a bundle may go to a broker, whatever the result for the load.

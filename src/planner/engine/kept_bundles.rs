@@ -8,9 +8,18 @@ use crate::planner::{Amount, KeepReason, StopReason};
 pub(crate) struct KeptBundles {
     /// `None` if the plan does not explain single bundles.
     each: Option<Vec<(BundleId, KeepReason)>>,
-    is_barred: bool,
-    lacks_room: bool,
-    lacks_gain: bool,
+    obstacle: Obstacle,
+}
+
+/// What keeps bundles. A later one says more about their broker than an earlier one.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    #[default]
+    NothingFits,
+    NoGain,
+    Noise,
+    NoRoom,
+    Barred,
 }
 
 impl KeptBundles {
@@ -29,12 +38,13 @@ impl KeptBundles {
 
     /// Records that a bundle stays.
     pub(crate) fn add(&mut self, bundle: &BundleId, rule: KeepReason) {
-        match rule {
-            KeepReason::NoLegalDestination { .. } => self.is_barred = true,
-            KeepReason::NoRoom => self.lacks_room = true,
-            KeepReason::WouldNotGain => self.lacks_gain = true,
-            _ => {}
-        }
+        self.obstacle = self.obstacle.max(match rule {
+            KeepReason::NoLegalDestination { .. } => Obstacle::Barred,
+            KeepReason::NoRoom => Obstacle::NoRoom,
+            KeepReason::WithinNoise { .. } => Obstacle::Noise,
+            KeepReason::WouldNotGain => Obstacle::NoGain,
+            _ => Obstacle::NothingFits,
+        });
         if let Some(each) = &mut self.each {
             each.push((bundle.clone(), rule));
         }
@@ -45,14 +55,12 @@ impl KeptBundles {
         let Amount {
             measure, wanted, ..
         } = amount;
-        if self.is_barred {
-            StopReason::NoLegalDestination
-        } else if self.lacks_room {
-            StopReason::NoRoom
-        } else if self.lacks_gain {
-            StopReason::WouldNotGain { measure, wanted }
-        } else {
-            StopReason::NoBundleFits { measure, wanted }
+        match self.obstacle {
+            Obstacle::Barred => StopReason::NoLegalDestination,
+            Obstacle::NoRoom => StopReason::NoRoom,
+            Obstacle::Noise => StopReason::WithinNoise,
+            Obstacle::NoGain => StopReason::WouldNotGain { measure, wanted },
+            Obstacle::NothingFits => StopReason::NoBundleFits { measure, wanted },
         }
     }
 

@@ -12,3 +12,4 @@ pub(super) mod rebalancer;
 pub(super) mod rules;
 pub(super) mod two_modes;
 pub(super) mod unsettled;
+pub(super) mod worth;

@@ -9,12 +9,13 @@ use super::demand::Demand;
 use super::draft::Draft;
 use super::guard::{AfterMove, BrokerState, MovableBundle};
 use super::kept_bundles::KeptBundles;
+use super::model::LastingLoad;
 use super::projection::{Projection, Scores};
 use crate::ids::{BrokerId, Namespace};
 use crate::planner::input::score;
 use crate::planner::{
-    Amount, ClusterLoad, Constraints, KeepReason, Measure, Mode, Plan, StopReason, Traffic,
-    Trigger, Wanted, Weights,
+    Amount, Constraints, KeepReason, Measure, Mode, Plan, StopReason, Traffic, Trigger, Wanted,
+    Weights,
 };
 use std::collections::BTreeSet;
 
@@ -72,14 +73,16 @@ impl<'a> Rebalancer<'a> {
     /// Starts without any moves. Brokers that are drained, unsettled or without a valid report are
     /// excluded.
     pub(crate) fn new(
-        load: &'a ClusterLoad,
+        lasting: &'a LastingLoad<'a>,
         constraints: &'a Constraints,
         weights: Weights,
         unsettled: &BTreeSet<BrokerId>,
     ) -> Self {
+        let load = &*lasting.load;
         let mut draft = Draft::new(load, constraints, |report| {
             score::score(report, weights, Mode::Safe)
         });
+        draft.guard.lasting = Some(lasting);
         let mut brokers = Vec::with_capacity(load.brokers.len());
         for (broker, of, _) in draft.scored_brokers(unsettled) {
             if of.traffic.is_sound() {
@@ -181,7 +184,17 @@ impl<'a> Rebalancer<'a> {
             self.draft.stop(broker, StopReason::TooLittle { wanted });
             return 0.0;
         }
-        self.give(participant, demand)
+        let shed = self.give(participant, demand);
+        if shed > 0.0 || !demand.may_overshoot {
+            return shed;
+        }
+        let larger =
+            self.draft
+                .guard
+                .next_larger(participant.broker.load, demand.measure, demand.amount);
+        larger.map_or(0.0, |amount| {
+            self.give(participant, Demand { amount, ..demand })
+        })
     }
 
     /// Sheds a broker's bundles, the biggest one that fits first. Each goes to the first
@@ -325,7 +338,10 @@ impl<'a> Rebalancer<'a> {
             // Barred brokers cost little to check. Give up after some that would not gain.
             tried += usize::from(matches!(
                 refused,
-                KeepReason::WouldNotGain | KeepReason::NoRoom
+                KeepReason::WouldNotGain
+                    | KeepReason::NoRoom
+                    | KeepReason::Negligible
+                    | KeepReason::WithinNoise { .. }
             ));
             if rule == KeepReason::WouldNotGain {
                 rule = refused;

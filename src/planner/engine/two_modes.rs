@@ -63,6 +63,16 @@ macro_rules! two_modes {
                 load: &$crate::planner::ClusterLoad,
                 constraints: &$crate::planner::Constraints,
             ) -> $crate::planner::Plan {
+                self.plan_with(load, constraints, &$crate::planner::Context::default())
+            }
+
+            fn plan_with(
+                &mut self,
+                load: &$crate::planner::ClusterLoad,
+                constraints: &$crate::planner::Constraints,
+                context: &$crate::planner::Context,
+            ) -> $crate::planner::Plan {
+                use $crate::planner::engine::model::LastingLoad;
                 use $crate::planner::engine::{draft::Draft, rebalancer::Rebalancer};
                 use $crate::planner::{Mode, score};
                 let $config = &self.config;
@@ -70,11 +80,14 @@ macro_rules! two_modes {
                 match self.config.mode {
                     Mode::Safe => {
                         let unsettled = self.unreported.unsettled(load);
+                        let lasting =
+                            LastingLoad::observe(&mut self.estimator, load, weights, context);
                         let mut rebalancer =
-                            Rebalancer::new(load, constraints, weights, &unsettled);
+                            Rebalancer::new(&lasting, constraints, weights, &unsettled);
                         rebalancer.draft.explained = self.config.explain_bundles;
                         self.decide_safely(&mut rebalancer);
-                        let plan = rebalancer.finish();
+                        let mut plan = rebalancer.finish();
+                        lasting.restore_reported(&mut plan);
                         self.unreported.add(&plan.moves);
                         plan
                     }
@@ -92,6 +105,10 @@ macro_rules! two_modes {
             fn settings_json(&self) -> Option<String> {
                 let strategy = $crate::planner::Strategy::$variant;
                 $crate::planner::shedder::to_json(strategy, &self.config)
+            }
+
+            fn noise(&self) -> f64 {
+                self.estimator.noise()
             }
 
             fn is_reference(&self) -> bool {

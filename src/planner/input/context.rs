@@ -24,6 +24,10 @@ pub struct Context {
     /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
     /// so a strategy need not look at this.
     pub avoided: BTreeMap<BrokerId, Avoided>,
+    /// The [noise](crate::planner::Shedder::noise) that the leader has measured, for a dry run that
+    /// has only one set of reports.
+    #[doc(hidden)]
+    pub noise: f64,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.
     pub(crate) barred: BTreeMap<Namespace, BTreeSet<BrokerId>>,
 }

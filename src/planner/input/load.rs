@@ -88,6 +88,16 @@ impl BrokerLoad {
             ResourceKind::BandwidthOut => self.bandwidth_out,
         }
     }
+
+    pub(crate) const fn resource_mut(&mut self, kind: ResourceKind) -> Option<&mut Resource> {
+        match kind {
+            ResourceKind::Cpu => self.cpu.as_mut(),
+            ResourceKind::Memory => self.memory.as_mut(),
+            ResourceKind::DirectMemory => self.direct_memory.as_mut(),
+            ResourceKind::BandwidthIn => self.bandwidth_in.as_mut(),
+            ResourceKind::BandwidthOut => self.bandwidth_out.as_mut(),
+        }
+    }
 }
 
 /// The load of one bundle.

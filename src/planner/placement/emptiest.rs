@@ -28,7 +28,7 @@ pub(crate) struct Emptiest {
 #[derive(Debug, Default)]
 struct Measured {
     weights: IdMap<BundleId, usize>,
-    /// The extra cost of traffic on brokers where it is above average, in percent.
+    /// What traffic costs on each broker, in percent of the average.
     costs: IdMap<BrokerId, usize>,
 }
 
@@ -134,7 +134,7 @@ impl Measured {
         let weight_min = all_weight / gauges.len() as f64 / 4.0;
         let costs = gauges.iter().filter_map(|&(broker, points, weight)| {
             let percent = (100.0 * (points / all_points) / (weight / all_weight)).round() as usize;
-            (weight > weight_min && percent > 100).then(|| (broker.clone(), percent))
+            (weight > weight_min && percent > 0).then(|| (broker.clone(), percent))
         });
         self.costs = costs.collect();
     }

@@ -81,11 +81,8 @@ impl Shedder for GreedyShedder {
             .elapsed
             .unwrap_or(MINUTE)
             .div_duration_f64(config.smoothing);
-        let smoothing = Smoothing {
-            history_ratio: (-age).exp().max(0.0),
-            burst_rounds: 0,
-            background_rounds: 0,
-        };
+        let mut smoothing = Smoothing::after(context.elapsed);
+        smoothing.history_ratio = Some((-age).exp().max(0.0));
         let weights = (Weights::default(), &BTreeMap::new());
         let mut model = self
             .observer
@@ -140,7 +137,9 @@ fn next<'a>(
     let cold = score(to);
     let mut from = model.coldest_first().next_back()?;
     let is_severe = score(from) >= mean * config.severe_ratio;
-    if model.is_full() || cold >= mean * config.lower_band && !is_severe {
+    // A broker exactly on the band must not fall below it by rounding.
+    let is_within_band = cold >= mean * config.lower_band * (1.0 - 1e-6);
+    if model.is_full() || is_within_band && !is_severe {
         return None;
     }
     while model.node(from).score() > mean * config.upper_band {

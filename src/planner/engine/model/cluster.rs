@@ -4,6 +4,7 @@ use super::dimension::{Dimension, Report};
 use super::node::{Gauge, Item, Node};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::engine::legality::{Legality, ProposedMove};
+use crate::planner::engine::worth::{self, RelativeSize, Uncertainty};
 use crate::planner::{
     BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Plan, Score, StopReason,
     Trigger,
@@ -268,6 +269,40 @@ impl<'a> Model<'a> {
             source,
             self.node(step.to).score_with(from.amounts(&step.item)),
         )
+    }
+
+    /// Checks that a move with this gain is [worth making](worth::check).
+    pub(in crate::planner) fn check_worth(
+        &self,
+        step: &Step<'a>,
+        gain: f64,
+    ) -> Result<(), KeepReason> {
+        let source = self.node(step.from);
+        let size = self
+            .relative_size(source, &step.item)
+            .ok_or(KeepReason::Weightless)?;
+        let uncertainty =
+            Uncertainty::between(source.uncertainty(), self.node(step.to).uncertainty());
+        worth::check(gain, size, uncertainty)
+    }
+
+    /// Returns the size of a bundle in the fullest dimension of its broker.
+    fn relative_size(&self, node: &Node<'a>, item: &Item<'a>) -> Option<RelativeSize> {
+        let index = node.fullest();
+        let average = node
+            .gauges
+            .get(index)
+            .filter(|gauge| gauge.average > 0.0)?
+            .average;
+        let traffic = item.load.map(|load| &load.short_term);
+        let present = self
+            .dimensions
+            .get(index)?
+            .amount(&node.report, item.bundle, traffic)?;
+        Some(RelativeSize {
+            lasting: item.levels.get(index)?.value() / average,
+            present: present / average,
+        })
     }
 
     /// Checks a move against the constraints and the budget, whatever it does to the load.

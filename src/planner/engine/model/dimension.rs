@@ -41,6 +41,26 @@ enum Source {
     Resource(ResourceKind),
     Metric,
     Count,
+    Traffic(Rate),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rate {
+    MessagesIn,
+    MessagesOut,
+    BytesIn,
+    BytesOut,
+}
+
+impl Rate {
+    const fn of(self, traffic: &Traffic) -> f64 {
+        match self {
+            Self::MessagesIn => traffic.message_rate_in,
+            Self::MessagesOut => traffic.message_rate_out,
+            Self::BytesIn => traffic.throughput_in,
+            Self::BytesOut => traffic.throughput_out,
+        }
+    }
 }
 
 /// The usage for each message, byte in, byte out, and bundle.
@@ -119,6 +139,23 @@ impl Dimension {
         all
     }
 
+    /// Returns the four rates of traffic. They are estimated, but add nothing to a score.
+    pub(super) fn of_traffic() -> [Self; 4] {
+        [
+            Rate::MessagesIn,
+            Rate::MessagesOut,
+            Rate::BytesIn,
+            Rate::BytesOut,
+        ]
+        .map(|rate| Self {
+            name: String::new(),
+            source: Source::Traffic(rate),
+            weight: 0.0,
+            limit: 1.0,
+            rates: None,
+        })
+    }
+
     /// Returns `None` if no broker reports it.
     fn new((name, source, weight): (String, Source, f64), reports: &[Report<'_>]) -> Option<Self> {
         let mut new = Self {
@@ -150,7 +187,7 @@ impl Dimension {
     pub(super) const fn resource(&self) -> Option<ResourceKind> {
         match self.source {
             Source::Resource(kind) => Some(kind),
-            Source::Metric | Source::Count => None,
+            Source::Metric | Source::Count | Source::Traffic(_) => None,
         }
     }
 
@@ -182,6 +219,7 @@ impl Dimension {
                 };
                 sound(metric.usage.unwrap_or_else(sum))
             }
+            Source::Traffic(rate) => sound(rate.of(&report.load.traffic)),
             Source::Count => Some(report.load.bundles.len() as f64),
         }
     }
@@ -199,6 +237,9 @@ impl Dimension {
         bundle: &BundleId,
         traffic: Option<&Traffic>,
     ) -> Option<f64> {
+        if let Source::Traffic(rate) = self.source {
+            return sound(rate.of(traffic?));
+        }
         sound(match self.rates {
             Some(Rates([.., each])) if each > 0.0 => each,
             Some(rates) => rates.usage_for(traffic?, 1),

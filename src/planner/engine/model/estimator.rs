@@ -1,22 +1,25 @@
 //! Remembers the reports of earlier rounds, and estimates the sustained load.
 
 use super::dimension::{Dimension, Report};
-use super::level::{Background, Level, Smoothing};
-use super::node::{Gauge, Node};
+use super::level::{Level, Smoothing};
+use super::node::Node;
+use super::series::{Sample, Series};
 use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::planner::input::score;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-/// A bundle takes along at most this many times its inferred amount.
-pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
+/// How far the hottest or coldest of one set of reports may be off, in standard deviations.
+const SINGLE_REPORT_ERROR: f64 = 2.0;
 
 /// The lasting load of all bundles and brokers. The history of a bundle moves with it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Estimator {
+pub(in crate::planner) struct Estimator {
     dimensions: Vec<String>,
     tracks: BTreeMap<BrokerId, Track>,
     /// Those of the previous round: the next owner may report a bundle later than the last one.
     departed: Departed,
+    /// The average noise of the brokers, in points.
+    noise: f64,
 }
 
 /// The history of one broker.
@@ -26,32 +29,26 @@ struct Track {
     bundles: Vec<BundleId>,
     /// For each bundle, one in each dimension.
     levels: Vec<Level>,
-    backgrounds: Vec<Background>,
-    sums: Vec<Sums>,
-}
-
-/// The bundles of a broker in one dimension, added up.
-#[derive(Clone, Copy, Debug, Default)]
-struct Sums {
-    samples: f64,
-    levels: f64,
-    /// The same two without bundles that are in a burst.
-    steady_samples: f64,
-    steady_levels: f64,
-    /// The highest level.
-    biggest: f64,
+    /// One for each dimension.
+    series: Vec<Series>,
 }
 
 /// The levels of bundles that have left their brokers. Used for lookups only.
 type Departed = IdMap<BundleId, Vec<Level>>;
 
 impl Estimator {
+    pub(in crate::planner) const fn noise(&self) -> f64 {
+        self.noise
+    }
+
     /// Records one round of reports, which are sorted by name. Returns a node for each usable one.
+    /// Every broker is assumed to have at least `noise_min` points of noise.
     pub(super) fn observe<'a>(
         &'a mut self,
         reports: &[Report<'a>],
         dimensions: &[Dimension],
-        smoothing: Smoothing,
+        mut smoothing: Smoothing,
+        noise_min: f64,
     ) -> Vec<Node<'a>> {
         let names = || dimensions.iter().map(|dimension| &dimension.name);
         if !names().eq(&self.dimensions) {
@@ -63,51 +60,117 @@ impl Estimator {
             .iter()
             .filter(|report| report.is_usable(dimensions))
             .collect();
-        let mut before = std::mem::take(&mut self.tracks);
-        let (mut departed, mut arrived) = (Departed::default(), Vec::new());
-        let is_first = before.is_empty();
-        for report in &reports {
-            let mut track = before.remove(report.id).unwrap_or_default();
-            let bundles = report.load.bundles.keys();
-            let rows = track.list(bundles, dimensions.len(), &mut departed);
-            let waits = !is_first && !rows.is_empty();
-            if !waits {
-                // No history has to arrive first, and the report is still in the cache.
-                track.observe(report, dimensions, smoothing);
+        self.follow_bundles(&reports);
+        smoothing.follows_moves = !self.departed.is_empty();
+        for (index, dimension) in dimensions.iter().enumerate() {
+            let tracks = self.tracks.values_mut().zip(&reports);
+            let columns =
+                tracks.filter_map(|(track, report)| track.column(report, dimension, index));
+            let mut columns: Vec<_> = columns.collect();
+            let growth = common_growth(&columns);
+            for sample in columns.iter_mut().flat_map(|column| &mut column.samples) {
+                sample.level.scale(growth);
             }
-            arrived.push(waits.then_some(rows));
+            let variance_per_unit = typical_variance(&columns);
+            for (column, report) in columns.iter_mut().zip(&reports) {
+                column.series.noise.floor = variance_per_unit * column.load();
+                column
+                    .series
+                    .observe_bundles(&mut column.samples, smoothing);
+                column
+                    .series
+                    .observe_background(report, dimension, smoothing);
+            }
+        }
+        let tracks = self.tracks.values().zip(reports);
+        let mut nodes: Vec<_> = tracks
+            .map(|(track, report)| track.node(report, dimensions))
+            .collect();
+        for gauge in nodes.iter_mut().flat_map(|node| &mut node.gauges) {
+            gauge.uncertainty.noise = gauge.uncertainty.noise.max(noise_min);
+            gauge.uncertainty.error = gauge.uncertainty.error.max(SINGLE_REPORT_ERROR * noise_min);
+        }
+        self.noise = score::average(nodes.iter().map(|node| node.uncertainty().noise));
+        nodes
+    }
+
+    /// Keeps one track for each report, and moves the levels of bundles to their new brokers.
+    fn follow_bundles(&mut self, reports: &[&Report<'_>]) {
+        let width = self.dimensions.len();
+        let mut before = std::mem::take(&mut self.tracks);
+        let mut departed = Departed::default();
+        let mut arrived = Vec::new();
+        for report in reports {
+            let mut track = before.remove(report.id).unwrap_or_default();
+            track.series.resize(width, Series::default());
+            arrived.push(track.list(report.load.bundles.keys(), width, &mut departed));
             self.tracks.insert(report.id.clone(), track);
         }
         for mut left in before.into_values() {
-            left.list([].iter(), dimensions.len(), &mut departed);
+            left.list([].iter(), width, &mut departed);
         }
-        for ((track, report), rows) in self.tracks.values_mut().zip(&reports).zip(arrived) {
-            let Some(rows) = rows else { continue };
+        for (track, rows) in self.tracks.values_mut().zip(arrived) {
             track.adopt(&rows, &self.departed);
             track.adopt(&rows, &departed);
-            track.observe(report, dimensions, smoothing);
         }
         self.departed = departed;
-        let trends: Vec<_> = (0..dimensions.len())
-            .map(|index| self.common_trend(index))
-            .collect();
-        let tracks = self.tracks.values().zip(reports);
-        tracks
-            .map(|(track, report)| track.node(report, dimensions, &trends))
-            .collect()
     }
+}
 
-    /// Returns the factor by which all levels lag behind a cluster that rises or falls as one.
-    fn common_trend(&self, dimension: usize) -> f64 {
-        let sums = || {
-            self.tracks
-                .values()
-                .filter_map(|track| track.sums.get(dimension))
-        };
-        let samples: f64 = sums().map(|sum| sum.steady_samples).sum();
-        let levels: f64 = sums().map(|sum| sum.steady_levels).sum();
-        if levels > 0.0 { samples / levels } else { 1.0 }
+/// One broker in one dimension, during a round.
+struct Column<'a> {
+    series: &'a mut Series,
+    samples: Vec<Sample<'a>>,
+}
+
+impl Column<'_> {
+    fn load(&self) -> f64 {
+        self.samples.iter().map(|sample| sample.level.value()).sum()
     }
+}
+
+/// Returns the factor by which at least nine tenths of the brokers have risen or fallen. It
+/// applies to all levels at once, so a daily cycle counts neither as noise nor as a step.
+fn common_growth(columns: &[Column<'_>]) -> f64 {
+    let growth = |column: &Column<'_>| {
+        let known = || {
+            column
+                .samples
+                .iter()
+                .filter(|sample| sample.level.is_known())
+        };
+        let amounts: f64 = known().map(|sample| sample.amount).sum();
+        let levels: f64 = known().map(|sample| sample.level.value()).sum();
+        (amounts > 0.0 && levels > 0.0).then(|| amounts / levels)
+    };
+    let mut factors: Vec<_> = columns.iter().filter_map(growth).collect();
+    factors.sort_by(f64::total_cmp);
+    let tenth = factors.len() / 10;
+    let growth = match factors.get(tenth..factors.len() - tenth) {
+        Some([low, .., high]) => 1.0_f64.clamp(*low, *high),
+        _ => 1.0,
+    };
+    // A jump is left to each broker, because it would badly distort those that have no part in it.
+    if Level::new(1.0).is_jump(growth) {
+        1.0
+    } else {
+        growth
+    }
+}
+
+/// Returns the variance of the median broker per unit of load. A broker that seems quieter has
+/// probably been lucky, or has just received its bundles.
+fn typical_variance(columns: &[Column<'_>]) -> f64 {
+    let share = |column: &Column<'_>| {
+        let load = column.load();
+        (load > 0.0).then(|| column.series.noise.variance() / load)
+    };
+    let mut shares: Vec<_> = columns.iter().filter_map(share).collect();
+    shares.sort_by(f64::total_cmp);
+    shares
+        .get(shares.len().saturating_sub(1) / 2)
+        .copied()
+        .unwrap_or(0.0)
 }
 
 impl Track {
@@ -162,101 +225,42 @@ impl Track {
         }
     }
 
-    fn observe(&mut self, report: &Report<'_>, dimensions: &[Dimension], smoothing: Smoothing) {
-        // One tight loop fetches the report from memory; those over the dimensions then compute.
-        let bundles = report.load.bundles.iter();
-        let bundles: Vec<_> = bundles
-            .map(|(id, load)| (id, load.map(|load| load.short_term)))
-            .collect();
-        self.sums.clear();
-        for (index, dimension) in dimensions.iter().enumerate() {
-            let mut sums = Sums::default();
-            let rows = self.levels.chunks_exact_mut(dimensions.len());
-            for ((bundle, traffic), row) in bundles.iter().zip(rows) {
-                let Some(level) = row.get_mut(index) else {
-                    break;
-                };
-                if let Some(sample) = dimension.amount(report, bundle, traffic.as_ref()) {
-                    level.observe(sample, smoothing);
-                    sums.add(sample, *level);
-                } else {
-                    *level = Level::default();
-                }
+    /// Pairs the reported amounts with their levels. A bundle without an amount loses its level.
+    fn column(
+        &mut self,
+        report: &Report<'_>,
+        dimension: &Dimension,
+        index: usize,
+    ) -> Option<Column<'_>> {
+        let levels = self
+            .levels
+            .iter_mut()
+            .skip(index)
+            .step_by(self.series.len());
+        let mut samples = Vec::with_capacity(self.bundles.len());
+        for ((bundle, load), level) in report.load.bundles.iter().zip(levels) {
+            match dimension.amount(report, bundle, load.as_ref().map(|load| &load.short_term)) {
+                // With the precision of a level, constant load leaves no residual.
+                Some(amount) => samples.push(Sample {
+                    amount: Level::new(amount).value(),
+                    level,
+                }),
+                None => *level = Level::default(),
             }
-            self.sums.push(sums);
         }
-        self.backgrounds
-            .resize(dimensions.len(), Background::default());
-        // A report from before a move still counts the usage of the bundle that left.
-        if report.load.since_unload == Some(Duration::ZERO) {
-            return;
-        }
-        let backgrounds = self.backgrounds.iter_mut().zip(&self.sums);
-        for (dimension, (background, sums)) in dimensions.iter().zip(backgrounds) {
-            let rest = dimension
-                .usage(report)
-                .map_or(0.0, |all| all - sums.samples);
-            background.observe(rest, dimension.slope(report), smoothing);
-        }
+        let series = self.series.get_mut(index)?;
+        Some(Column { series, samples })
     }
 
-    fn node<'a>(
-        &'a self,
-        report: &Report<'a>,
-        dimensions: &[Dimension],
-        trends: &[f64],
-    ) -> Node<'a> {
-        let own = self.backgrounds.iter().zip(&self.sums);
-        let gauges = dimensions.iter().zip(trends).zip(own);
-        let gauges = gauges.map(|((dimension, common_trend), (background, sums))| {
-            let bundles = sums.levels * common_trend;
-            let lasting = bundles + background.value();
-            // What looks like background may be bundles that cost more than others. At worst this
-            // assumption moves too little, which the next round corrects. It does not apply to a
-            // background that bursts.
-            let most = if dimension.is_inferred() && background.burst_height() == 0.0 {
-                INFERENCE_FACTOR_MAX
-            } else {
-                1.0
-            };
-            let caution = if bundles > 0.0 {
-                (lasting / bundles).clamp(0.0, most)
-            } else {
-                1.0
-            };
-
-            Gauge {
-                slope: dimension.slope(report),
-                usage: lasting,
-                surplus: dimension.usage(report).unwrap_or(lasting) - lasting,
-                fixed: lasting - bundles * caution,
-                factor: common_trend * caution,
-                burst: (sums.samples - sums.steady_samples) - (sums.levels - sums.steady_levels),
-                burst_height: background.burst_height(),
-                reserve: 0.0,
-                biggest: sums.biggest * common_trend,
-            }
-        });
+    fn node<'a>(&'a self, report: &Report<'a>, dimensions: &[Dimension]) -> Node<'a> {
+        let series = self.series.iter().zip(dimensions);
         Node {
             report: *report,
-            gauges: gauges.collect(),
+            gauges: series
+                .map(|(series, dimension)| series.gauge(report, dimension))
+                .collect(),
             levels: &self.levels,
             moves_left: 0,
-        }
-    }
-}
-
-impl Sums {
-    fn add(&mut self, sample: f64, level: Level) {
-        let value = level.value();
-        self.samples += sample;
-        self.levels += value;
-        if value > self.biggest {
-            self.biggest = value;
-        }
-        if !level.is_held() {
-            self.steady_samples += sample;
-            self.steady_levels += value;
         }
     }
 }

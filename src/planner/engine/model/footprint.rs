@@ -1,7 +1,7 @@
 //! The part of a broker's report that moves with one bundle.
 
 use super::dimension::{Dimension, Report};
-use super::estimator::INFERENCE_FACTOR_MAX;
+use super::series::INFERENCE_FACTOR_MAX;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Profile, Profiles, ResourceKind, Traffic, Weights,
@@ -99,14 +99,7 @@ impl Footprint {
 
     fn change_totals(&self, load: &mut BrokerLoad, sign: f64) {
         for (kind, amount) in &self.resources {
-            let resource = match kind {
-                ResourceKind::Cpu => &mut load.cpu,
-                ResourceKind::Memory => &mut load.memory,
-                ResourceKind::DirectMemory => &mut load.direct_memory,
-                ResourceKind::BandwidthIn => &mut load.bandwidth_in,
-                ResourceKind::BandwidthOut => &mut load.bandwidth_out,
-            };
-            if let Some(resource) = resource {
+            if let Some(resource) = load.resource_mut(*kind) {
                 change(&mut resource.usage, sign * amount);
             }
         }

@@ -1,29 +1,48 @@
-//! Separates sustained load from bursts in a series of samples.
+//! The lasting part of one amount: a moving average that restarts at a step.
+
+use std::time::Duration;
+
+/// The time constant of the moving averages of load and noise.
+pub(super) const MEMORY: Duration = Duration::from_secs(20 * 60);
+
+/// The usual time between two reports, and between two rounds unless the context gives it.
+pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A bundle whose amount changes by more than this factor has jumped.
 const JUMP_FACTOR: f64 = 1.6;
 
-/// A background that changes by more than this many points has jumped.
-const JUMP_POINTS: f64 = 9.0;
-
-/// This many steady rounds offset one round of a burst.
-const STEADY_ROUNDS: u16 = 4;
-
-/// After this many bursts without enough steady rounds between them, bursts count as load.
-const BURSTS_MAX: u16 = 3;
-
-/// The share of a remembered burst that is left after a steady round.
-const BURST_DECAY: f64 = 0.998;
-
-/// How samples become a level.
+/// How the samples of one round enter the estimate.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::planner) struct Smoothing {
-    /// The share of its history in a level.
-    pub(in crate::planner) history_ratio: f64,
-    /// A jump counts once it has lasted longer; 0: jumps are samples like others.
+    /// The seconds since the previous round.
+    pub(super) elapsed: f64,
+    /// The share of [`MEMORY`] that this round replaces.
+    pub(super) weight: f64,
+    /// Whether a bundle has changed its broker since the previous round.
+    pub(super) follows_moves: bool,
+    /// A configured weight of history in each round. It replaces [`MEMORY`].
+    pub(in crate::planner) history_ratio: Option<f64>,
+    /// For how many rounds the jump of a bundle is ignored as a possible burst.
     pub(in crate::planner) burst_rounds: u16,
-    /// The same for a background.
+    /// The same for the load of other programs.
     pub(in crate::planner) background_rounds: u16,
+}
+
+impl Smoothing {
+    /// Averages over [`MEMORY`], and follows steps at once.
+    pub(in crate::planner) fn after(elapsed: Option<Duration>) -> Self {
+        let elapsed = elapsed
+            .unwrap_or(REPORT_INTERVAL)
+            .max(Duration::from_millis(1));
+        Self {
+            elapsed: elapsed.as_secs_f64(),
+            weight: 1.0 - (-elapsed.div_duration_f64(MEMORY)).exp(),
+            follows_moves: false,
+            history_ratio: None,
+            burst_rounds: 0,
+            background_rounds: 0,
+        }
+    }
 }
 
 /// The lasting part of an amount. Small, because each bundle has one in each dimension.
@@ -31,128 +50,81 @@ pub(in crate::planner) struct Smoothing {
 pub(super) struct Level {
     /// Not a number before the first sample.
     value: f32,
-    /// For how many rounds in a row samples were far from the value.
-    jumped: u16,
-    /// Grows in bursts, and falls in steady rounds.
-    volatility: u16,
-}
-
-/// A broker's usage apart from its bundles: other programs, and the error of inferred amounts.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Background {
-    level: Level,
-    /// The height of the current burst.
-    burst: f64,
-    /// The typical height of past bursts.
-    bursts: f64,
+    /// The seconds since the first sample of the average.
+    age: f32,
+    /// For how many rounds in a row samples were ignored as a burst.
+    held_rounds: u16,
 }
 
 impl Default for Level {
     fn default() -> Self {
-        Self {
-            value: f32::NAN,
-            jumped: 0,
-            volatility: 0,
-        }
+        Self::new(f64::NAN)
     }
 }
 
 impl Level {
+    pub(super) const fn new(sample: f64) -> Self {
+        Self {
+            value: sample as f32,
+            age: 0.0,
+            held_rounds: 0,
+        }
+    }
+
+    pub(super) const fn is_known(self) -> bool {
+        !self.value.is_nan()
+    }
+
     pub(super) fn value(self) -> f64 {
-        if self.value.is_nan() {
-            0.0
-        } else {
+        if self.is_known() {
             self.value.into()
-        }
-    }
-
-    /// Whether the last sample was set aside as a burst.
-    pub(super) const fn is_held(self) -> bool {
-        self.jumped > 0
-    }
-
-    /// Records the amount of a bundle.
-    #[inline]
-    pub(super) fn observe(&mut self, sample: f64, smoothing: Smoothing) {
-        let value = f64::from(self.value);
-        // The first sample is not a jump: comparisons with its missing value fail.
-        if sample > value * JUMP_FACTOR || sample * JUMP_FACTOR < value {
-            self.jump(sample, smoothing);
         } else {
-            self.follow(sample, smoothing);
-        }
-    }
-
-    fn jump(&mut self, sample: f64, smoothing: Smoothing) {
-        let rounds = smoothing.burst_rounds;
-        let restless = rounds.saturating_mul(STEADY_ROUNDS * BURSTS_MAX);
-        self.volatility = self
-            .volatility
-            .saturating_add(STEADY_ROUNDS)
-            .min(restless.saturating_mul(2));
-        if self.value.is_nan() || self.volatility >= restless {
-            self.follow(sample, smoothing);
-        } else if self.jumped < rounds {
-            self.jumped += 1;
-        } else {
-            (self.value, self.jumped) = (sample as f32, 0);
-        }
-    }
-
-    fn follow(&mut self, sample: f64, smoothing: Smoothing) {
-        let history = if self.value.is_nan() {
             0.0
+        }
+    }
+
+    /// Whether the last sample was ignored as a burst.
+    pub(super) const fn is_held(self) -> bool {
+        self.held_rounds > 0
+    }
+
+    pub(super) fn is_jump(self, sample: f64) -> bool {
+        sample > self.value() * JUMP_FACTOR || sample * JUMP_FACTOR < self.value()
+    }
+
+    pub(super) fn scale(&mut self, factor: f64) {
+        self.value = (f64::from(self.value) * factor) as f32;
+    }
+
+    /// Makes the history count as a single sample, so that the average catches up quickly.
+    pub(super) const fn discount_history(&mut self) {
+        self.age = 0.0;
+    }
+
+    /// Adds a sample to the average. A young average weighs all its samples equally, or the first
+    /// one would dominate it for the whole memory.
+    pub(super) fn average(&mut self, sample: f64, smoothing: Smoothing) {
+        let age = f64::from(self.age) + smoothing.elapsed;
+        let weight = match smoothing.history_ratio {
+            Some(ratio) => 1.0 - ratio,
+            None => smoothing
+                .weight
+                .max(smoothing.elapsed / (age + smoothing.elapsed)),
+        };
+        self.value = (self.value() + (sample - self.value()) * weight) as f32;
+        self.age = age as f32;
+        self.held_rounds = 0;
+    }
+
+    /// Restarts the average at a sample, once the change has outlasted a burst.
+    pub(super) fn step(&mut self, sample: f64, burst_rounds: u16, smoothing: Smoothing) {
+        if self.held_rounds < burst_rounds {
+            self.held_rounds += 1;
+        } else if burst_rounds == 0 && smoothing.history_ratio.is_some() {
+            // A configured ratio applies to everything but a jump that has outlasted a burst.
+            self.average(sample, smoothing);
         } else {
-            smoothing.history_ratio
-        };
-        self.value = (sample + (self.value() - sample) * history) as f32;
-        self.jumped = 0;
-        self.volatility = self.volatility.saturating_sub(1);
-    }
-}
-
-impl Background {
-    pub(super) fn value(&self) -> f64 {
-        self.level.value()
-    }
-
-    /// Returns the usual height of its bursts. A much higher one counts at once.
-    pub(super) fn burst_height(&self) -> f64 {
-        if self.bursts < self.burst / 2.0 {
-            self.burst
-        } else {
-            self.bursts
+            *self = Self::new(sample);
         }
-    }
-
-    /// Records a sample of a broker with `slope` points per unit.
-    pub(super) fn observe(&mut self, sample: f64, slope: f64, smoothing: Smoothing) {
-        let smoothing = Smoothing {
-            burst_rounds: smoothing.background_rounds,
-            ..smoothing
-        };
-        let rise = sample - self.value();
-        if rise * slope > JUMP_POINTS {
-            self.level.jump(sample, smoothing);
-            self.burst = if self.level.is_held() {
-                self.burst.max(rise)
-            } else {
-                0.0
-            };
-            return;
-        }
-        let is_steady =
-            self.level.volatility < smoothing.burst_rounds.saturating_mul(STEADY_ROUNDS * 2);
-        if rise * slope < -JUMP_POINTS && is_steady {
-            // A decrease counts immediately. Otherwise a broker would keep shedding after its load
-            // has left.
-            self.level.value = f32::NAN;
-        }
-        self.level.follow(sample, smoothing);
-        self.bursts = match std::mem::take(&mut self.burst) {
-            0.0 => self.bursts * BURST_DECAY,
-            burst if self.bursts < burst / 2.0 => burst,
-            burst => f64::midpoint(self.bursts, burst),
-        };
     }
 }

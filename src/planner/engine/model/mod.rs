@@ -1,19 +1,26 @@
-//! A cluster in any number of dimensions, for strategies that use more than five resources.
+//! The estimate of lasting load, in any number of dimensions.
 //!
-//! Reports become [`Dimension`]s, the [`Observer`] estimates the sustained load, and a strategy
-//! tries moves on the resulting [`Model`].
+//! Reports become [`Dimension`]s, in which the [`Estimator`] follows every bundle. `payback` and
+//! `greedy` try moves on the resulting [`Model`]. The other safe strategies read it as a
+//! [`LastingLoad`].
 
+mod background;
 mod cluster;
 mod dimension;
 mod estimator;
 mod footprint;
+mod lasting;
 mod level;
 mod node;
+mod noise;
 mod observer;
+mod series;
 
 pub(in crate::planner) use cluster::{Model, Step};
 pub(in crate::planner) use dimension::{Dimension, Report};
+pub(in crate::planner) use estimator::Estimator;
 pub(crate) use footprint::Footprint;
+pub(in crate::planner) use lasting::LastingLoad;
 pub(in crate::planner) use level::Smoothing;
 pub(in crate::planner) use node::{Item, Node};
 pub(in crate::planner) use observer::Observer;

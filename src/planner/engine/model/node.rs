@@ -4,6 +4,7 @@ use super::dimension::Report;
 use super::level::Level;
 use crate::ids::BundleId;
 use crate::planner::BundleLoad;
+use crate::planner::engine::worth::Uncertainty;
 
 /// A broker that takes part, after the moves so far.
 #[derive(Debug)]
@@ -38,6 +39,9 @@ pub(in crate::planner) struct Gauge {
     pub(in crate::planner) reserve: f64,
     /// The amount of its biggest bundle.
     pub(in crate::planner) biggest: f64,
+    /// The level of its average bundle.
+    pub(super) average: f64,
+    pub(super) uncertainty: Uncertainty,
 }
 
 /// A bundle of a broker.
@@ -80,6 +84,12 @@ impl<'a> Node<'a> {
     /// Returns the score by the last report, without the bursts of its bundles.
     pub(in crate::planner) fn steady(&self) -> f64 {
         self.present_with(self.gauges.iter().map(|gauge| -gauge.burst))
+    }
+
+    /// Returns the uncertainty of its score.
+    pub(in crate::planner) fn uncertainty(&self) -> Uncertainty {
+        let fullest = self.gauges.get(self.fullest());
+        fullest.map(|gauge| gauge.uncertainty).unwrap_or_default()
     }
 
     /// Whether it keeps headroom for the bursts of other programs.

@@ -16,6 +16,10 @@ pub(in crate::planner) struct Observer {
 }
 
 impl Observer {
+    pub(in crate::planner) const fn noise(&self) -> f64 {
+        self.estimator.noise()
+    }
+
     /// Records one round. Brokers whose reports do not show a move yet wait.
     pub(in crate::planner) fn model<'a>(
         &'a mut self,
@@ -25,7 +29,9 @@ impl Observer {
     ) -> Model<'a> {
         let reports = Report::all(load, &context.profiles);
         let dimensions = Dimension::all(&reports, weights, metric_weights);
-        let nodes = self.estimator.observe(&reports, &dimensions, smoothing);
+        let nodes = self
+            .estimator
+            .observe(&reports, &dimensions, smoothing, context.noise);
         let mut model = Model::new((load, constraints, &context.budget), dimensions, nodes);
         for broker in self.unreported.unsettled(load) {
             model.hold(&broker, StopReason::Unsettled);

@@ -83,6 +83,17 @@ pub enum KeepReason {
         /// Within how many seconds a move must repay its cost.
         payback: f64,
     },
+    /// It has less than a hundredth of the load of its broker's average bundle.
+    #[error("has too little load to be worth a move")]
+    Negligible,
+    /// The load varies too much for the gain to be worth a move.
+    #[error("its move gains {gain:.1} points, and load as noisy as this requires {required:.1}")]
+    WithinNoise {
+        /// The score of its broker minus that of the destination with it, in points.
+        gain: f64,
+        /// The gain at which it would move, in points.
+        required: f64,
+    },
 }
 
 impl KeepReason {
@@ -107,6 +118,8 @@ impl KeepReason {
             Self::NotReached => "not_reached",
             Self::Weightless => "weightless",
             Self::TooExpensive { .. } => "too_expensive",
+            Self::Negligible => "negligible",
+            Self::WithinNoise { .. } => "within_noise",
         }
     }
 }

@@ -246,7 +246,7 @@ pub enum StopReason {
     NotLasting {
         /// The spread of the reports, in points.
         difference: f64,
-        /// The same without the bursts of bundles, in points.
+        /// The same without noise and bursts, in points.
         lasting: f64,
     },
     /// It has just lost all its bundles. In a rolling restart it takes those of the next broker.
@@ -279,6 +279,9 @@ pub enum StopReason {
         /// The number of its bundles after all moves.
         bundles: usize,
     },
+    /// Some of its bundles could move, but the load varies too much for that to be worthwhile.
+    #[error("no move gains enough to stand out from the noise in the load")]
+    WithinNoise,
 }
 
 impl StopReason {
@@ -330,6 +333,7 @@ impl StopReason {
             Self::BrokerBudgetSpent => "broker_budget_spent",
             Self::Avoided { .. } => "avoided",
             Self::EvenCount { .. } => "even_count",
+            Self::WithinNoise => "within_noise",
         }
     }
 }

@@ -47,32 +47,24 @@ impl HitCounter {
         &self.counts
     }
 
-    /// Counts one round.
-    pub(super) fn count(&mut self, pairs: &[Pair<'_>], config: &Config) {
-        match config.mode {
-            Mode::Safe => self.count_in_a_row(pairs, config),
-            Mode::Reference => self.count_like_reference(pairs, config),
-        }
-    }
-
-    /// A count belongs to the hotter broker, whatever its partner: noise among the colder brokers
-    /// changes the partners in nearly every round. The count of a broker starts again if it is not
-    /// the hotter one of a pair over the threshold in this round, or if it leaves.
-    fn count_in_a_row(&mut self, pairs: &[Pair<'_>], config: &Config) {
+    /// Counts one round of safe mode. `leads` pairs each broker that has a hit with the coldest;
+    /// the counts of all others start again.
+    pub(super) fn count_in_a_row<'a>(
+        &mut self,
+        leads: impl Iterator<Item = Pair<'a>>,
+        config: &Config,
+    ) {
         let mut before = std::mem::take(&mut self.counts);
-        for pair in pairs {
-            if pair.difference < config.low_threshold_points {
-                continue;
-            }
+        for pair in leads {
             let mut counts = before.remove(pair.hot).unwrap_or_default();
-            counts.hit(pair, config);
+            counts.hit(&pair, config);
             self.counts.insert(pair.hot.clone(), counts);
         }
     }
 
     /// A count belongs to both brokers and survives a change of partner. The counts of brokers that
     /// left survive until a round without any pair over the threshold.
-    fn count_like_reference(&mut self, pairs: &[Pair<'_>], config: &Config) {
+    pub(super) fn count_like_reference(&mut self, pairs: &[Pair<'_>], config: &Config) {
         let mut any = false;
         for pair in pairs {
             let below = pair.difference < config.low_threshold_points;
@@ -96,14 +88,19 @@ impl HitCounter {
     pub(super) fn for_pair(&self, pair: &Pair<'_>, config: &Config) -> (Hits, Hits) {
         let own = |broker: &BrokerId| self.counts.get(broker).copied().unwrap_or_default();
         let hot = own(pair.hot);
-        // In safe mode the colder broker has none.
         let cold = own(pair.cold);
+        let count = |hot: u32, cold: u32, threshold: f64| match config.mode {
+            Mode::Reference => hot.max(cold),
+            // Hits against the coldest broker do not count for a partner that is closer.
+            Mode::Safe if pair.difference < threshold.max(config.low_threshold_points) => 0,
+            Mode::Safe => hot,
+        };
         let low = Hits {
-            count: hot.low.max(cold.low),
+            count: count(hot.low, cold.low, config.low_threshold_points),
             needed: config.low_hits,
         };
         let high = Hits {
-            count: hot.high.max(cold.high),
+            count: count(hot.high, cold.high, config.high_threshold_points),
             needed: config.high_hits,
         };
         (low, high)

@@ -14,18 +14,22 @@ pub(crate) use metric::PREFERRED as MEASURED_METRIC;
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::guard::BrokerState;
+use crate::planner::engine::model::{Estimator, LastingLoad};
 use crate::planner::engine::rebalancer::Rebalancer;
 use crate::planner::engine::two_modes::with_settings;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::input::score;
 use crate::planner::{
     BrokerLoad, ClusterLoad, Constraints, Context, Findings, PairVerdict, Plan, Score, Shedder,
-    StopReason,
+    StopReason, Wanted,
 };
 use hits::{HitCounter, Pair};
 use metric::MetricLoad;
 use select::{Chosen, Selection};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// How many of the coldest free brokers a hot one tries as its partner.
+const PARTNERS_TRIED: usize = 4;
 
 /// Pairs the most loaded broker with the least loaded one, the second with the second, and so on.
 ///
@@ -37,11 +41,17 @@ use std::collections::{BTreeMap, BTreeSet};
 ///
 /// - Percentages are exact. Ties between brokers or bundles are broken by name.
 /// - A resource without a valid report is ignored; a broker without any is excluded.
-/// - Rounds count for the hotter broker alone, and in a row: the count of a broker starts again if
-///   it is not the hotter one of a pair over the threshold, or if it leaves.
+/// - It plans by the load that lasts: noise is averaged over 20 minutes, and a step that stands out
+///   from the noise counts at once. The more noise, the more a move must gain.
+/// - Hits count for each broker that leads the coldest one by a threshold, and in a row. A broker
+///   cannot use the hits of its partner.
+/// - If a triggered pair can move nothing, both brokers try other partners.
+/// - Where traffic does not explain the scores, as on machines of different sizes, the amount evens
+///   out the scores. If no bundle fits, one of up to one and a half times the amount may move.
 /// - A count starts again after a move, not after a failed attempt.
 /// - A bundle moves only if the sum of the squares of both scores falls, whether CPU and memory
-///   follow messages or bytes.
+///   follow messages or bytes. A leader also moves bundles from a large machine to a small one
+///   that stays the colder of the two, which may raise that sum.
 /// - A bundle that the colder broker may not have goes to the least loaded broker that may, after
 ///   every pair has had its turn.
 /// - A broker whose report does not show a move yet is excluded, for at most three rounds.
@@ -74,6 +84,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct AvgShedder {
     config: Config,
     hits: HitCounter,
+    /// The brokers that were due in the last round, and could not shed.
+    stuck: BTreeSet<BrokerId>,
+    estimator: Estimator,
     unreported: UnreportedMoves,
     /// Set during a round by a metric: the score of every broker in an even cluster.
     level: Option<f64>,
@@ -159,9 +172,11 @@ impl AvgShedder {
                 return Err(StopReason::UnsoundTraffic { broker });
             }
         }
-        let (messages, bytes) = select::wanted(hot, cold, &self.config);
+        let hot = BrokerState::new(pair.hot, hot, self.weights());
+        let cold = BrokerState::new(pair.cold, cold, self.weights());
+        let (messages, bytes) = select::wanted(&hot, &cold, &self.config);
         let wanted = if let Some(level) = self.level {
-            metric::wanted(hot, cold, level, &self.config)
+            metric::wanted(hot.load, cold.load, level, &self.config)
         } else if messages.is_enough() {
             messages
         } else if bytes.is_enough() {
@@ -169,14 +184,88 @@ impl AvgShedder {
         } else {
             return Err(StopReason::BelowMinimum { messages, bytes });
         };
-        let selection = Selection {
-            mode: self.config.mode,
-            draft,
-            hot: BrokerState::new(pair.hot, hot, self.weights()),
-            cold: BrokerState::new(pair.cold, cold, self.weights()),
-            wanted,
+        let mode = self.config.mode;
+        let choose = |draft: &mut Draft<'a>, wanted| {
+            Selection {
+                mode,
+                draft,
+                hot,
+                cold,
+                wanted,
+            }
+            .choose()
         };
-        Ok(selection.choose())
+        let chosen = choose(draft, wanted);
+        // A lower ratio is a limit that the user has chosen.
+        let may_overshoot = mode == Mode::Safe && self.config.unload_ratio_max >= 0.5;
+        // Only the hottest broker that can shed overshoots: others would not lower the peak.
+        if may_overshoot
+            && draft.is_empty()
+            && chosen.barred.is_empty()
+            && let Some(amount) = draft
+                .guard
+                .next_larger(hot.load, wanted.measure, wanted.amount)
+        {
+            return Ok(choose(draft, Wanted { amount, ..wanted }));
+        }
+        Ok(chosen)
+    }
+
+    /// Counts a hit for each broker that leads the coldest by the threshold. Counting only the
+    /// coldest one's partner would never finish, because noise reorders brokers of similar load.
+    fn count_hits(&mut self, ranking: &[RankedBroker<'_>]) {
+        let threshold = self.config.low_threshold_points;
+        let leads = ranking.iter().enumerate().filter_map(|(index, broker)| {
+            let lead = Pair::new(broker, ranking.first()?);
+            // Exactly the threshold suffices for the brokers that are the hot half of a pair.
+            let is_hot_half = 2 * index >= ranking.len();
+            (lead.difference > threshold || is_hot_half && lead.difference >= threshold)
+                .then_some(lead)
+        });
+        self.hits.count_in_a_row(leads, &self.config);
+    }
+
+    /// Pairs the hottest free broker with the coldest, until none is left. If a pair is due and
+    /// can move nothing, both halves try other partners, so that neither blocks the other.
+    fn pair_and_judge<'a>(
+        &mut self,
+        ranking: &[RankedBroker<'a>],
+        draft: &mut Draft<'a>,
+    ) -> Vec<PairResult<'a>> {
+        let mut free: VecDeque<_> = ranking.iter().collect();
+        let mut judged = Vec::new();
+        while let Some(hot) = free.pop_back() {
+            let Some(coldest) = free.front() else {
+                draft.stop(hot.broker, StopReason::Middle);
+                break;
+            };
+            let mut result = self.judge(&Pair::new(hot, coldest), draft);
+            if self.keeps_partner(&result) {
+                free.pop_front();
+            } else {
+                let mut others = free.iter().enumerate().take(PARTNERS_TRIED).skip(1);
+                let found = others.find_map(|(index, cold)| {
+                    let result = self.judge(&Pair::new(hot, cold), draft);
+                    has_moves(&result).then_some((index, result))
+                });
+                if let Some((index, better)) = found {
+                    free.remove(index);
+                    result = better;
+                }
+            }
+            judged.push(result);
+        }
+        judged
+    }
+
+    /// Whether a pair stays together: it sheds, is not due yet, or has bundles to
+    /// [divert](Self::divert) and has not failed at that before.
+    fn keeps_partner(&self, result: &PairResult<'_>) -> bool {
+        let (pair, outcome) = result;
+        let may_divert = outcome
+            .as_ref()
+            .is_ok_and(|chosen| !chosen.barred.is_empty());
+        has_moves(result) || !pair.is_due() || may_divert && !self.stuck.contains(&pair.hot)
     }
 
     /// Finds other destinations for bundles that the partner may not have, after every partner has
@@ -216,21 +305,66 @@ impl AvgShedder {
         rebalancer.draft
     }
 
+    /// Records the reports of a round, and returns the load to plan by.
+    pub(crate) fn observe<'a>(
+        &mut self,
+        load: &'a ClusterLoad,
+        context: &Context,
+    ) -> LastingLoad<'a> {
+        let weights = self.weights();
+        LastingLoad::observe(&mut self.estimator, load, weights, context)
+    }
+
+    fn plan_safely(
+        &mut self,
+        load: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) -> Plan {
+        let lasting = self.observe(load, context);
+        let mut plan = self.decide_safely(&lasting, constraints);
+        lasting.restore_reported(&mut plan);
+        self.await_reports(&plan);
+        plan
+    }
+
     /// Plans one round without remembering the moves: the global planner may still change them.
-    pub(crate) fn decide(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let unsettled = self.unreported.unsettled(load);
-        let mut draft = Draft::new(load, constraints, |broker_load| self.score(broker_load));
+    pub(crate) fn decide_safely(
+        &mut self,
+        lasting: &LastingLoad<'_>,
+        constraints: &Constraints,
+    ) -> Plan {
+        let unsettled = self.unreported.unsettled(&lasting.load);
+        let mut draft = Draft::new(&lasting.load, constraints, |report| self.score(report));
         draft.explained = self.config.explain_bundles;
+        draft.guard.lasting = Some(lasting);
         let ranking = rank(&mut draft, &unsettled);
-        let (pairs, middle) = pair_up(&ranking, self.config.mode);
-        self.hits.count(&pairs, &self.config);
-        let judged = pairs.iter().map(|pair| self.judge(pair, &mut draft));
-        let mut judged: Vec<_> = judged.collect();
+        self.count_hits(&ranking);
+        let mut judged = self.pair_and_judge(&ranking, &mut draft);
         let mut draft = self.divert(draft, &ranking, &mut judged);
-        for (pair, (verdict, outcome)) in pairs.iter().zip(judged) {
-            if outcome.as_ref().is_ok_and(|chosen| chosen.count > 0) {
-                self.hits.reset(pair);
+        self.stuck.clear();
+        for result in judged {
+            let has_moves = has_moves(&result);
+            let (pair, outcome) = result;
+            if has_moves {
+                self.hits.forget(&pair.hot);
+                self.hits.forget(&pair.cold);
+            } else if pair.is_due() {
+                self.stuck.insert(pair.hot.clone());
             }
+            record(&mut draft.plan, pair, outcome);
+        }
+        draft.finish()
+    }
+
+    fn plan_like_reference(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
+        let mut draft = Draft::new(load, constraints, |report| self.score(report));
+        draft.explained = self.config.explain_bundles;
+        let ranking = rank(&mut draft, &BTreeSet::new());
+        let (pairs, middle) = pair_like_reference(&ranking);
+        self.hits.count_like_reference(&pairs, &self.config);
+        for pair in &pairs {
+            let (verdict, outcome) = self.judge(pair, &mut draft);
             record(&mut draft.plan, verdict, outcome);
         }
         if let Some(middle) = middle {
@@ -247,19 +381,15 @@ impl AvgShedder {
         }
     }
 
-    /// Remembers the moves of a plan until the reports show them. The reference does not.
+    /// Remembers the moves of a plan until the reports show them.
     pub(crate) fn await_reports(&mut self, plan: &Plan) {
-        if self.config.mode == Mode::Safe {
-            self.unreported.add(&plan.moves);
-        }
+        self.unreported.add(&plan.moves);
     }
 }
 
 impl Shedder for AvgShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let plan = self.decide(load, constraints);
-        self.await_reports(&plan);
-        plan
+        self.plan_with(load, constraints, &Context::default())
     }
 
     fn plan_with(
@@ -269,15 +399,14 @@ impl Shedder for AvgShedder {
         context: &Context,
     ) -> Plan {
         self.findings = None;
-        let by_metric = match self.config.mode {
-            Mode::Safe => MetricLoad::new(load, &context.profiles, self.config.weights),
-            Mode::Reference => None,
-        };
-        let Some(by_metric) = by_metric else {
-            return self.plan(load, constraints);
+        if self.config.mode == Mode::Reference {
+            return self.plan_like_reference(load, constraints);
+        }
+        let Some(by_metric) = MetricLoad::new(load, &context.profiles, self.config.weights) else {
+            return self.plan_safely(load, constraints, context);
         };
         self.level = Some(by_metric.level);
-        let mut plan = self.plan(&by_metric.load, constraints);
+        let mut plan = self.plan_safely(&by_metric.load, constraints, context);
         self.level = None;
         self.findings = Some(by_metric.restore(&mut plan, load));
         plan
@@ -290,6 +419,14 @@ impl Shedder for AvgShedder {
     fn settings_json(&self) -> Option<String> {
         let strategy = crate::planner::Strategy::Avg;
         crate::planner::shedder::to_json(strategy, &self.config)
+    }
+
+    fn spread_tolerated(&self) -> Option<f64> {
+        Some(self.config.low_threshold_points)
+    }
+
+    fn noise(&self) -> f64 {
+        self.estimator.noise()
     }
 
     fn is_reference(&self) -> bool {
@@ -312,8 +449,8 @@ fn rank<'a>(draft: &mut Draft<'a>, unsettled: &BTreeSet<BrokerId>) -> Vec<Ranked
 }
 
 /// Pairs the last with the first, the last but one with the second, and so on. The broker in the
-/// middle of an odd number has no partner; in the reference it is its own partner.
-fn pair_up<'a>(ranking: &[RankedBroker<'a>], mode: Mode) -> (Vec<Pair<'a>>, Option<&'a BrokerId>) {
+/// middle of an odd number is its own partner.
+fn pair_like_reference<'a>(ranking: &[RankedBroker<'a>]) -> (Vec<Pair<'a>>, Option<&'a BrokerId>) {
     let half = ranking.len() / 2;
     let middle = (ranking.len() % 2 == 1)
         .then(|| ranking.get(half))
@@ -324,9 +461,7 @@ fn pair_up<'a>(ranking: &[RankedBroker<'a>], mode: Mode) -> (Vec<Pair<'a>>, Opti
         .zip(cold)
         .map(|(hot, cold)| Pair::new(hot, cold))
         .collect();
-    if mode == Mode::Reference {
-        pairs.extend(middle.map(|middle| Pair::new(middle, middle)));
-    }
+    pairs.extend(middle.map(|middle| Pair::new(middle, middle)));
     (pairs, middle.map(|middle| middle.broker))
 }
 
@@ -338,6 +473,10 @@ impl<'a> Pair<'a> {
             difference: hot.points - cold.points,
         }
     }
+}
+
+fn has_moves((_, outcome): &PairResult<'_>) -> bool {
+    outcome.as_ref().is_ok_and(|chosen| chosen.count > 0)
 }
 
 /// Records the result of a pair in the plan.

@@ -5,19 +5,43 @@ use crate::planner::engine::candidates::{Candidate, Candidates};
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::guard::{AfterMove, BrokerState, MovableBundle, by};
 use crate::planner::engine::kept_bundles::KeptBundles;
-use crate::planner::{Amount, BrokerLoad, KeepReason, Measure, Mode, Wanted};
+use crate::planner::{Amount, KeepReason, Measure, Mode, Wanted};
 
 /// Returns how much should move by each measure: a share of the difference in traffic.
-pub(super) fn wanted(hot: &BrokerLoad, cold: &BrokerLoad, config: &Config) -> (Wanted, Wanted) {
-    let wanted = |measure: Measure, minimum| Wanted {
-        measure,
-        amount: (measure.of(&hot.traffic) - measure.of(&cold.traffic)) * config.unload_ratio_max,
-        minimum,
+///
+/// Traffic says little about the scores if machines differ in size or run other programs. Where it
+/// explains less than a quarter of their difference, safe mode goes by the scores.
+pub(super) fn wanted(
+    hot: &BrokerState<'_>,
+    cold: &BrokerState<'_>,
+    config: &Config,
+) -> (Wanted, Wanted) {
+    let wanted = |measure: Measure, minimum| {
+        let traffic = measure.of(&hot.load.traffic);
+        let mut difference = traffic - measure.of(&cold.load.traffic);
+        if config.mode == Mode::Safe {
+            let by_scores = 2.0 * traffic * evening_share(hot, cold);
+            if difference < by_scores / 4.0 {
+                difference = by_scores;
+            }
+        }
+        Wanted {
+            measure,
+            amount: difference * config.unload_ratio_max,
+            minimum,
+        }
     };
     (
         wanted(Measure::Messages, config.message_rate_min),
         wanted(Measure::Bytes, config.throughput_min),
     )
+}
+
+/// Returns the share of the hotter broker's load whose move would make both scores equal.
+fn evening_share(hot: &BrokerState<'_>, cold: &BrokerState<'_>) -> f64 {
+    let everything = hot.projection.load_share_of(&hot.load.traffic);
+    let rise = cold.projection.with(&everything).scores().worst() - cold.score();
+    (hot.score() - cold.score()) / (hot.score() + rise)
 }
 
 /// The input of the choice.

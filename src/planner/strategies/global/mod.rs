@@ -9,8 +9,10 @@ mod state;
 pub use config::Config;
 
 use crate::planner::avg::AvgShedder;
+use crate::planner::engine::model::LastingLoad;
 use crate::planner::{
-    ClusterLoad, Constraints, Error, Mode, PairVerdict, Plan, SearchVerdict, Shedder, StopReason,
+    ClusterLoad, Constraints, Context, Error, Mode, PairVerdict, Plan, SearchVerdict, Shedder,
+    StopReason,
 };
 use state::SearchState;
 use std::collections::BTreeSet;
@@ -96,11 +98,32 @@ impl Shedder for GlobalPlanner {
     }
 
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let mut plan = self.avg.decide(load, constraints);
+        self.plan_with(load, constraints, &Context::default())
+    }
+
+    fn spread_tolerated(&self) -> Option<f64> {
+        self.avg.spread_tolerated()
+    }
+
+    fn noise(&self) -> f64 {
+        self.avg.noise()
+    }
+
+    fn plan_with(
+        &mut self,
+        load: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) -> Plan {
+        let mut lasting = self.avg.observe(load, context);
+        // The search ranks plans by the sum of squares.
+        lasting.equalizes_scores = false;
+        let mut plan = self.avg.decide_safely(&lasting, constraints);
         if plan.pairs.iter().any(PairVerdict::is_due) {
-            self.search(load, constraints, &mut plan);
+            self.search(&lasting, constraints, &mut plan);
             self.avg.reset_hits(&plan);
         }
+        lasting.restore_reported(&mut plan);
         self.avg.await_reports(&plan);
         plan
     }
@@ -108,7 +131,8 @@ impl Shedder for GlobalPlanner {
 
 impl GlobalPlanner {
     /// Replaces the moves of the avg strategy by better ones.
-    fn search(&self, load: &ClusterLoad, constraints: &Constraints, plan: &mut Plan) {
+    fn search(&self, lasting: &LastingLoad<'_>, constraints: &Constraints, plan: &mut Plan) {
+        let load = &*lasting.load;
         let given = std::mem::take(&mut plan.moves);
         for pair in &mut plan.pairs {
             // The moves of the pairs are replaced, and so are their amounts.
@@ -135,6 +159,7 @@ impl GlobalPlanner {
             }
         }
         let mut state = SearchState::new(&self.config, constraints, load, taking_part.iter());
+        state.guard.lasting = Some(lasting);
         let before = state.outcome;
         let avg = state.run(&given);
         let after = state.outcome;

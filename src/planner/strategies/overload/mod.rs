@@ -7,6 +7,7 @@ pub use config::Config;
 
 use crate::planner::engine::demand::Demand;
 use crate::planner::engine::draft::{Draft, until};
+use crate::planner::engine::model::Estimator;
 use crate::planner::engine::rebalancer::Rebalancer;
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
@@ -44,6 +45,7 @@ const UNWEIGHTED: Weights = Weights {
 #[derive(Clone, Debug, Default)]
 pub struct OverloadShedder {
     config: Config,
+    estimator: Estimator,
     unreported: UnreportedMoves,
 }
 

@@ -9,6 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The default of `history_ratio`: what the shared memory keeps after one minute. The released
+/// field is not optional, so this value stands for "not set".
+const HISTORY_BY_TIME: f64 = 0.9512;
+
 /// The settings of the payback strategy.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -19,13 +23,15 @@ pub struct Config {
     /// The target distance from the even level, in points; at most a tenth of that level.
     /// Default: 5.
     pub tolerance_points: f64,
-    /// The weight of history in the lasting load, below 1. Default: 0.8.
+    /// The weight of history in the lasting load in each round, below 1. The default, 0.9512,
+    /// stands for a memory of 20 minutes, whatever the interval of rounds.
     pub history_ratio: f64,
     /// A jump in load that lasts at most this many rounds is a burst, and moves nothing.
     /// Default: 4.
     pub burst_rounds: u16,
     /// A bundle's jump in load counts after this time, even if fewer rounds have passed. A new
-    /// leader also waits this long, unless brokers differ by more than 40 points. Default: 240 s.
+    /// leader also waits this long, unless brokers differ by clearly more than 40 points.
+    /// Default: 240 s.
     #[serde(with = "seconds")]
     pub burst_time: Duration,
     /// A broker that lost all its bundles receives none for this many rounds: in a rolling restart
@@ -60,7 +66,7 @@ impl Default for Config {
         Self {
             trigger_points: 15.0,
             tolerance_points: 5.0,
-            history_ratio: 0.8,
+            history_ratio: HISTORY_BY_TIME,
             burst_rounds: 4,
             burst_time: Duration::from_secs(240),
             restart_rounds: 2,
@@ -83,11 +89,12 @@ impl Config {
     pub(super) fn smoothing(&self, elapsed: Option<Duration>) -> Smoothing {
         let rounds =
             elapsed.map(|interval| self.burst_time.div_duration_f64(interval).ceil() as u16);
-        Smoothing {
-            history_ratio: self.history_ratio,
-            burst_rounds: self.burst_rounds.min(rounds.unwrap_or(u16::MAX)),
-            background_rounds: self.burst_rounds,
-        }
+        let is_configured = self.history_ratio.to_bits() != HISTORY_BY_TIME.to_bits();
+        let mut smoothing = Smoothing::after(elapsed);
+        smoothing.history_ratio = is_configured.then_some(self.history_ratio);
+        smoothing.burst_rounds = self.burst_rounds.min(rounds.unwrap_or(u16::MAX));
+        smoothing.background_rounds = self.burst_rounds;
+        smoothing
     }
 
     /// Validates the settings.

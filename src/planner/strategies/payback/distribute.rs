@@ -8,6 +8,9 @@ use crate::planner::engine::model::Step;
 /// How many of the hottest and of the coldest brokers in a surge are tried for a move.
 const ENDS_TRIED: usize = 8;
 
+/// Noisy bundles also burst together by chance, so a gain must be this many times the noise.
+const GAIN_DEVIATIONS_MIN: f64 = 2.0;
+
 impl<'a> Round<'a> {
     /// Moves bundles that burst together apart, as far as the lasting load stays even.
     pub(super) fn distribute_surge(&mut self) {
@@ -69,6 +72,7 @@ impl<'a> Round<'a> {
             gain > apart / 3.0
                 && destination - source < self.config.tolerance_points
                 && self.prices.check(self.price(step), gain).is_ok()
+                && gain > GAIN_DEVIATIONS_MIN * self.model.node(step.from).uncertainty().noise
                 && self.permit(step).is_ok()
         })
     }

@@ -115,6 +115,7 @@ impl Round<'_> {
         let told = kept.iter().find_map(|(_, rule)| match rule {
             KeepReason::NoLegalDestination { .. } => Some(StopReason::NoLegalDestination),
             KeepReason::NoRoom => Some(StopReason::NoRoom),
+            KeepReason::WithinNoise { .. } => Some(StopReason::WithinNoise),
             _ => None,
         });
         told.unwrap_or(StopReason::NothingPays {

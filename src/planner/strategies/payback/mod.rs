@@ -121,6 +121,14 @@ impl Shedder for PaybackPlanner {
         crate::planner::shedder::to_json(strategy, &self.config)
     }
 
+    fn spread_tolerated(&self) -> Option<f64> {
+        Some(self.config.trigger_points)
+    }
+
+    fn noise(&self) -> f64 {
+        self.observer.noise()
+    }
+
     fn counts_bundles(&self) -> bool {
         true
     }

@@ -112,6 +112,10 @@ impl<'a> Round<'a> {
         // emptied.
         let gain = (hot - cold_after).min(f64::midpoint(hot - cold_after, hot_after - cold));
         self.prices.check(self.price(step), gain + bonus)?;
+        // A preferred broker is a gain that does not depend on the load.
+        if bonus <= 0.0 {
+            self.model.check_worth(step, gain + bonus)?;
+        }
         self.permit(step)
     }
 

@@ -215,7 +215,10 @@ impl<'a> Round<'a> {
                 .fold(self.score(from), f64::max);
             let price = made().map(|step| self.price(step)).fold(0.0, f64::max);
             let gain = hot - hottest + bonus;
-            if gain > margin && self.prices.check(price, gain).is_ok() {
+            if gain > margin
+                && self.model.check_worth(&step, gain).is_ok()
+                && self.prices.check(price, gain).is_ok()
+            {
                 return true;
             }
             self.undo(before);

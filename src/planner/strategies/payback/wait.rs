@@ -2,10 +2,14 @@
 
 use super::round::Round;
 use crate::planner::engine::model::Node;
+use crate::planner::input::score;
 use crate::planner::{Context, StopReason};
 
 /// A new leader acts immediately on a difference above this many points.
 const SEVERE_POINTS: f64 = 40.0;
+
+/// The share of the trigger that the spread of the lasting load must exceed.
+const LASTING_RATIO: f64 = 0.8;
 
 /// A rolling restart is left alone while no broker is above this share of its limit.
 const RESTART_LIMIT_RATIO: f64 = 0.8;
@@ -13,8 +17,12 @@ const RESTART_LIMIT_RATIO: f64 = 0.8;
 impl<'a> Round<'a> {
     /// Returns why this round does not balance load, if it does not.
     pub(super) fn reason_to_wait(&self, context: &Context) -> Option<StopReason> {
-        let (difference, lasting) = (self.spread(Node::present), self.spread(Node::steady));
+        let difference = self.spread(Node::present);
+        let lasting = self.spread(Node::score);
         let threshold = self.targets.trigger;
+        // The estimate lags behind a rising difference, so it need not quite reach the threshold.
+        let has_lasted =
+            lasting > threshold * LASTING_RATIO && self.spread(Node::steady) > threshold;
         let is_new = context
             .observed
             .is_some_and(|observed| observed < self.config.burst_time);
@@ -26,14 +34,30 @@ impl<'a> Round<'a> {
                 difference,
                 threshold,
             })
-        } else if lasting <= threshold && !lacks_room {
+        } else if !has_lasted && !lacks_room {
             Some(StopReason::NotLasting {
                 difference,
                 lasting,
             })
         } else {
-            (is_new && difference <= SEVERE_POINTS).then_some(StopReason::NoHistory { difference })
+            (is_new && difference <= SEVERE_POINTS + self.possible_burst())
+                .then_some(StopReason::NoHistory { difference })
         }
+    }
+
+    /// Returns how many points of the spread may be bursts, judging by one set of reports: bundles
+    /// of the hottest broker that differ in size may just have been caught at different moments.
+    fn possible_burst(&self) -> f64 {
+        let has_empty_broker = self
+            .active()
+            .any(|node| node.report.load.bundles.is_empty());
+        let Some(hottest) = self.sources().last().filter(|_| !has_empty_broker) else {
+            return 0.0;
+        };
+        let sizes = || hottest.items().map(|item| item.points);
+        let mean = score::average(sizes());
+        let variance: f64 = sizes().map(|size| (size - mean).powi(2)).sum();
+        2.0 * variance.sqrt()
     }
 
     /// Whether all brokers can carry their load until a rolling restart is over.

@@ -8,6 +8,7 @@ pub use config::Config;
 
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::{Draft, until};
+use crate::planner::engine::model::Estimator;
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::input::score;
@@ -70,6 +71,7 @@ const LOWER_BOUNDARY_SHARE: f64 = 0.5;
 pub struct ThresholdShedder {
     config: Config,
     history: History,
+    estimator: Estimator,
     unreported: UnreportedMoves,
 }
 

@@ -13,6 +13,7 @@ pub use reason::{Skip, Uneven};
 pub use statistics::Statistics;
 
 use crate::planner::engine::draft::Draft;
+use crate::planner::engine::model::Estimator;
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::{Hits, StopReason, Trigger};
@@ -49,6 +50,7 @@ pub struct TransferShedder {
     hits: u32,
     statistics: Option<Statistics>,
     skipped: Option<Skip>,
+    estimator: Estimator,
     unreported: UnreportedMoves,
 }
 

@@ -8,6 +8,7 @@ pub use config::Config;
 
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
+use crate::planner::engine::model::Estimator;
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::{BrokerLoad, KeepReason, Measure, StopReason, Trigger, Wanted, Weights};
@@ -32,6 +33,7 @@ use extremes::Extremes;
 #[derive(Clone, Debug, Default)]
 pub struct UniformShedder {
     config: Config,
+    estimator: Estimator,
     unreported: UnreportedMoves,
 }
 

@@ -59,14 +59,13 @@ impl UniformShedder {
         else {
             return;
         };
-        let by_messages =
-            self.config.messages_percent > 0.0 && messages.percent() > self.config.messages_percent;
-        let by_bytes = self.config.bytes_factor > 0.0 && bytes.factor() > self.config.bytes_factor;
-        let due = [(by_messages, messages), (by_bytes, bytes)];
-        let due: Vec<_> = due.iter().filter(|(due, _)| *due).collect();
+        let due: Vec<_> = [messages, bytes]
+            .into_iter()
+            .filter(|spread| self.is_due(spread))
+            .collect();
         for participant in &participants {
             let stopped = match due.first() {
-                Some((_, spread)) => StopReason::NotTheBusiest {
+                Some(spread) => StopReason::NotTheBusiest {
                     measure: spread.measure,
                     busiest: spread.busiest.broker.id.clone(),
                 },
@@ -77,11 +76,37 @@ impl UniformShedder {
             };
             rebalancer.draft.stop(participant.broker.id, stopped);
         }
-        for (_, spread) in due {
-            if self.relieve(rebalancer, spread) > 0.0 {
-                break;
+        if due
+            .iter()
+            .any(|spread| self.relieve(rebalancer, spread) > 0.0)
+        {
+            return;
+        }
+        // A busiest broker that cannot shed must not hold up the others.
+        for spread in due {
+            let mut others = Vec::from_iter(participants.iter().map(|&busiest| Spread {
+                busiest,
+                most: spread.measure.of(&busiest.traffic),
+                ..spread
+            }));
+            others
+                .retain(|other| other.busiest.index != spread.busiest.index && self.is_due(other));
+            others.sort_by(|a, b| b.most.total_cmp(&a.most));
+            if others
+                .iter()
+                .any(|other| self.relieve(rebalancer, other) > 0.0)
+            {
+                return;
             }
         }
+    }
+
+    fn is_due(&self, spread: &Spread<'_>) -> bool {
+        let (lead, limit) = match spread.measure {
+            Measure::Messages => (spread.percent(), self.config.messages_percent),
+            Measure::Bytes => (spread.factor(), self.config.bytes_factor),
+        };
+        limit > 0.0 && lead > limit
     }
 
     /// Sheds from the busiest broker. Returns the traffic shed, per second.
@@ -102,6 +127,8 @@ impl UniformShedder {
             measure,
             minimum: self.minimum(measure),
             amount,
+            // A lower ratio is a limit that the user has chosen.
+            may_overshoot: self.config.unload_ratio_max >= 0.5,
             enough: amount,
             bundles_max: self.bundles_max(),
             limit_points: f64::INFINITY,

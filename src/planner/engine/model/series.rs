@@ -1,0 +1,181 @@
+//! The history of one broker in one dimension.
+
+use super::background::Background;
+use super::dimension::{Dimension, Report};
+use super::level::{Level, MEMORY, Smoothing};
+use super::node::Gauge;
+use super::noise::Noise;
+use crate::planner::engine::worth::Uncertainty;
+use std::time::Duration;
+
+/// A bundle takes along at most this many times its inferred amount.
+pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
+
+/// The reported amount of a bundle, with its estimate.
+pub(super) struct Sample<'a> {
+    pub(super) amount: f64,
+    pub(super) level: &'a mut Level,
+}
+
+/// The history of one broker in one dimension, apart from the levels of its bundles.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Series {
+    /// The noise of the sum of its bundles.
+    pub(super) noise: Noise,
+    background: Background,
+    /// For how many seconds it has had bundles.
+    observed_for: f64,
+    sums: Sums,
+}
+
+/// The bundles of a broker in the last round, added up.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sums {
+    samples: f64,
+    levels: f64,
+    /// The part of the samples that is ignored as a burst.
+    burst: f64,
+    /// The highest level.
+    biggest: f64,
+}
+
+/// How the samples of a broker's bundles differ from their levels.
+#[derive(Default)]
+struct Residuals {
+    total: f64,
+    /// The part of the total from bundles that have not jumped.
+    gradual: f64,
+    squared_rises: f64,
+    squared_falls: f64,
+}
+
+impl Residuals {
+    fn of(samples: &[Sample<'_>]) -> Self {
+        let mut residuals = Self::default();
+        for Sample { amount, level } in samples.iter().filter(|sample| sample.level.is_known()) {
+            let residual = amount - level.value();
+            residuals.total += residual;
+            if !level.is_jump(*amount) {
+                residuals.gradual += residual;
+            }
+            residuals.squared_rises += residual.max(0.0).powi(2);
+            residuals.squared_falls += residual.min(0.0).powi(2);
+        }
+        residuals
+    }
+
+    /// Estimates the noise from one round. Noise moves bundles in both directions, while a step
+    /// moves them in one.
+    fn scatter(&self) -> f64 {
+        (2.0 * self.squared_rises.min(self.squared_falls)).sqrt()
+    }
+}
+
+impl Series {
+    /// Updates the levels of the broker's bundles.
+    ///
+    /// Steps are detected in the sum. A single bundle often changes severalfold by chance, and a
+    /// step that is spread over many bundles stands out in none of them.
+    pub(super) fn observe_bundles(&mut self, samples: &mut [Sample<'_>], smoothing: Smoothing) {
+        let residuals = Residuals::of(samples);
+        // Until the noise has been measured, every change would look like a step.
+        if !samples.is_empty() && self.observed_for < MEMORY.as_secs_f64() / 2.0 {
+            self.noise.assume_at_least(residuals.scatter());
+            self.observed_for += smoothing.elapsed;
+        }
+        let is_step = self.noise.is_outlier(residuals.total);
+        // Bundles that have not jumped keep their history, unless they make much of the step.
+        let is_broad_step = is_step && self.noise.is_outlier(residuals.gradual * 2.0);
+
+        let mut sums = Sums::default();
+        for &mut Sample {
+            amount,
+            ref mut level,
+        } in samples
+        {
+            if self.noise.has_drifted() {
+                level.discount_history();
+            }
+            if !level.is_known() {
+                **level = Level::new(amount);
+            } else if level.is_jump(amount) && is_step {
+                level.step(amount, smoothing.burst_rounds, smoothing);
+            } else if is_broad_step {
+                level.step(amount, 0, smoothing);
+            } else {
+                level.average(amount, smoothing);
+            }
+            sums.samples += amount;
+            sums.levels += level.value();
+            sums.biggest = sums.biggest.max(level.value());
+            if level.is_held() {
+                sums.burst += amount - level.value();
+            }
+        }
+        self.noise
+            .record(residuals.total, sums.samples - sums.levels, smoothing);
+        self.noise.limit_to(sums.levels);
+        self.sums = sums;
+    }
+
+    /// Records the usage that the bundles of this round do not explain.
+    pub(super) fn observe_background(
+        &mut self,
+        report: &Report<'_>,
+        dimension: &Dimension,
+        smoothing: Smoothing,
+    ) {
+        // A report from before a move still counts the usage of the bundle that left.
+        if report.load.since_unload != Some(Duration::ZERO) {
+            let rest = dimension
+                .usage(report)
+                .map_or(0.0, |all| all - self.sums.samples);
+            self.background
+                .observe(rest, dimension.slope(report), smoothing);
+            self.background
+                .noise
+                .limit_to(self.sums.levels + self.background.value().abs());
+        }
+    }
+
+    pub(super) fn gauge(&self, report: &Report<'_>, dimension: &Dimension) -> Gauge {
+        let Self {
+            noise,
+            background,
+            sums,
+            ..
+        } = self;
+        let lasting = sums.levels + background.value();
+        // What looks like background may be bundles that cost more than others. At worst this
+        // assumption moves too little, which the next round corrects. It does not apply to a
+        // background that bursts.
+        let factor_max = if dimension.is_inferred() && background.burst_height() == 0.0 {
+            INFERENCE_FACTOR_MAX
+        } else {
+            1.0
+        };
+        let factor = if sums.levels > 0.0 {
+            (lasting / sums.levels).clamp(0.0, factor_max)
+        } else {
+            1.0
+        };
+        let slope = dimension.slope(report);
+        Gauge {
+            slope,
+            usage: lasting,
+            surplus: dimension.usage(report).unwrap_or(lasting) - lasting,
+            fixed: lasting - sums.levels * factor,
+            factor,
+            burst: sums.burst,
+            burst_height: background.burst_height(),
+            reserve: 0.0,
+            biggest: sums.biggest,
+            average: sums.levels / report.load.bundles.len().max(1) as f64,
+            uncertainty: Uncertainty {
+                // The background does not move, so its noise only makes the estimate less certain.
+                noise: slope * noise.deviation(),
+                error: slope * noise.error().hypot(background.noise.error()),
+            },
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The two properties of `avg` and `payback` under noisy load, on clusters drawn from seeds.
+//!
+//! The tests know each bundle's true mean load, while the strategy sees only noisy reports.
+
+mod cluster;
+mod progress;
+mod restraint;
+
+use deedbook::planner::Strategy;
+
+const STRATEGIES: [Strategy; 2] = [Strategy::Avg, Strategy::Payback];

@@ -1,0 +1,194 @@
+//! Progress: if an imbalance lasts and an allowed move would clearly reduce it, a bundle moves.
+
+use super::STRATEGIES;
+use super::cluster::{Cluster, MINUTE, pick};
+use crate::support::random_load::for_each_seed;
+use deedbook::planner::{Mode, Settings, Strategy};
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::Rng;
+use std::time::Duration;
+
+/// Whether two brokers are 25 points apart, and a move would narrow that without reversing it.
+fn has_useful_move(cluster: &Cluster) -> bool {
+    let scores = cluster.scores();
+    let mut movable = cluster
+        .bundles
+        .iter()
+        .filter(|bundle| bundle.movable_at <= cluster.now);
+    movable.any(|bundle| {
+        let points_on = |index: usize| 100.0 * bundle.load / cluster.machines[index].capacity;
+        (0..scores.len()).any(|to| {
+            let gap = scores[bundle.owner] - scores[to];
+            gap > 25.0 && (2.0..gap).contains(&(points_on(bundle.owner) + points_on(to)))
+        })
+    })
+}
+
+/// Adds a broker that is the hottest or the coldest, but cannot help.
+fn add_obstacle(cluster: &mut Cluster, rng: &mut ChaCha8Rng) {
+    let index = cluster.machines.len();
+    match rng.next_u32() % 4 {
+        0 => cluster.add(300.0, &[290.0]),
+        1 => {
+            cluster.add(100.0, &[9.5; 10]);
+            cluster
+                .bundles_of(index)
+                .for_each(|bundle| bundle.movable_at = Duration::MAX);
+        }
+        2 => cluster.add(1.0, &[]),
+        _ => {}
+    }
+}
+
+fn unbalance(cluster: &mut Cluster, rng: &mut ChaCha8Rng) {
+    match rng.next_u32() % 4 {
+        0 => cluster.add(100.0, &[]),
+        1 => cluster.bundles_of(0).for_each(|bundle| bundle.load *= 2.0),
+        2 => cluster.machines[0].background = 0.45 * cluster.machines[0].capacity,
+        _ => cluster.machines[0].capacity /= 2.0,
+    }
+}
+
+#[test]
+fn useful_move_is_made_within_ten_rounds_and_ten_minutes() {
+    for_each_seed("useful_move_is_made", |rng| {
+        for strategy in STRATEGIES {
+            let mut cluster = Cluster::even(strategy, 36.0, rng);
+            cluster.noise = pick(rng, &[0.0, 0.02, 0.3]);
+            cluster.burst_chance = pick(rng, &[0.0, 0.01]);
+            add_obstacle(&mut cluster, rng);
+            cluster.run(pick(rng, &[Duration::ZERO, 20 * MINUTE]));
+            unbalance(&mut cluster, rng);
+            assert!(has_useful_move(&cluster), "{strategy}: nothing to test");
+
+            let limit = 10 * cluster.interval + 10 * MINUTE;
+            let end = cluster.now + 10 * limit;
+            let mut last_move = cluster.now;
+            while has_useful_move(&cluster) {
+                let plan = cluster.round();
+                if !plan.moves.is_empty() {
+                    last_move = cluster.now;
+                }
+                let scores = cluster.scores();
+                assert!(
+                    cluster.now <= last_move + limit,
+                    "{strategy} stalls at {scores:.0?}"
+                );
+                assert!(
+                    cluster.now < end,
+                    "{strategy} moves in vain at {scores:.0?}"
+                );
+            }
+        }
+    });
+}
+
+#[test]
+fn new_broker_gets_four_fifths_of_its_share_in_time() {
+    for_each_seed("new_broker_gets_four_fifths", |rng| {
+        for (strategy, minutes) in [(Strategy::Avg, 20), (Strategy::Payback, 6)] {
+            let mut cluster = Cluster::new(strategy, rng.next_u64());
+            cluster.noise = pick(rng, &[0.0, 0.02, 0.3]);
+            let brokers = pick(rng, &[2, 6, 10]);
+            let points = pick(rng, &[35.0, 50.0, 70.0]);
+            for _ in 0..brokers {
+                cluster.add(100.0, &[points / 24.0; 24]);
+            }
+            cluster.run(15 * MINUTE);
+            cluster.add(100.0, &[]);
+            cluster.run(minutes * MINUTE);
+            let share = points * brokers as f64 / (brokers + 1) as f64;
+            let scores = cluster.scores();
+            // `avg` ignores differences below 15 points, and its estimate may be 1 off.
+            let is_within_threshold = strategy == Strategy::Avg
+                && scores.iter().all(|score| score - scores[brokers] < 16.0);
+            assert!(
+                scores[brokers] >= 0.8 * share || is_within_threshold,
+                "{strategy}: {scores:.1?}"
+            );
+        }
+    });
+}
+
+/// Smoothing adds no delay to the hits of `avg` and the burst filter of `payback`.
+#[test]
+fn step_that_stands_out_from_noise_is_not_smoothed() {
+    for_each_seed("step_that_stands_out", |rng| {
+        for (strategy, factor, rounds) in [
+            (Strategy::Avg, 1.5, 8),
+            (Strategy::Avg, 2.2, 2),
+            (Strategy::Payback, 1.5, 2),
+            (Strategy::Payback, 2.2, 5),
+        ] {
+            let mut cluster = Cluster::even(strategy, 44.0, rng);
+            cluster.interval = MINUTE;
+            cluster.noise = pick(rng, &[0.0, 0.02, 0.1]);
+            cluster.run(30 * MINUTE);
+            cluster
+                .bundles_of(0)
+                .for_each(|bundle| bundle.load *= factor);
+            cluster.run(rounds * MINUTE);
+            assert!(cluster.moved > 0.0, "{strategy}, factor {factor}");
+        }
+    });
+}
+
+#[test]
+fn bundle_slightly_above_half_the_difference_moves() {
+    for strategy in Strategy::all() {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.add(100.0, &[45.0, 45.0]);
+        cluster.add(100.0, &[6.0]);
+        cluster.run(10 * MINUTE);
+        assert_eq!(cluster.scores(), [45.0, 51.0], "{strategy}");
+    }
+}
+
+#[test]
+fn uniform_passes_over_a_busiest_broker_that_cannot_shed() {
+    let mut cluster = Cluster::new(Strategy::Uniform, 0);
+    cluster.add(100.0, &[90.0]);
+    cluster.add(100.0, &[10.0; 6]);
+    cluster.add(100.0, &[]);
+    cluster.round();
+    assert_eq!(cluster.scores(), [90.0, 30.0, 30.0]);
+}
+
+/// A step of 20 points, of which each round adds half of the rest to the estimate.
+#[test]
+fn configured_history_ratio_applies_to_each_round() {
+    for interval in [MINUTE / 6, 5 * MINUTE] {
+        let mut settings = Strategy::Payback.settings(Mode::Safe);
+        if let Settings::Payback(config) = &mut settings {
+            config.history_ratio = 0.5;
+            config.moves_max = 0;
+        }
+        let mut cluster = Cluster::new(Strategy::Payback, 0);
+        cluster.elect(settings.build().unwrap());
+        cluster.interval = interval;
+        cluster.add(100.0, &[40.0]);
+        cluster.add(100.0, &[60.0]);
+        cluster.round();
+        cluster.bundles[0].load = 60.0;
+        cluster.bundles[1].load = 40.0;
+        for expected in [50.0, 55.0, 57.5] {
+            let (_, first) = cluster.round().brokers.pop_first().unwrap();
+            assert_eq!(first.smoothed, Some(expected));
+        }
+    }
+}
+
+#[test]
+fn absurd_reports_do_not_stop_balancing() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.add(100.0, &[5.0; 12]);
+        for load in [5.0, 1e18, 5.0, 1e18, 5.0] {
+            cluster.bundles[0].load = load;
+            cluster.round();
+        }
+        cluster.add(100.0, &[]);
+        cluster.run(30 * MINUTE);
+        assert!(cluster.scores()[1] > 0.0, "{strategy}");
+    }
+}

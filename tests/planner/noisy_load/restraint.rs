@@ -1,0 +1,89 @@
+//! Restraint: a bundle moves only if the lasting gain is worth the move.
+
+use super::STRATEGIES;
+use super::cluster::{Cluster, MINUTE, pick};
+use crate::support::load::cluster_with_bundles;
+use crate::support::random_load::for_each_seed;
+use deedbook::planner::{Constraints, Context, DryRun, Mode, Strategy};
+use rand_chacha::ChaCha8Rng;
+
+/// An even cluster whose reports often differ by more than the thresholds. No move can improve it.
+fn noisy_cluster(strategy: Strategy, rng: &mut ChaCha8Rng) -> Cluster {
+    let mut cluster = Cluster::even(strategy, 30.0, rng);
+    cluster.noise = pick(rng, &[0.3, 0.9]);
+    cluster.burst_chance = pick(rng, &[0.0, 0.05, 0.2]);
+    cluster
+}
+
+#[test]
+fn noise_alone_moves_less_than_a_twentieth_of_the_load_per_hour() {
+    for_each_seed("noise_alone_moves", |rng| {
+        for strategy in STRATEGIES {
+            let mut cluster = noisy_cluster(strategy, rng);
+            cluster.run(180 * MINUTE);
+            assert!(cluster.moved < 3.0 * 0.05, "{strategy}: {}", cluster.moved);
+        }
+    });
+}
+
+#[test]
+fn new_leader_moves_less_than_a_tenth_of_the_load_while_it_learns() {
+    for_each_seed("new_leader_moves_less", |rng| {
+        for strategy in STRATEGIES {
+            let mut cluster = noisy_cluster(strategy, rng);
+            for _ in 0..5 {
+                cluster.elect(strategy.settings(Mode::Safe).build().unwrap());
+                cluster.run(15 * MINUTE);
+            }
+            assert!(cluster.moved < 5.0 * 0.1, "{strategy}: {}", cluster.moved);
+        }
+    });
+}
+
+#[test]
+fn nearly_idle_bundles_stay_on_a_hot_broker() {
+    for_each_seed("nearly_idle_bundles_stay", |rng| {
+        for strategy in Strategy::ALL.into_iter().chain([Strategy::Payback]) {
+            let mut cluster = Cluster::new(strategy, 0);
+            cluster.noise = pick(rng, &[0.0, 0.02]);
+            let mut loads = vec![pick(rng, &[1e-6, 0.005]); pick(rng, &[1, 40])];
+            loads.push(90.0);
+            cluster.add(100.0, &loads);
+            cluster.add(100.0, &[20.0]);
+            cluster.run(12 * MINUTE);
+            assert_eq!(cluster.moved, 0.0, "{strategy}");
+        }
+    });
+}
+
+#[test]
+fn dry_run_promises_no_move_that_the_noise_of_the_leader_could_explain() {
+    for strategy in STRATEGIES {
+        for (hot, noise, moves) in [(50.0, 0.0, true), (50.0, 8.0, false), (95.0, 8.0, true)] {
+            let load = cluster_with_bundles(&[("a", hot), ("b", 25.0)]);
+            let mut context = Context::default();
+            context.noise = noise;
+            let mut run = DryRun::new(strategy.settings(Mode::Safe))
+                .unwrap()
+                .with_context(context);
+            while run.round(&load, &Constraints::default()) {}
+            let plan = run.finish(&load).plan;
+            assert_eq!(
+                !plan.moves.is_empty(),
+                moves,
+                "{strategy}: {hot}, noise {noise}"
+            );
+        }
+    }
+}
+
+#[test]
+fn estimate_follows_the_end_of_a_recurring_burst() {
+    let mut cluster = Cluster::new(Strategy::Avg, 0);
+    cluster.add(100.0, &[3.0; 10]);
+    cluster.add(100.0, &[3.0; 10]);
+    for minute in 0..300 {
+        cluster.bundles[0].load = if minute % 40 >= 36 { 30.0 } else { 3.0 };
+        assert_eq!(cluster.round().moves, [], "minute {minute}");
+    }
+}
