@@ -267,6 +267,11 @@ impl LeaderBalancer {
         }
     }
 
+    /// Returns the bundles that were in their cool-down in the last round.
+    pub(crate) fn cooling_down(&self) -> impl Iterator<Item = &BundleId> {
+        self.balancer.cooling_down()
+    }
+
     /// Turns balancing on or off, or pauses it.
     pub fn switch(&mut self, switch: Switch) {
         self.switch = switch;

@@ -42,6 +42,7 @@
 // | `FailedHooks::last` | recent hook failures | to add or copy some | |
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
+// | `Core::balancer_memory` | noise and cool-downs, for `plan` | to replace or copy a pointer | |
 // | `Problems::by_source` | the problems of balancing and measuring | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
@@ -97,7 +98,7 @@ pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing::Balancing;
 pub use load::splitting::Splitting;
 pub use observe::follower::Follower;
-pub use observe::health::Health;
+pub use observe::health::{BalancerMemory, Health};
 pub use observe::metrics::{METRICS, Metric, MetricKind, Sample};
 pub use observe::status::Status;
 pub use observe::subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};

@@ -2,9 +2,9 @@
 
 use crate::setup::*;
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule};
-use deedbook::channel::{Builder, Ignore, StartError};
+use deedbook::channel::{Builder, Health, Ignore, StartError};
 use deedbook::clock::ManualClock;
-use deedbook::planner::{BrokerLoad, LoadReport, Mode, Resource};
+use deedbook::planner::{BrokerLoad, Constraints, LoadReport, Mode, Resource};
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Cuts, Fence, HookError, KeyRange};
 use deedbook::{Namespace, Strategy};
 use parking_lot::Mutex;
@@ -70,6 +70,56 @@ fn avg_evens_out_40_connections_on_one_of_three_brokers() {
         spread(&brokers) == [13, 13, 14]
     });
     assert_eq!(brokers[0].status().problems, [""; 0]);
+}
+
+#[test]
+fn lasting_imbalance_is_listed_with_its_reason_until_bundles_move() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let (cluster, clock) = manual_cluster();
+        let start_pod = |pod| start(join(&cluster, pod).balance(balancer(strategy, Mode::Safe)));
+        let a = start_pod("a");
+        fill(&a);
+        until(|| a.served().len() == 40);
+        let pinned = a
+            .served()
+            .iter()
+            .map(|served| served.bundle().clone())
+            .collect();
+        a.constrain(Constraints {
+            pinned,
+            ..Constraints::default()
+        });
+        let b = start_pod("b");
+        let wait_for = |condition: &dyn Fn() -> bool| {
+            advance_until(&clock, &[&a, &b], || {
+                for broker in [&a, &b] {
+                    let served = broker.served();
+                    let amounts = served.iter().map(|served| (served.bundle().clone(), 1.0));
+                    broker.report(LoadReport::new().amounts("load", amounts));
+                }
+                // This wakes the balancer, which sleeps in real time.
+                a.plan_balancing().wait().unwrap();
+                condition()
+            });
+        };
+        wait_for(&|| {
+            has_problem(&a, "the load stays uneven: a is at 100 points and b at 0")
+                && has_problem(&a, "bundles pinned: 40 of 40")
+        });
+        a.constrain(Constraints::default());
+        wait_for(&|| b.served().len() >= 18 && a.status().problems.is_empty());
+
+        // `deedbook plan` learns from the leader that these bundles cannot move again.
+        wait_for(&|| {
+            // This refreshes the health report in place of a heartbeat, which is not due here.
+            a.constrain(Constraints::default());
+            let mut health = Health::of_members(&cluster.loads().profiles(), &a.members());
+            let memory = health.remove(&name("a")).unwrap_or_default().memory;
+            b.served()
+                .iter()
+                .all(|served| memory.cooling_down.contains(served.bundle()))
+        });
+    }
 }
 
 #[test]

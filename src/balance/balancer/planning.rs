@@ -1,7 +1,7 @@
 //! The second step of a round: the plan. It needs no table.
 
 use super::Balancer;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, BundleId};
 use crate::planner::{
     ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason, plan_round,
 };
@@ -35,6 +35,10 @@ impl Balancer {
             context: self.context.clone(),
             on_hold: self.on_hold.clone(),
         }
+    }
+
+    pub(in crate::balance) fn cooling_down(&self) -> impl Iterator<Item = &BundleId> {
+        self.moved.keys()
     }
 
     /// Plans on this thread.

@@ -1,12 +1,13 @@
 //! The balancer's thread, which plans and starts moves while this broker leads.
 
+use super::imbalance::ImbalanceCheck;
 use super::report_check::ReportCheck;
 use crate::balance::{
     BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, RecentMoves, Reported, Round,
     RoundInput, SplitReport, Switch, Transfer,
 };
 use crate::channel::hooks::handler::describe_panic;
-use crate::channel::observe::health::Health;
+use crate::channel::observe::health::{BalancerMemory, Health};
 use crate::channel::observe::problems::Source;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
@@ -217,7 +218,12 @@ impl BalancerHandle {
 
     /// Plans a round if one is due. Returns the moves and splits to start, or why the strategy
     /// failed. `timeouts` counts the plans that timed out.
-    fn run_round(&self, core: &Core, timeouts: &mut u32) -> Result<Vec<BalanceCommand>, String> {
+    fn run_round(
+        &self,
+        core: &Core,
+        timeouts: &mut u32,
+        imbalance: &mut ImbalanceCheck,
+    ) -> Result<Vec<BalanceCommand>, String> {
         let now = core.clock.now();
         let mut input = self.is_due(core, now).then(|| self.input(core));
         if let Some(input) = &mut input {
@@ -242,9 +248,15 @@ impl BalancerHandle {
         }
         if planned.is_some() {
             let problem = self.report_check.lock().problem(&balancer);
+            // Unusable reports are the cause, and the imbalance is only their symptom.
+            let uneven = imbalance.problem(&balancer).filter(|_| problem.is_none());
+            core.problems.set(Source::Imbalance, uneven);
             core.problems.set(Source::Reports, problem);
+            let memory = Arc::new(BalancerMemory::of(&balancer));
+            *core.balancer_memory.lock() = memory;
         } else if balancer.next_wake().is_none() {
             core.problems.set(Source::Reports, None);
+            core.problems.set(Source::Imbalance, None);
         }
         let due = balancer.due();
         let merges = balancer.due_merges();
@@ -385,6 +397,7 @@ impl RoundInput for Input<'_> {
 /// The thread: runs until the broker has ended. A strategy that panics or hangs costs one round.
 pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<BalancerMessage>) {
     let mut timeouts = 0;
+    let mut imbalance = ImbalanceCheck::default();
     loop {
         match sync::recv_with_timeout(messages, balancer.sleep_for(core)) {
             Ok(BalancerMessage::Wake) | Err(RecvTimeoutError::Timeout) => {}
@@ -410,7 +423,9 @@ pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<Ba
                 return;
             }
         }
-        let round = catch_unwind(AssertUnwindSafe(|| balancer.run_round(core, &mut timeouts)));
+        let round = catch_unwind(AssertUnwindSafe(|| {
+            balancer.run_round(core, &mut timeouts, &mut imbalance)
+        }));
         match round.unwrap_or_else(|panic| Err(describe_panic(&*panic))) {
             Ok(due) => due.iter().for_each(|command| balancer.begin(core, command)),
             Err(reason) => balancer.fail(core, reason),

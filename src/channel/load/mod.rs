@@ -2,6 +2,7 @@
 
 pub(super) mod balancing;
 pub(super) mod guarded_placement;
+mod imbalance;
 pub(super) mod load_reports;
 pub(super) mod meter;
 mod report_check;

@@ -3,8 +3,9 @@
 //! The log does not hold this, so it goes through the load store, which every engine has. A report
 //! consists of labels only, and is published under a separate name from the broker's load.
 
+use crate::balance::LeaderBalancer;
 use crate::channel::hooks::failed_hooks::FailedHook;
-use crate::ids::{BrokerId, Position, SessionToken};
+use crate::ids::{BrokerId, BundleId, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::{Labels, Profiles};
 use crate::protocol::UnservedBundle;
@@ -17,6 +18,8 @@ const VERSION: &str = "1";
 
 /// The maximum number of bundles in a report.
 pub(super) const LISTED_MAX: usize = 100;
+/// The maximum number of cool-downs in a report.
+const COOL_DOWNS_MAX: usize = 1000;
 /// The maximum length of an error in a report, in characters.
 const ERROR_CHARS_MAX: usize = 500;
 
@@ -42,9 +45,53 @@ pub struct Health {
     pub strategy: Option<String>,
     /// Its [constraints](crate::planner::Constraints) as JSON, if it also has any of its own.
     pub constraints: Option<String>,
+    /// What its balancer remembers, if it leads.
+    pub memory: BalancerMemory,
+}
+
+/// What makes the leader decide differently from a dry run on the last reports.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BalancerMemory {
+    /// The noise of the load, in whole points.
+    pub noise: u32,
+    /// The first 1000 bundles in their cool-down.
+    pub cooling_down: Vec<BundleId>,
+    /// How many more there are.
+    pub unlisted: usize,
+}
+
+impl BalancerMemory {
+    pub(crate) fn of(balancer: &LeaderBalancer) -> Self {
+        let mut bundles = balancer.cooling_down();
+        Self {
+            noise: balancer.shedder().noise().round() as u32,
+            cooling_down: bundles.by_ref().take(COOL_DOWNS_MAX).cloned().collect(),
+            unlisted: bundles.count(),
+        }
+    }
+
+    fn to_label(&self) -> Option<String> {
+        let mut lines = vec![self.noise.to_string(), self.unlisted.to_string()];
+        lines.extend(self.cooling_down.iter().map(ToString::to_string));
+        (*self != Self::default()).then(|| lines.join("\n"))
+    }
+
+    fn from_label(value: &str) -> Option<Self> {
+        let mut lines = value.lines();
+        Some(Self {
+            noise: lines.next()?.parse().ok()?,
+            unlisted: lines.next()?.parse().ok()?,
+            cooling_down: lines.filter_map(|line| line.parse().ok()).collect(),
+        })
+    }
 }
 
 impl Health {
+    /// How the problem of a lasting imbalance begins. Stored; keep stable.
+    pub const IMBALANCE: &str = "the load stays uneven";
+
     /// The reports of the live members, from the profiles of a load store.
     #[must_use]
     pub fn of_members(profiles: &Profiles, members: &Members) -> BTreeMap<BrokerId, Self> {
@@ -85,6 +132,7 @@ impl Health {
             ("drain-refusal", &self.drain_refusal),
             ("strategy", &self.strategy),
             ("constraints", &self.constraints),
+            ("memory", &self.memory.to_label()),
         ] {
             labels.extend(value.clone().map(|value| (key.to_owned(), value)));
         }
@@ -124,6 +172,10 @@ impl Health {
             drain_refusal: labels.get("drain-refusal").cloned(),
             strategy: labels.get("strategy").cloned(),
             constraints: labels.get("constraints").cloned(),
+            memory: labels
+                .get("memory")
+                .and_then(|value| BalancerMemory::from_label(value))
+                .unwrap_or_default(),
             problems: problems.map(|(_, text)| text.clone()).collect(),
             unserved_count: count.parse().ok()?,
             unserved: unserved
@@ -178,6 +230,7 @@ mod tests {
             ),
             ("drain-checked", "41".to_owned()),
             ("drain-refusal", "no other broker may take it".to_owned()),
+            ("memory", format!("3\n0\n{BUNDLE}")),
             ("problem-000", "the health check failed".to_owned()),
             ("strategy", r#"{"strategy":"count"}"#.to_owned()),
             ("constraints", r#"{"topics_max":9}"#.to_owned()),

@@ -1,6 +1,6 @@
 //! Decides when a broker publishes its [`Health`].
 
-use super::health::{Health, LISTED_MAX, report_name};
+use super::health::{BalancerMemory, Health, LISTED_MAX, report_name};
 use super::trace;
 use crate::balance::{LeaderBalancer, LoadStore};
 use crate::channel::runtime::core::Core;
@@ -34,6 +34,7 @@ pub(crate) struct HealthReporter {
     /// Whether the broker was not a destination at the last check.
     is_leaving: bool,
     problems: Vec<String>,
+    memory: Arc<BalancerMemory>,
     /// The settings of its strategy as JSON, if it has a balancer.
     strategy: Option<String>,
     /// The constraints under which it balances, while it leads.
@@ -57,6 +58,7 @@ impl HealthReporter {
             drain_signal_version: None,
             is_leaving: false,
             problems: Vec::new(),
+            memory: Arc::default(),
         }
     }
 
@@ -88,6 +90,11 @@ impl HealthReporter {
         }
         let problems = core.list_problems(&protocol);
         drop(protocol);
+        let memory = Arc::clone(&core.balancer_memory.lock());
+        if memory != self.memory {
+            self.due = Some(now);
+        }
+        self.memory = memory;
         for problem in problems.iter().filter(|new| !self.problems.contains(new)) {
             trace::problem(&core.broker, problem);
         }
@@ -137,6 +144,7 @@ impl HealthReporter {
         if let Some(constraints) = &self.constraints {
             let own = Some(constraints).filter(|own| **own != Constraints::default());
             health.constraints = own.and_then(|own| serde_json::to_string(own).ok());
+            health.memory.clone_from(&self.memory);
             health.strategy.clone_from(&self.strategy);
             self.due.get_or_insert(now.after(STRATEGY_INTERVAL));
         }

@@ -14,6 +14,8 @@ pub(crate) enum Source {
     Strategy,
     /// The strategy could not use the load reports.
     Reports,
+    /// The load stays uneven, and the strategy moves nothing.
+    Imbalance,
     /// The function of `balance_by` failed.
     Meter,
     /// The leader ignores this broker's measurements.

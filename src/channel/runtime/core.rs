@@ -10,6 +10,7 @@ use crate::channel::commands::results::{LookUpResult, lookup_result};
 use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::jobs::runner::Runner;
+use crate::channel::observe::health::BalancerMemory;
 use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
 use crate::channel::routing::owner_waits::OwnerWaits;
@@ -18,6 +19,7 @@ use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Answer, Ask, Event, Holdings, Mine, Protocol, Refused, Request};
 use crate::state::Row;
+use crate::sync::Mutex;
 use crate::sync::ReentrantLock;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -47,6 +49,8 @@ pub(crate) struct Core {
     pub(crate) failed_hooks: FailedHooks,
     pub(crate) cancellations: Cancellations,
     pub(crate) problems: Problems,
+    /// Guards what the last round of balancing knew. Held to copy or replace a pointer.
+    pub(crate) balancer_memory: Mutex<Arc<BalancerMemory>>,
     pub(crate) jobs: Arc<Runner>,
     /// A step has panicked: the broker serves nothing from then on.
     is_poisoned: AtomicBool,
@@ -76,6 +80,7 @@ impl Core {
             failed_hooks: FailedHooks::default(),
             cancellations: Cancellations::default(),
             problems,
+            balancer_memory: Mutex::default(),
             jobs,
             is_poisoned: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),

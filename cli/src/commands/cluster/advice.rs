@@ -3,6 +3,7 @@
 use super::overview::{Broker, InFlight, Overview, Problem, Role};
 use crate::moment::length;
 use crate::text::count;
+use deedbook::channel::Health;
 use deedbook::ids::Namespace;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -96,6 +97,14 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     let faults = overview.hooks.self_reported_faults.iter();
     problems.extend(faults.map(|(broker, fault)| {
         let text = format!("{broker} reports: {}.", fault.trim_end_matches('.'));
+        if fault.starts_with(Health::IMBALANCE) {
+            let advice = format!(
+                "`deedbook cluster {} plan --details` shows why each bundle stays. Split bundles \
+                 that are too big; a cool-down ends by itself.",
+                overview.address
+            );
+            return problem("imbalance", text, advice);
+        }
         let advice = format!("Check the logs of {broker}.");
         problem("broker_problem", text, advice)
     }));

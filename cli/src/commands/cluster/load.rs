@@ -5,16 +5,16 @@ use super::history::ClusterHistory;
 use super::members::guest;
 use crate::Error;
 use crate::engine::is_address;
-use crate::text::warn;
+use crate::text::{count, warn};
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Reported, Schedule};
-use deedbook::channel::Health;
+use deedbook::channel::{BalancerMemory, Health};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{BrokerId, Namespace};
 use deedbook::log::Members;
 use deedbook::planner::{
     BrokerLoad, ClusterLoad, Constraints, Context, Mode, Profiles, Settings, Strategy,
 };
-use deedbook::protocol::signals::apply_undrains;
+use deedbook::protocol::signals::{apply_undrains, is_balancing_off};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -41,6 +41,7 @@ pub(crate) struct LiveCluster {
     pub(crate) settings: Option<Settings>,
     /// The constraints of the leader.
     constraints: Constraints,
+    memory: BalancerMemory,
 }
 
 impl LiveCluster {
@@ -80,6 +81,7 @@ impl LiveCluster {
             profiles,
             settings,
             constraints,
+            memory: health.memory,
         })
     }
 
@@ -136,6 +138,43 @@ impl LiveCluster {
             context,
             strategies,
         })
+    }
+
+    /// The same view with the leader's cool-downs and the noise that it has measured. A plan by
+    /// the reports alone would show moves that the leader does not make.
+    pub(crate) fn leader_view(&self, strategies: Vec<Settings>) -> Result<PlanInput, Error> {
+        let mut input = self.view(strategies)?;
+        input
+            .load
+            .recently_moved
+            .extend(self.memory.cooling_down.iter().cloned());
+        input.context.noise = self.memory.noise.into();
+        Ok(input)
+    }
+
+    /// One sentence for each reason why the leader may still not follow such a plan.
+    pub(crate) fn caveats(&self) -> Vec<String> {
+        let BalancerMemory {
+            noise, unlisted, ..
+        } = self.memory;
+        let mut caveats = Vec::new();
+        if is_balancing_off(self.history.table()) {
+            caveats.push("Balancing is off, so the leader moves nothing.".to_owned());
+        }
+        if noise > 0 {
+            caveats.push(format!(
+                "Reports vary by about {}, so this plan has only moves that gain clearly more. \
+                 The leader plans by their average, and may choose others.",
+                count(noise, "point")
+            ));
+        }
+        if unlisted > 0 {
+            caveats.push(format!(
+                "This plan does not know the cool-down of {}.",
+                count(unlisted, "bundle")
+            ));
+        }
+        caveats
     }
 
     /// Adds the leader's constraints to the user's, which win where both have an entry. A namespace

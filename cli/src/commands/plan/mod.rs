@@ -153,7 +153,7 @@ impl Plan {
             return Ok(Status::Good);
         }
         let (seen, notes, source) = match &live {
-            Some(live) => (live.view(strategies)?, Vec::new(), Source::Cluster),
+            Some(live) => (live.leader_view(strategies)?, Vec::new(), Source::Cluster),
             None => self.load(strategies, printer.err)?,
         };
         let (load, mut context, strategies) = (seen.load, seen.context, seen.strategies);
@@ -173,7 +173,8 @@ impl Plan {
             return Ok(Status::Good);
         };
         let drained = Drained::new(input, first);
-        let gaps = Coverage::new(&load, &constraints, &notes, source).gaps(&drained);
+        let mut gaps = Coverage::new(&load, &constraints, &notes, source).gaps(&drained);
+        gaps.extend(live.iter().flat_map(LiveCluster::caveats));
         let accuracy = results.iter().find_map(|result| accuracy(result, source));
         if self.commands || self.explain.is_some() || self.is_comparison() {
             // These outputs have no verdict that could mention the gaps.

@@ -6,7 +6,7 @@ use super::notes::notes;
 use super::output::{BrokerOutput, Output};
 use super::splits::reasons;
 use crate::text::{Grid, bytes_per_second, count, or_dash, paragraph, points, rate};
-use deedbook::planner::{Move, StopReason, Strategy, Unload};
+use deedbook::planner::{KeepReason, Move, StopReason, Strategy, Unload};
 use std::fmt::{self, Display, Formatter};
 
 impl Display for Output {
@@ -61,9 +61,14 @@ impl Output {
             f,
             "{brokers}, {bundles}, strategy {strategy}, mode {mode}: "
         )?;
+        let mut kept = self.brokers.iter().flat_map(|broker| &broker.kept);
+        let is_cooling_down = kept.any(|kept| kept.reason == KeepReason::RecentlyMoved);
         match self.moves.len() + self.unloads.len() {
             0 if !self.drained.moves.is_empty() => {
                 writeln!(f, "only the bundles of drained brokers move")
+            }
+            0 if is_cooling_down => {
+                writeln!(f, "nothing moves while bundles are in their cool-down")
             }
             0 => writeln!(f, "nothing moves, however long this load lasts"),
             moves => {

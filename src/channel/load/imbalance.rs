@@ -1,0 +1,155 @@
+//! Notices an imbalance that the leader's strategy does not reduce.
+
+use crate::balance::{LeaderBalancer, Round};
+use crate::channel::observe::health::Health;
+use crate::ids::{BrokerId, Epoch};
+use crate::planner::{BrokerVerdict, KeepReason, Plan, StopReason};
+
+/// An imbalance is a problem after this many rounds without a move.
+const ROUNDS_TOLERATED: u32 = 10;
+
+/// A description is renewed if the difference changes by this many points. Every new description
+/// is an event in the broker's log, so it must not follow the noise.
+const CHANGE_POINTS: f64 = 5.0;
+
+/// Follows the plans of one leader.
+#[derive(Debug, Default)]
+pub(super) struct ImbalanceCheck {
+    epoch: Option<Epoch>,
+    /// Consecutive rounds with an imbalance and without a move.
+    rounds: u32,
+    listed: Option<Imbalance>,
+}
+
+#[derive(Debug)]
+struct Imbalance {
+    difference: f64,
+    reason: StopReason,
+    description: String,
+}
+
+/// A broker that takes part in balancing, with its lasting score.
+struct Scored<'a> {
+    broker: &'a BrokerId,
+    verdict: &'a BrokerVerdict,
+    points: f64,
+}
+
+impl ImbalanceCheck {
+    /// Records the round that has just been planned, and returns the problem to list.
+    pub(super) fn problem(&mut self, balancer: &LeaderBalancer) -> Option<String> {
+        let Round { epoch, plan, .. } = balancer.last()?;
+        let found = Imbalance::find(plan, balancer.shedder().spread_tolerated());
+        let is_moving = plan.departures().next().is_some();
+        if found.is_none() || is_moving || self.epoch != Some(*epoch) {
+            *self = Self {
+                epoch: Some(*epoch),
+                ..Self::default()
+            };
+            return None;
+        }
+        self.rounds = self.rounds.saturating_add(1);
+        if let Some(found) = found.filter(|found| !found.is_awaited())
+            && self.rounds >= ROUNDS_TOLERATED
+            && !self
+                .listed
+                .as_ref()
+                .is_some_and(|listed| listed.resembles(&found))
+        {
+            self.listed = Some(found);
+        }
+        Some(self.listed.as_ref()?.description.clone())
+    }
+}
+
+impl Imbalance {
+    /// Without a tolerated spread, there is an imbalance if the hottest broker should shed.
+    fn find(plan: &Plan, spread_tolerated: Option<f64>) -> Option<Self> {
+        let scored = || {
+            plan.brokers
+                .iter()
+                .filter_map(|(broker, verdict)| Scored::new(broker, verdict))
+        };
+        let hot = scored().max_by(|a, b| a.points.total_cmp(&b.points))?;
+        let cold = scored().min_by(|a, b| a.points.total_cmp(&b.points))?;
+        let difference = hot.points - cold.points;
+        let is_uneven = match spread_tolerated {
+            Some(tolerated) => difference > tolerated,
+            None => hot.verdict.triggered.is_some() && difference > CHANGE_POINTS,
+        };
+        let reason = match hot.verdict.stopped.as_ref().filter(|_| is_uneven)? {
+            // The strategy has left this broker out of the comparison.
+            StopReason::BelowThreshold { .. } if hot.verdict.bundles == 1 => StopReason::SoleBundle,
+            // The last reports are even, and the estimate will follow them.
+            StopReason::BelowThreshold { .. } => return None,
+            reason => reason.clone(),
+        };
+        let description = format!(
+            "{}: {} is at {:.0} points and {} at {:.0}, but {} sheds nothing: {reason}{}",
+            Health::IMBALANCE,
+            hot.broker,
+            hot.points,
+            cold.broker,
+            cold.points,
+            hot.broker,
+            describe_immovable(hot.verdict),
+        );
+        Some(Self {
+            difference,
+            reason,
+            description,
+        })
+    }
+
+    /// Whether the strategy is still waiting to see if it lasts.
+    const fn is_awaited(&self) -> bool {
+        matches!(
+            self.reason,
+            StopReason::TooFewHits { .. }
+                | StopReason::NoHistory { .. }
+                | StopReason::NotLasting { .. }
+        )
+    }
+
+    fn resembles(&self, other: &Self) -> bool {
+        self.reason.rule() == other.reason.rule()
+            && (self.difference - other.difference).abs() < CHANGE_POINTS
+    }
+}
+
+impl<'a> Scored<'a> {
+    /// Returns `None` for a broker without a score, or one that is kept empty on purpose.
+    fn new(broker: &'a BrokerId, verdict: &'a BrokerVerdict) -> Option<Self> {
+        use StopReason::{Avoided, Drained, OnHold, Restarted};
+        if matches!(
+            verdict.stopped,
+            Some(Avoided { .. } | Drained | OnHold | Restarted)
+        ) {
+            return None;
+        }
+        let points = verdict.smoothed.unwrap_or(verdict.score.as_ref()?.points);
+        Some(Self {
+            broker,
+            verdict,
+            points,
+        })
+    }
+}
+
+/// Counts the bundles that may not move at all, which a broker's own reason does not mention.
+fn describe_immovable(verdict: &BrokerVerdict) -> String {
+    let rules = [
+        (KeepReason::RecentlyMoved, "in their cool-down"),
+        (KeepReason::Pinned, "pinned"),
+        (KeepReason::ExcludedNamespace, "in excluded namespaces"),
+    ];
+    let parts = rules.into_iter().filter_map(|(rule, name)| {
+        let count = verdict
+            .kept
+            .iter()
+            .filter(|(_, kept)| *kept == rule)
+            .count();
+        (count > 0).then(|| format!("; bundles {name}: {count} of {}", verdict.bundles))
+    });
+    parts.collect()
+}
