@@ -4,16 +4,21 @@
 //! So the new log continues at the time in microseconds, as the PostgreSQL engine does after a
 //! failover. No cluster sustains a million records a second, so that is above all of them.
 
-use crate::Error;
 use crate::folder::log_files;
+use crate::{Error, interrupt};
 use clap::Args;
 use deedbook::ids::Position;
+use deedbook::log::file::SEGMENT_BYTES_MAX;
 use jiff::Timestamp;
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 /// By how many microseconds the clock that a log last used may be ahead of this machine's.
 const CLOCK_SKEW_MAX: u64 = 60_000_000;
+
+/// How many positions a log is assumed to issue while it is ahead of the clock by that skew.
+const ISSUED_AHEAD_MAX: u64 = 1_000_000;
 
 /// The largest value of `--above`. PostgreSQL and etcd count in signed 64-bit integers, and the log
 /// needs room to continue.
@@ -31,19 +36,48 @@ pub(super) struct Continuation {
 impl Continuation {
     /// The first position of a log that is made from one that would continue at `end`.
     pub(super) fn first_position(&self, end: Position) -> Result<Position, Error> {
-        let now = position_at(Timestamp::now());
-        if self.above.is_none() && end.get() > now.get() + CLOCK_SKEW_MAX {
-            return Err(Error::AheadOfClock { end });
+        if let Some(above) = self.above {
+            return Ok(end.max(now()).max(Position::new(above).next()));
         }
-        let above = Position::new(self.above.unwrap_or(0));
-        Ok(end.max(now).max(above.next()))
+        if end > now() {
+            wait_for_clock(end)?;
+        }
+        Ok(end.max(now()))
     }
 }
 
+/// Waits until the clock has passed what a log may have issued after `end`. Skipping ahead instead
+/// would give two restores of one backup the same positions.
+#[expect(clippy::disallowed_methods, reason = "it waits for the real clock")]
+fn wait_for_clock(end: Position) -> Result<(), Error> {
+    while now().get() < end.get().saturating_add(ISSUED_AHEAD_MAX) {
+        if end.get() > now().get() + CLOCK_SKEW_MAX {
+            return Err(Error::AheadOfClock { end });
+        }
+        if interrupt::flag().is_set() {
+            return Err(Error::Interrupted);
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    Ok(())
+}
+
 /// A position above all that the log in a directory can have issued, even if its last files are
-/// truncated or gone: the time of the last change. Unlike the current time, it is the same for the
+/// truncated or gone. `reached` is the highest position that the remaining ones show.
+pub(super) fn above_lost_records(dir: &Path, reached: Position) -> Result<Position, Error> {
+    if reached > now() {
+        // The clock was set back, or `--above` was used, so the time is no bound. A segment has
+        // fewer records than bytes.
+        return Ok(Position::new(
+            reached.get().saturating_add(SEGMENT_BYTES_MAX),
+        ));
+    }
+    last_change(dir)
+}
+
+/// The time of the last change in a directory. Unlike the current time, it is the same for the
 /// preview of a repair and for the repair itself.
-pub(super) fn after_last_change(dir: &Path) -> Result<Position, Error> {
+fn last_change(dir: &Path) -> Result<Position, Error> {
     let files = log_files(dir)?.into_iter().map(|name| dir.join(name));
     let mut latest = Position::ZERO;
     for path in files.chain([dir.to_owned()]) {
@@ -53,7 +87,11 @@ pub(super) fn after_last_change(dir: &Path) -> Result<Position, Error> {
         latest = latest.max(position_at(modified));
     }
     // A file with a wrong date must not put the log ahead of the clock.
-    Ok(latest.min(position_at(Timestamp::now())))
+    Ok(latest.min(now()))
+}
+
+fn now() -> Position {
+    position_at(Timestamp::now())
 }
 
 fn position_at(time: Timestamp) -> Position {

@@ -1,7 +1,7 @@
 //! `deedbook log repair`: saves what can be read of a damaged log.
 
 use super::Folder;
-use super::continuation::after_last_change;
+use super::continuation::above_lost_records;
 use super::verify::verify;
 use crate::folder::{LogDirectory, Staging, log_files};
 use crate::printer::Printer;
@@ -90,7 +90,8 @@ impl Repair {
         let is_end_intact = last.is_some_and(|last| last.flaw.is_none());
         if !is_end_intact || saved.goes_on_at != end.get() {
             // The files that remain cannot show how many positions the lost ones had.
-            let beyond = after_last_change(storage.path())?;
+            let reached = end.max(salvaged.table.next());
+            let beyond = above_lost_records(storage.path(), reached)?;
             saved.goes_on_at = saved.goes_on_at.max(beyond.get());
         }
         if self.apply {

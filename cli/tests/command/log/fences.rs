@@ -92,3 +92,45 @@ fn log_that_is_ahead_of_the_clock_needs_an_explicit_position() {
         assert_eq!(end, 8_000_000_000_005_001_u64);
     }
 }
+
+/// The log was last restored on a machine whose clock is a little ahead of this one's.
+#[test]
+fn fences_increase_if_the_backup_is_slightly_ahead_of_the_clock() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = |name: &str| folder.path().join(name).display().to_string();
+    let [first, live, backup] = ["first", "live", "backup"].map(place);
+    serve(&first);
+    let ahead = jiff::Timestamp::now() + Duration::from_secs(2);
+    let ahead = ahead.as_microsecond().to_string();
+    json(&["log", "copy", &first, &live, "--above", &ahead], 0);
+    json(&["log", "backup", &live, &backup], 0);
+
+    let mut highest = serve(&live);
+    for restored in ["once", "twice"].map(place) {
+        json(&["log", "restore", &backup, &restored], 0);
+        let fence = serve(&restored);
+        assert!(fence > highest, "fence {fence} follows {highest}");
+        highest = fence;
+    }
+}
+
+/// As after the machine's clock was set back.
+#[test]
+fn fences_increase_across_the_repair_of_a_log_that_is_ahead_of_the_clock() {
+    let folder = tempfile::tempdir().unwrap();
+    let place = |name: &str| folder.path().join(name).display().to_string();
+    let [first, live] = ["first", "live"].map(place);
+    let mut highest = serve(&first);
+    json(
+        &["log", "copy", &first, &live, "--above", "8000000000000000"],
+        0,
+    );
+    // More records than the truncated segment will have bytes.
+    for _ in 0..20 {
+        highest = serve(&live);
+    }
+    lose_last_segment(&live);
+    json(&["log", "repair", &live, "--apply"], 0);
+    let fence = serve(&live);
+    assert!(fence > highest, "fence {fence} follows {highest}");
+}
