@@ -52,7 +52,7 @@ fn create_directory(source: &Path, target: &Path) -> Result<Arc<LogDirectory>, E
     if let Some(parent) = part.parent().filter(|parent| !parent.exists()) {
         FsStorage::create(parent)?;
     }
-    LogDirectory::existing(source)?.create_similar(target)
+    LogDirectory::existing(source)?.create_similar_atomically(target)
 }
 
 fn write_locked<T>(

@@ -30,19 +30,39 @@ impl Ownership {
     pub(super) fn create_file(&self, path: &Path) -> io::Result<File> {
         let file = File::create_new(path)?;
         #[cfg(unix)]
-        {
-            use std::os::unix::fs::MetadataExt;
-            match &self.segment {
-                // The log may be restored from a read-only backup.
-                Some(segment) => imitate(&file, segment, (segment.mode() & 0o666) | 0o600),
-                // A volume may belong to root and admit the service by its group.
-                None => {
-                    let mode = (file.metadata()?.mode() & 0o666) | (self.directory.mode() & 0o060);
-                    imitate(&file, &self.directory, mode);
-                }
+        self.apply_to_file(&file)?;
+        Ok(file)
+    }
+
+    /// Completes the creation of an empty file that still belongs to root, because a command was
+    /// killed in `create_file`.
+    #[cfg(unix)]
+    pub(super) fn adopt_empty_file(&self, path: &Path) -> io::Result<()> {
+        use rustix::fs::{Mode, OFlags, open};
+        use std::os::unix::fs::MetadataExt;
+        // A link of either kind must not give away a file outside the directory.
+        let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = File::from(open(path, flags, Mode::empty())?);
+        let found = file.metadata()?;
+        if found.is_file() && found.nlink() == 1 && found.len() == 0 && found.uid() == 0 {
+            self.apply_to_file(&file)?;
+        }
+        Ok(())
+    }
+
+    #[cfg(unix)]
+    fn apply_to_file(&self, file: &File) -> io::Result<()> {
+        use std::os::unix::fs::MetadataExt;
+        match &self.segment {
+            // The log may be restored from a read-only backup.
+            Some(segment) => imitate(file, segment, (segment.mode() & 0o666) | 0o600),
+            // A volume may belong to root and admit the service by its group.
+            None => {
+                let mode = (file.metadata()?.mode() & 0o666) | (self.directory.mode() & 0o060);
+                imitate(file, &self.directory, mode);
             }
         }
-        Ok(file)
+        Ok(())
     }
 
     /// Creates a directory that must not exist yet.

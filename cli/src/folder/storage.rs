@@ -1,7 +1,7 @@
 //! A log's directory, as commands write it.
 
 use super::ownership::Ownership;
-use super::{LOCK, remove_tree, with_added_extension};
+use super::{LOCK, remove_tree, staging, with_added_extension};
 use crate::Error;
 use deedbook::storage::{self, Access, File, FsStorage, Lock, Storage};
 use std::path::{Path, PathBuf};
@@ -37,6 +37,22 @@ impl LogDirectory {
         let created = ownership.create_directory(path);
         created.map_err(Error::writing(path))?;
         // This makes its name durable.
+        let storage = FsStorage::create(path)?;
+        Ok(Arc::new(Self { storage, ownership }))
+    }
+
+    /// Like [`create_similar`](Self::create_similar), but the directory gets its name only when it
+    /// has its owner. After a crash, the next run would otherwise keep the wrong one.
+    pub(super) fn create_similar_atomically(&self, path: &Path) -> Result<Arc<Self>, Error> {
+        let ownership = self.ownership.clone();
+        let unnamed = with_added_extension(path, staging::NAME);
+        // What a crash leaves is empty.
+        let _ = fs::remove_dir(&unnamed);
+        let created = ownership.create_directory(&unnamed);
+        if let Err(error) = created.and_then(|()| fs::rename(&unnamed, path)) {
+            let _ = fs::remove_dir(&unnamed);
+            return Err(Error::writing(path)(error));
+        }
         let storage = FsStorage::create(path)?;
         Ok(Arc::new(Self { storage, ownership }))
     }
@@ -132,7 +148,10 @@ impl Storage for LogDirectory {
 
     fn lock(&self) -> Result<Box<dyn Lock>, storage::Error> {
         // The file usually exists. Locking reports any other failure.
-        let _ = self.ownership.create_file(&self.path().join(LOCK));
+        let path = self.path().join(LOCK);
+        let _ = self.ownership.create_file(&path);
+        #[cfg(unix)]
+        let _ = self.ownership.adopt_empty_file(&path);
         self.storage.lock()
     }
 }

@@ -147,3 +147,44 @@ fn interrupted_repair_can_be_repeated() {
         assert!(end >= repaired["saved"]["goes_on_at"].as_u64(), "{moved:?}");
     }
 }
+
+/// Builds what root leaves if it is killed after it creates a file and before it gives it away.
+#[test]
+fn repeated_restore_leaves_nothing_to_root() {
+    let fixture = Fixture::trimmed();
+    let [source, volume, new] = ["log", "volume", "new"].map(|name| fixture.place(name));
+    give_to_service(&source, 0o750);
+
+    fs::create_dir(&volume).unwrap();
+    give_to_service(&volume, 0o750);
+    let lock = format!("{volume}/LOCK");
+    fs::write(&lock, "").unwrap();
+    json(&["log", "restore", &source, &volume], 0);
+    assert_eq!(owner(&lock), owner(&volume));
+
+    let unnamed = format!("{new}.deedbook-staging");
+    fs::create_dir(&unnamed).unwrap();
+    json(&["log", "restore", &source, &new], 0);
+    assert_eq!(owner(&new), owner(&source));
+    assert!(!Path::new(&unnamed).exists());
+}
+
+#[test]
+fn file_that_is_linked_as_the_lock_keeps_its_owner() {
+    let fixture = Fixture::trimmed();
+    let other = fixture.place("other");
+    fs::write(&other, "").unwrap();
+    let before = owner(&other);
+    for kind in ["symbolic", "hard"] {
+        let volume = fixture.place(kind);
+        fs::create_dir(&volume).unwrap();
+        give_to_service(&volume, 0o750);
+        let lock = format!("{volume}/LOCK");
+        match kind {
+            "hard" => fs::hard_link(&other, lock).unwrap(),
+            _ => std::os::unix::fs::symlink(&other, lock).unwrap(),
+        }
+        json(&["log", "restore", &fixture.dir(), &volume], 0);
+        assert_eq!(owner(&other), before, "{kind}");
+    }
+}
