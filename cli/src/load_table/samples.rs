@@ -80,8 +80,8 @@ impl<'a> Collector<'a> {
         let load = record.cell(columns.load);
 
         // Comments, and the fence of a Markdown block. A shard's name may start like those.
-        let is_comment =
-            (width == 1 || columns.time == 0) && record.cell(0).starts_with(['#', '`']);
+        let may_be_comment = width == 1 || (columns.time == 0 && !is_spreadsheet_error(&time));
+        let is_comment = may_be_comment && record.cell(0).starts_with(['#', '`']);
         // Concatenated exports repeat their header.
         let is_header = columns.heading(columns.load) == Some(&load);
         if line < columns.first_line || width == 0 || is_comment || is_header {
@@ -219,4 +219,13 @@ impl Series {
         }
         Ok(Self { name, samples })
     }
+}
+
+/// Whether a spreadsheet wrote this in place of a value: `#N/A`, `#VALUE!`, `#NAME?` or `#####`.
+fn is_spreadsheet_error(cell: &str) -> bool {
+    cell.strip_prefix('#').is_some_and(|rest| {
+        let is_named = rest.starts_with(char::is_uppercase) && rest.ends_with(['!', '?']);
+        let is_overflow = rest.len() > 1 && rest.bytes().all(|byte| byte == b'#');
+        rest == "N/A" || is_named || is_overflow
+    })
 }

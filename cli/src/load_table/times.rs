@@ -128,11 +128,17 @@ impl Times {
         if let Some(line) = self.first_line
             && self.kind == Some(Kind::Number)
             && self.unit.is_none()
-            && self.readings.iter().all(is_day_number)
         {
-            let reason = "the times may be seconds, or a spreadsheet's day numbers; format them as \
-                          dates, or name the column \"time (seconds)\" or \"time (days)\"";
-            return Err(at_line(line, reason));
+            if self.readings.iter().all(is_day_number) {
+                let reason = "the times may be seconds, or a spreadsheet's day numbers; format them \
+                              as dates, or name the column \"time (seconds)\" or \"time (days)\"";
+                return Err(at_line(line, reason));
+            }
+            if self.indexes.keys().all(|text| is_compact_date(text)) {
+                let reason = "the times may be seconds, or dates without separators; write them as \
+                              2026-01-31 14:00, or name the column \"time (seconds)\"";
+                return Err(at_line(line, reason));
+            }
         }
         Ok(self.offsets(notation))
     }
@@ -143,6 +149,15 @@ impl Times {
         let offsets = seconds.map(|time| ((time - first) * 1000.0).round() as u64);
         offsets.collect()
     }
+}
+
+/// Whether a number looks like `20260131`, or with the hour like `2026013114`.
+fn is_compact_date(text: &str) -> bool {
+    let Some((day, hour)) = text.split_at_checked(8) else {
+        return false;
+    };
+    let is_hour = hour.len() == 2 && hour.parse::<u8>().is_ok_and(|hour| hour < 24);
+    day.starts_with("20") && day.parse::<Date>().is_ok() && (hour.is_empty() || is_hour)
 }
 
 /// Reads a date, with or without a time of day, as seconds since 1970.

@@ -183,6 +183,37 @@ fn ambiguous_or_invalid_table_is_refused_with_line_and_cause() {
     }
 }
 
+#[test]
+fn dates_without_separators_are_not_taken_for_seconds() {
+    let files = Files::new();
+    for [first, second] in [["20260131", "20260201"], ["2026013023", "2026013100"]] {
+        let text = with_times(first, second);
+        let said = refused(&["simulate", &files.write("load.csv", &text)]);
+        assert!(
+            said.contains("line 2: the times may be seconds, or dates"),
+            "{said}"
+        );
+
+        let stated = text.replace("time", "time (seconds)");
+        assert_eq!(spreads(&files.write("load.csv", stated)).len(), 2);
+    }
+}
+
+#[test]
+fn spreadsheet_error_in_place_of_a_time_is_not_taken_for_a_comment() {
+    let files = Files::new();
+    for error in ["#VALUE!", "#NAME?", "#N/A", "########"] {
+        let text = CLEAN.replace("60,b", &format!("{error},b"));
+        let said = refused(&["simulate", &files.write("load.csv", text)]);
+        assert!(
+            said.contains(&format!("line 5: \"{error}\" is not a time")),
+            "{said}"
+        );
+    }
+    let commented = format!("{CLEAN}########\n#120,a,7\n# careful!,a,7\n");
+    assert_eq!(spreads(&files.write("load.csv", commented)), CLEAN_SPREADS);
+}
+
 /// The total is 100 at all times, so loads are points.
 #[test]
 fn round_has_the_average_of_its_samples() {
