@@ -1,9 +1,10 @@
 //! The URL of a cluster, for commands and configuration files.
 
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, redacted_address};
 use crate::options::Options;
 use crate::{Error, EtcdCluster};
 use deedbook::pending::Pending;
+use std::fmt;
 use std::str::FromStr;
 use tokio::runtime::Handle;
 
@@ -23,7 +24,7 @@ use tokio::runtime::Handle;
 /// assert_eq!(address.prefix(), Some("brokers/"));
 /// # Ok::<(), deedbook_etcd::NotAnAddress>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 pub struct Address {
     endpoints: Vec<String>,
     prefix: Option<String>,
@@ -81,6 +82,19 @@ impl Address {
             Some(prefix) => options.prefix(prefix),
             None => options,
         }
+    }
+}
+
+impl fmt::Debug for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(redacted) = self.prefix().and_then(redacted_address) {
+            return f.debug_tuple("Address").field(&redacted).finish();
+        }
+        f.debug_struct("Address")
+            .field("endpoints", &self.endpoints)
+            .field("prefix", &self.prefix)
+            .field("credentials", &self.credentials)
+            .finish()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The connection to etcd: which server gets a request, how long it may take, and which threads do
 //! the work.
 
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, redacted_address};
 use crate::fault::Fault;
 use crate::options::Options;
 use crate::server::{Login, Server};
@@ -124,7 +124,8 @@ impl Connection {
         }
         let servers: Vec<_> = endpoints.into_iter().map(Server::new).collect();
         let hosts: Vec<_> = servers.iter().map(Server::host).collect();
-        let address = format!("etcd://{}/{}", hosts.join(","), options.prefix);
+        let address = redacted_address(&options.prefix)
+            .unwrap_or_else(|| format!("etcd://{}/{}", hosts.join(","), options.prefix));
         Self {
             servers,
             current: AtomicUsize::new(0),

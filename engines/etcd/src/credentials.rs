@@ -41,3 +41,10 @@ impl fmt::Debug for Credentials {
             .finish_non_exhaustive()
     }
 }
+
+/// The address for messages, if a part of it must be hidden. `app:12/word@db/` is a valid host,
+/// port and prefix, but may be a login whose password has an unescaped `/`.
+pub(crate) fn redacted_address(prefix: &str) -> Option<String> {
+    let (_, rest) = prefix.rsplit_once('@')?;
+    Some(format!("etcd://***@{rest}"))
+}

@@ -369,6 +369,30 @@ fn password_with_an_unescaped_separator_is_not_taken_for_a_host_or_prefix() {
     assert_eq!(address.prefix(), Some("team@eu/"));
 }
 
+/// `app:12/word@db/` is a valid host, port and prefix, but may be meant as a login.
+#[test]
+fn prefix_that_may_end_a_password_is_used_and_never_printed() {
+    let etcd = Etcd::one();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let running = etcd.endpoints()[0].replace("http://", "");
+    let impatient = Options::default().timeout(std::time::Duration::from_millis(100));
+    for (host, options) in [
+        (silent.local_addr().unwrap().to_string(), impatient),
+        (running.clone(), patient()),
+    ] {
+        let address: Address = format!("etcd://{host}/hunter@db/").parse().unwrap();
+        assert_eq!(address.prefix(), Some("hunter@db/"));
+        let connected = address.connect(options);
+        assert_eq!(connected.is_ok(), host == running);
+        // A server that answers proves that the text was a host and a prefix.
+        let printed = format!("{address:?} {:?}", connected.err());
+        assert!(
+            !printed.contains("hunter") && !printed.contains(&host),
+            "{printed}"
+        );
+    }
+}
+
 /// Name a server of version 3.6 in `ETCD_SERVER` to see the refusal.
 #[test]
 fn compact_etcd_works_for_a_user_without_root_or_fails_once() {
