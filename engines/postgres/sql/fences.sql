@@ -44,10 +44,10 @@ begin
 end $$;
 
 -- Lets a role that only claims deal with a failover or restore, without access to the log. It does
--- nothing unless the server was interrupted.
+-- nothing unless the server was interrupted: `resume` would let any caller hold the log's lock.
 create or replace function deedbook.resume_for_claim() returns void
 language sql security definer set search_path = pg_catalog, pg_temp as $$
-    select deedbook.resume(0);
+    select deedbook.resume(0) where not exists (select from deedbook.continuous_since());
 $$;
 
 -- Makes `fence` the owner of a key range. Commit it before reading the range. It waits for the

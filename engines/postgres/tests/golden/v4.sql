@@ -551,7 +551,7 @@ CREATE FUNCTION deedbook.resume_for_claim() RETURNS void
     LANGUAGE sql SECURITY DEFINER
     SET search_path TO 'pg_catalog', 'pg_temp'
     AS $$
-    select "deedbook".resume(0);
+    select "deedbook".resume(0) where not exists (select from "deedbook".continuous_since());
 $$;
 CREATE FUNCTION deedbook.settle(namespace text, first_key bigint, last_key bigint, fence bigint, patience interval DEFAULT '00:00:01'::interval) RETURNS void
     LANGUAGE plpgsql

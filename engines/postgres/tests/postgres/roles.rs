@@ -137,3 +137,14 @@ fn upgrade_keeps_the_access_of_roles_that_only_fence() {
         );
     }
 }
+
+/// `resume_for_claim` runs as the owner, and by default every user of the schema may call it.
+#[test]
+fn role_without_access_to_the_log_cannot_lock_it() {
+    let server = Postgres::start();
+    server.connect(options());
+    server.admin("create role visitor; grant usage on schema deedbook to visitor");
+    let _open = server.hold("set role visitor; select deedbook.resume_for_claim()");
+    let unlocked = "select count(*) from (select from deedbook.head for update skip locked) head";
+    assert_eq!(server.admin(unlocked), "1");
+}
