@@ -88,3 +88,42 @@ fn brokers_that_claim_namespaces_in_opposite_orders_do_not_deadlock() {
     }
     assert!(!server.log().contains("deadlock"));
 }
+
+#[test]
+fn dropped_claims_do_not_affect_the_others_in_their_batch_or_queue() {
+    let server = Postgres::start();
+    let runtime = Builder::new_multi_thread().enable_all().build().unwrap();
+    let url = server.url();
+    let store = runtime
+        .block_on(FencedStore::connect(&url, options()))
+        .unwrap();
+    let stop = server.hold("lock deedbook.fences");
+    let start = |bundle: BundleId| {
+        let store = store.clone();
+        runtime.spawn(async move { store.claim(&bundle, Fence::new(5)).await })
+    };
+    let claims = Vec::from_iter(bundles("a/b", 400).into_iter().map(start));
+    until("two batches wait", || {
+        server.connections("wait_event_type = 'Lock'") >= 2
+    });
+
+    let mut kept = Vec::new();
+    for (index, claim) in claims.into_iter().enumerate() {
+        if index % 2 == 0 {
+            claim.abort();
+            assert!(runtime.block_on(claim).unwrap_err().is_cancelled());
+        } else {
+            kept.push(claim);
+        }
+    }
+    drop(stop);
+    for claim in kept {
+        assert_eq!(runtime.block_on(claim).unwrap(), Ok(()));
+    }
+    // Two batches cannot hold all of them, and a dropped claim that was still queued is not sent.
+    let claimed = server.admin("select count(*) from deedbook.fences");
+    assert!(
+        (200..400).contains(&claimed.parse::<u32>().unwrap()),
+        "{claimed}"
+    );
+}
