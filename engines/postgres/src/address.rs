@@ -107,11 +107,12 @@ impl Address {
         let password = parameters
             .bytes("password")
             .filter(|bytes| !bytes.is_empty());
+        let tls = Tls::new(&parameters, environment)?;
         Ok(Self {
-            hosts: hosts(&parameters)?,
+            hosts: hosts(&parameters, &tls)?,
             password: password.map(<[u8]>::to_vec),
             passfile: passfile.or_else(|| in_home(environment, ".pgpass")),
-            tls: Tls::new(&parameters, environment)?,
+            tls,
             target,
             schema: quote(parameters.bytes("schema").unwrap_or(b"deedbook"))?,
             redacted,
@@ -119,7 +120,7 @@ impl Address {
     }
 }
 
-fn hosts(parameters: &Parameters) -> Result<Vec<Config>, Error> {
+fn hosts(parameters: &Parameters, tls: &Tls) -> Result<Vec<Config>, Error> {
     let common = common(parameters)?;
     let lists = ["host", "hostaddr", "port"].map(|name| parameters.get(name).unwrap_or_default());
     let [names, ips, ports] = lists.each_ref().map(|list| Vec::from_iter(list.split(',')));
@@ -145,7 +146,18 @@ fn hosts(parameters: &Parameters) -> Result<Vec<Config>, Error> {
             port.parse()
         };
         config.port(port.map_err(|_| Error::invalid("port"))?);
+        // libpq compares the dot too. It is removed before our verifier sees the name.
+        if name.ends_with('.') && !name.starts_with('/') && tls.checks_name() {
+            return Err(Error::address(
+                "sslmode=verify-full needs a host name without a dot at its end",
+            ));
+        }
         if !ip.is_empty() {
+            if name.is_empty() && tls.checks_name() {
+                return Err(Error::address(
+                    "sslmode=verify-full needs a host beside hostaddr; it may be the IP address",
+                ));
+            }
             config.hostaddr(
                 ip.parse::<IpAddr>()
                     .map_err(|_| Error::invalid("hostaddr"))?,

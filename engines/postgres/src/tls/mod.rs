@@ -103,12 +103,17 @@ impl Tls {
         }
     }
 
+    /// Whether the server's certificate must name the host.
+    pub(crate) fn checks_name(&self) -> bool {
+        self.level == Level::VerifyFull
+    }
+
     /// Reads the certificate files.
     pub(crate) fn connector(&self) -> Result<MakeRustlsConnect, Error> {
         let provider = provider();
         let verifier = Verifier {
             trust: self.trust()?,
-            checks_name: self.level == Level::VerifyFull,
+            checks_name: self.checks_name(),
             algorithms: provider.signature_verification_algorithms,
         };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

@@ -173,7 +173,9 @@ impl Comparison {
         };
         println!("| {what} | {columns} |");
         let ours = format!("{ours:?}");
-        let has_other_cause = ours.starts_with("Err") && !ours.contains("invalid peer certificate");
+        let causes = ["invalid peer certificate", "verify-full needs a host"];
+        let has_other_cause =
+            ours.starts_with("Err") && !causes.iter().any(|cause| ours.contains(cause));
         if verdict != expected || has_other_cause {
             let psql = String::from_utf8_lossy(&psql.stderr);
             self.surprises
@@ -334,11 +336,18 @@ fn names_are_judged_as_by_psql() {
         "&host=a.db.shop.test",
         BothRefuse,
     );
-    // A documented difference in reading the address: this is the same host.
     both.connect(
         "host with a trailing dot",
         "&host=db.shop.test.",
-        Verdict::OnlyWeAccept,
+        BothRefuse,
+    );
+    both.present(&[AUTHORITY, leaf(&["subjectAltName=IP:127.0.0.1"])]);
+    both.connect("IP address as host", "&host=127.0.0.1", BothAccept);
+    both.connect("hostaddr without host", "&host=", BothRefuse);
+    both.connect(
+        "hostaddr without host, verify-ca",
+        "&host=&sslmode=verify-ca",
+        BothAccept,
     );
     let other = leaf(&["subjectAltName=DNS:other.test"]);
     both.refuse("common name beside another DNS name", &[AUTHORITY, other]);
