@@ -100,6 +100,13 @@ impl Clock for BootClock {
     }
 }
 
+/// The CPU time that all threads of this process have used.
+#[cfg(target_os = "linux")]
+pub(crate) fn process_cpu_time() -> Duration {
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    Duration::try_from(time).unwrap_or_default()
+}
+
 /// A clock that is advanced manually. Clones share the same time.
 ///
 /// # Examples

@@ -5,7 +5,7 @@ use super::handle::Channel;
 use super::hooks::async_handler::{AsyncHandler, HookError, Spawn};
 use super::hooks::handler::{Ignore, OwnershipHandler};
 use super::hooks::tasks::Tasks;
-use super::load::meter::measure_each;
+use super::load::gauge::measure_each;
 use super::routing::open_bundles::{OpenBundles, Ownerships, TrackingHandler};
 use super::routing::router::Router;
 use super::routing::served::Served;
@@ -273,8 +273,50 @@ impl<T> Builder<T> {
         self
     }
 
+    /// Balances the cluster by CPU usage and traffic, which each broker measures itself. Call this
+    /// on every broker, and [`Served::record_traffic`] for each message.
+    ///
+    /// The broker reports 5 s after it is ready, and then twice in each round (every 30 s). Its
+    /// score is the CPU usage of the process as a share of the cgroup's quota, or of the available
+    /// cores if there is no quota. Outside Linux, and where brokers share a process, the message
+    /// rate is the score instead, as the [metric](crate::planner::Metric) `load`.
+    ///
+    /// Unless [`balance`](Self::balance) names another strategy, it is
+    /// [`Avg`](crate::Strategy::Avg) with no minimum traffic for a move.
+    ///
+    /// What you [report](Channel::report) yourself is published with each later measurement, and
+    /// overrides the measured values. A broker that uses little of its CPU never looks hot, so
+    /// report its real capacity as a [limit](crate::planner::LoadReport::limit):
+    ///
+    /// - `limit("cpu", cores)` replaces the quota, for a small process on a large machine.
+    /// - `limit("load", messages_per_second)` scores by the message rate, for a service that mostly
+    ///   waits for storage. Set it on all brokers or on none.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster, Route, Topic};
+    /// use std::time::Duration;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
+    ///     .balance_by_traffic()
+    ///     .start()?;
+    ///
+    /// async fn publish(broker: &Channel, topic: &Topic, body: &[u8]) {
+    ///     if let Route::Here(bundle) = broker.route_within(topic, Duration::from_secs(2)).await {
+    ///         bundle.record_traffic(1, body.len());
+    ///     }
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub const fn balance_by_traffic(mut self) -> Self {
+        self.settings.measures_traffic = true;
+        self
+    }
+
     /// Splits this broker's own bundles when they stay oversized. Each [report](Channel::report)
-    /// starts a round. If reports include the load of individual topics, it can cut between them,
+    /// starts a round; with [`balance_by_traffic`](Self::balance_by_traffic), every second
+    /// measurement does. If reports include the load of individual topics, it can cut between them,
     /// which a [splitting leader](LeaderBalancer::splitting) cannot. Default: off.
     ///
     /// # Examples

@@ -45,11 +45,12 @@
 // | `Core::balancer_memory` | noise and cool-downs, for `plan` | to replace or copy a pointer | |
 // | `Problems::by_source` | the problems of balancing and measuring | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |
+// | `TrafficCounters::added` | the counters of newly opened bundles | to add one or take all | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
 // | `Runner::owned` | the partitions of jobs that this broker owns | to start tasks, or record the end of one | `Opened::waiters` |
 // | `OpenBundle::kept` | the references to the embedder's value | to take it out | |
 // | `Opened::waiters` | waiters for the loss of an ownership | to add or take one | |
-// | `Run::on_failure` | a hook's cleanup callback | to put or take it | |
+// | `Run::on_end` | the callback for a hook's end | to put or take it | |
 // | `LoadReports::reader` | the sender to the thread that reads load reports | to wake or start it | |
 // | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `published`, `protocol` to read |
 // | `BalancerHandle::recent` | recently moved bundles | to record or copy them | |

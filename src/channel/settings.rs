@@ -1,6 +1,6 @@
 //! Checks the settings of a broker, and starts it.
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, LogUse};
 use super::handle::Parts;
 use super::hooks::dispatch::Dispatch;
 use super::hooks::handler::OwnershipHandler;
@@ -8,10 +8,12 @@ use super::hooks::releases::Releases;
 use super::jobs::job::{Claim, Job};
 use super::jobs::runner::Runner;
 use super::load::balancing::{self, BalancerHandle};
+use super::load::gauge::Measure;
 use super::load::load_reports::{self, LoadReports, PlacementKind};
-use super::load::meter::{Measure, Meter};
-use super::load::reporter::Reporter;
+use super::load::meter::Meter;
+use super::load::reporter::{LoadSource, Reporter};
 use super::load::splitting::LocalSplitter;
+use super::load::traffic;
 use super::observe::health_reporter::HealthReporter;
 use super::observe::problems::Problems;
 use super::observe::trace;
@@ -72,6 +74,7 @@ pub(super) struct Settings {
     pub(super) measure: Option<Measure>,
     /// Whether the handler was replaced after `balance_by`, which would then measure nothing.
     pub(super) measures_old_handler: bool,
+    pub(super) measures_traffic: bool,
     pub(super) splitter: Option<Splitter>,
     pub(super) startup: Startup,
     pub(super) health_check: Option<Check>,
@@ -92,6 +95,7 @@ impl Settings {
             balancer: None,
             measure: None,
             measures_old_handler: false,
+            measures_traffic: false,
             splitter: None,
             startup: Startup::default(),
             health_check: None,
@@ -114,7 +118,8 @@ impl Settings {
         let hooks = Arc::new(self.hooks(handler, open));
         let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), cluster.clock));
         let (log, loads) = (cluster.log, cluster.loads);
-        let (reporter, meter) = self.start_reporting(&core, Arc::clone(&loads), kind)?;
+        let (reporter, meter) =
+            self.start_reporting(&core, Arc::clone(&loads), kind, &*hooks, cluster.log_use)?;
         let config = &self.config;
         let health = HealthReporter::new(Arc::clone(&loads), &core.broker, self.balancer.as_ref());
         let (sender, messages) = mpsc::channel();
@@ -162,23 +167,33 @@ impl Settings {
         Ok((parts, thread))
     }
 
-    /// Creates the load reporter, and starts the thread that measures for `balance_by`.
+    /// Creates the load reporter, and starts the measuring thread if the broker needs one.
     fn start_reporting(
         &mut self,
         core: &Arc<Core>,
         loads: Arc<dyn LoadStore>,
         placement: PlacementKind,
+        open: &dyn Ownerships,
+        log_use: LogUse,
     ) -> Result<(Arc<Reporter>, Option<Meter>), StartError> {
         let schedule = self.balancer.as_ref().map(LeaderBalancer::schedule);
         let schedule = schedule.map_or_else(Schedule::default, Schedule::clone);
         let reports = LoadReports::new(loads, placement, schedule.report_ttl);
-        let mut reporter = Reporter::new(reports, self.splitter.take().map(LocalSplitter::new));
-        let Some(measure) = self.measure.take() else {
-            return Ok((Arc::new(reporter), None));
+        let splitter = self.splitter.take().map(LocalSplitter::new);
+        let source = match self.measure {
+            Some(_) => LoadSource::Gauge,
+            None if self.measures_traffic => LoadSource::Traffic,
+            None => LoadSource::Application,
         };
-        reporter.expect_measurements();
-        let (reporter, broker) = (Arc::new(reporter), self.broker.clone());
-        let meter = Meter::start(Arc::clone(core), Arc::clone(&reporter), measure, &schedule);
+        let reporter = Arc::new(Reporter::new(reports, splitter, source));
+        let meter = if let Some(measure) = self.measure.take() {
+            Meter::for_gauge(core, &reporter, &schedule, measure)
+        } else if self.measures_traffic {
+            Meter::for_traffic(core, &reporter, &schedule, open, log_use)
+        } else {
+            return Ok((reporter, None));
+        };
+        let broker = self.broker.clone();
         let meter = meter.map_err(|source| StartError::Thread { broker, source })?;
         Ok((reporter, Some(meter)))
     }
@@ -192,6 +207,10 @@ impl Settings {
         if self.metadata.is_guest {
             cluster.registry = Arc::new(GuestRegistry::new(cluster.registry));
             self.measure = None;
+            self.measures_traffic = false;
+        }
+        if self.measures_traffic {
+            self.balancer.get_or_insert_with(traffic::default_balancer);
         }
         if self.measure.is_some() {
             self.balancer
@@ -237,6 +256,8 @@ impl Settings {
             ))
         } else if self.measures_old_handler {
             Some(("balance_by", "called after the handler is set"))
+        } else if self.measures_traffic && self.measure.is_some() {
+            Some(("balance_by_traffic", "used without `balance_by`"))
         } else if metadata.to_string().len() > Metadata::BYTES_MAX {
             Some(("serves", "given at most 64 KiB of names"))
         } else {

@@ -27,6 +27,13 @@ const LOCK: &str = "LOCK";
 /// How long a writer waits for readers that probe the lock.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// Reads a text file of `/proc` or `/sys`. The paths that such a file lists need not be UTF-8.
+#[cfg(target_os = "linux")]
+pub(crate) fn read_kernel_file(path: &Path) -> Option<String> {
+    let bytes = fs::read(path).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
 /// A directory of the file system.
 ///
 /// # Examples

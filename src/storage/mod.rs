@@ -14,6 +14,8 @@ pub use error::Error;
 pub(crate) use error::advice;
 #[cfg(any(unix, windows))]
 pub use fs::FsStorage;
+#[cfg(target_os = "linux")]
+pub(crate) use fs::read_kernel_file;
 pub use memory::{MemoryStorage, Unsynced};
 
 use std::fmt::Debug;

@@ -3,6 +3,7 @@
 
 mod async_handler;
 mod balance_by;
+mod balance_by_traffic;
 mod balancing;
 mod broker_example;
 mod by_count;

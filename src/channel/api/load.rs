@@ -11,8 +11,10 @@ use crate::protocol::Event;
 /// # Load and balancing
 impl<T> Channel<T> {
     /// Publishes this broker's load in place of its last report. Call it about once a minute; it
-    /// never waits for the network. To balance by one number,
-    /// [`balance_by`](crate::channel::Builder::balance_by) is enough.
+    /// never waits for the network. With
+    /// [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic) or
+    /// [`balance_by`](crate::channel::Builder::balance_by) the broker reports by itself, and this
+    /// only adds to its measurements.
     ///
     /// The leader balances by these reports, placement chooses by them, and this broker
     /// [splits](crate::channel::Builder::split) oversized bundles. A

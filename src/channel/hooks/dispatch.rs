@@ -2,6 +2,7 @@
 
 use super::handler::{Completion, OwnershipHandler};
 use crate::channel::jobs::runner::Runner;
+use crate::channel::load::counters::TrafficCounters;
 use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::routing::served::RejectFence;
 use crate::ids::{BrokerId, BundleId, Fence};
@@ -69,6 +70,11 @@ impl Ownerships for Dispatch {
     fn connect(&self, reject_fence: RejectFence) {
         self.jobs.open.connect(Arc::clone(&reject_fence));
         self.open.connect(reject_fence);
+    }
+
+    fn count_traffic(&self, counters: &Arc<TrafficCounters>) {
+        self.jobs.open.count_traffic(counters);
+        self.open.count_traffic(counters);
     }
 
     fn set_in_doubt(&self, is_in_doubt: bool) -> bool {

@@ -184,11 +184,14 @@ pub(crate) trait HookReport: Send + Sync + 'static {
     fn end(&self, end: HookEnd);
 }
 
+/// Is told whether a hook has succeeded.
+type OnEnd = Box<dyn FnOnce(bool) + Send>;
+
 /// A run of a hook.
 struct Run<R: ?Sized> {
     has_ended: AtomicBool,
-    /// Guards the callback for a failure. Held to put or take it.
-    on_failure: Mutex<Option<Box<dyn FnOnce() + Send>>>,
+    /// Guards the callback for its end. Held to put or take it.
+    on_end: Mutex<Option<OnEnd>>,
     report: R,
 }
 
@@ -202,7 +205,7 @@ impl Completion {
     pub(crate) fn new(report: impl HookReport) -> Self {
         Self(Arc::new(Run {
             has_ended: AtomicBool::new(false),
-            on_failure: Mutex::default(),
+            on_end: Mutex::default(),
             report,
         }))
     }
@@ -221,9 +224,18 @@ impl Completion {
         self.0.report.overdue()
     }
 
-    /// Runs `undo` if the hook fails, before the failure is reported.
+    /// Runs `callback` when the hook ends, before the result is reported.
+    pub(crate) fn on_end(&self, callback: impl FnOnce(bool) + Send + 'static) {
+        *self.0.on_end.lock() = Some(Box::new(callback));
+    }
+
+    /// Like [`on_end`](Self::on_end), but only if the hook fails.
     pub(crate) fn on_failure(&self, undo: impl FnOnce() + Send + 'static) {
-        *self.0.on_failure.lock() = Some(Box::new(undo));
+        self.on_end(|has_succeeded| {
+            if !has_succeeded {
+                undo();
+            }
+        });
     }
 
     /// Reports success.
@@ -270,8 +282,9 @@ impl Run<dyn HookReport> {
         if self.has_ended.load(Ordering::Relaxed) || self.has_ended.swap(true, Ordering::Relaxed) {
             return;
         }
-        if let Some(undo) = end.err().and_then(|_| self.on_failure.lock().take()) {
-            undo();
+        let callback = self.on_end.lock().take();
+        if let Some(callback) = callback {
+            callback(end.is_ok());
         }
         self.report.end(end.map_err(str::to_owned));
     }

@@ -1,21 +1,24 @@
-//! Measures the load of this broker's bundles for [`balance_by`](crate::channel::Builder::balance_by).
+//! The thread that measures this broker's load at regular intervals, and publishes it.
 
+use super::counters::TrafficCounters;
+use super::cpu::ProcessCpu;
+use super::gauge::{Measure, describe_failure};
 use super::reporter::Reporter;
+use super::traffic::TrafficSampler;
 use crate::balance::Schedule;
-use crate::channel::hooks::handler::describe_panic;
+use crate::channel::cluster::LogUse;
 use crate::channel::observe::health::Health;
 use crate::channel::observe::problems::Source;
-use crate::channel::routing::open_bundles::OpenBundles;
-use crate::channel::routing::served::Served;
+use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::spawn::spawn;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::Settings;
+use crate::protocol::Mine;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::mpsc::{self, Sender};
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,81 +28,114 @@ const INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// For how many measurements a new leader's report may be missing.
 const MISSED_LEADER_REPORTS_MAX: u32 = 6;
 
-/// Returns the load of each open bundle, or why it has none.
-pub(crate) type Measure = Box<dyn Fn() -> Vec<(BundleId, Result<f64, String>)> + Send>;
+/// How soon the first report of traffic follows the baseline. A broker takes no part in balancing
+/// until it has reported.
+const FIRST_TRAFFIC_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Applies the application's function to each open bundle.
-pub(crate) fn measure_each<T: Send + Sync + 'static>(
-    open: Arc<OpenBundles<T>>,
-    load: impl Fn(&Served<T>) -> f64 + Send + 'static,
-) -> Measure {
-    Box::new(move || {
-        // A `Served` delays its release, so only the one that is being measured is kept.
-        let bundles = Vec::from_iter(open.all().iter().map(|served| served.bundle().clone()));
-        let measure = |bundle| {
-            let served = open.find(&bundle)?;
-            let amount = match catch_unwind(AssertUnwindSafe(|| load(&served))) {
-                Ok(amount) if amount.is_finite() && amount >= 0.0 => Ok(amount),
-                Ok(amount) => Err(format!("it returned {amount}")),
-                Err(panic) => Err(describe_panic(&*panic)),
-            };
-            Some((bundle, amount))
-        };
-        bundles.into_iter().filter_map(measure).collect()
-    })
-}
-
-/// The timer of the measuring thread, which ends when this is dropped. The application's function
-/// may block, so the driver never calls it.
+/// The timer of the measuring thread, which ends when this is dropped. A measurement reads files or
+/// calls the application, so the driver never takes one itself.
 #[derive(Debug)]
 pub(crate) struct Meter {
     interval: Duration,
+    /// The time between the first two measurements.
+    first_interval: Duration,
+    /// What a measurement waits for, to name it in a problem.
+    subject: &'static str,
     /// How long a measurement may take before that is a problem.
     timeout: Duration,
     /// When the last measurement was started.
     started: Option<Tick>,
+    /// When the next one is due.
+    due: Tick,
     is_measuring: Arc<AtomicBool>,
     requests: Sender<()>,
 }
 
 impl Meter {
-    /// Starts the thread. It measures twice in each round, so that no round sees a report twice.
-    pub(crate) fn start(
-        core: Arc<Core>,
-        reporter: Arc<Reporter>,
-        measure: Measure,
+    /// Starts the thread for [`balance_by`](crate::channel::Builder::balance_by).
+    pub(crate) fn for_gauge(
+        core: &Arc<Core>,
+        reporter: &Arc<Reporter>,
         schedule: &Schedule,
+        measure: Measure,
+    ) -> io::Result<Self> {
+        let report = move |core: &Arc<Core>, reporter: &Reporter| {
+            let measured = measure();
+            core.problems
+                .set(Source::Meter, describe_failure(&measured));
+            let amounts = measured.into_iter();
+            let amounts = amounts.map(|(bundle, amount)| (bundle, amount.ok()));
+            reporter.report_gauge(core, amounts.collect());
+        };
+        let subject = "the function of `balance_by`";
+        Self::start(core, reporter, schedule, subject, report)
+    }
+
+    /// Starts the thread for [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
+    pub(in crate::channel) fn for_traffic(
+        core: &Arc<Core>,
+        reporter: &Arc<Reporter>,
+        schedule: &Schedule,
+        open: &dyn Ownerships,
+        log_use: LogUse,
+    ) -> io::Result<Self> {
+        let counters = Arc::new(TrafficCounters::new(Arc::clone(&core.clock)));
+        open.count_traffic(&counters);
+        let mut sampler = TrafficSampler::new(counters);
+        // If only this process can write the log, all brokers of the cluster share its CPU clock.
+        let cpu = (log_use == LogUse::Shared).then(ProcessCpu::new);
+        let report = move |core: &Arc<Core>, reporter: &Reporter| {
+            let cpu = cpu.as_ref().and_then(ProcessCpu::sample);
+            let is_served = |bundle: &BundleId, fence| core.is_mine(bundle) == Mine::Yes { fence };
+            if let Some(measurement) = sampler.measure(core.clock.now(), cpu, is_served) {
+                reporter.report_traffic(core, measurement);
+            }
+            core.problems.set(Source::Meter, None);
+        };
+        let subject = "the measurement of traffic";
+        let mut meter = Self::start(core, reporter, schedule, subject, report)?;
+        meter.first_interval = meter.interval.min(FIRST_TRAFFIC_INTERVAL);
+        Ok(meter)
+    }
+
+    fn start(
+        core: &Arc<Core>,
+        reporter: &Arc<Reporter>,
+        schedule: &Schedule,
+        subject: &'static str,
+        mut report: impl FnMut(&Arc<Core>, &Reporter) + Send + 'static,
     ) -> io::Result<Self> {
         let (requests, requested) = mpsc::channel();
         let is_measuring = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_measuring);
+        let core = Arc::clone(core);
+        let reporter = Arc::clone(reporter);
         spawn("deedbook-meter", move || {
             let mut ignored = 0_u32;
             while requested.recv().is_ok() {
-                let measured = measure();
-                core.problems
-                    .set(Source::Meter, describe_failure(&measured));
-                let amounts = measured.into_iter();
-                let amounts = amounts.map(|(bundle, amount)| (bundle, amount.ok()));
-                reporter.report_measured(&core, amounts.collect());
+                report(&core, &reporter);
                 let leader = leader_that_ignores_load(&core, &reporter);
                 ignored = leader.as_ref().map_or(0, |_| ignored.saturating_add(1));
-                let problem = leader.filter(|_| ignored > MISSED_LEADER_REPORTS_MAX).map(
-                    |leader| {
-                        format!(
-                            "the leader {leader} does not balance by load; give all brokers of the \
+                let leader = leader.filter(|_| ignored > MISSED_LEADER_REPORTS_MAX);
+                let problem = leader.map(|leader| {
+                    format!(
+                        "the leader {leader} does not balance by load; give all brokers of the \
                          cluster the same strategy"
-                        )
-                    },
-                );
+                    )
+                });
                 core.problems.set(Source::Leader, problem);
                 flag.store(false, Ordering::Release);
             }
         })?;
+        // Measuring twice in each round ensures that no two rounds see the same report.
+        let interval = (schedule.interval.min(schedule.report_ttl) / 2).max(INTERVAL_MIN);
         Ok(Self {
-            interval: (schedule.interval.min(schedule.report_ttl) / 2).max(INTERVAL_MIN),
+            interval,
+            first_interval: interval,
+            subject,
             timeout: schedule.report_ttl,
             started: None,
+            due: Tick::ZERO,
             is_measuring,
             requests,
         })
@@ -107,23 +143,23 @@ impl Meter {
 
     /// Starts a measurement if one is due. Returns when to call this again.
     pub(crate) fn run(&mut self, core: &Core, now: Tick) -> Tick {
-        let age = self.started.map_or(Duration::MAX, |at| now.since(at));
-        if let Some(left) = self
-            .interval
-            .checked_sub(age)
-            .filter(|left| !left.is_zero())
-        {
-            return now.after(left);
+        if now < self.due {
+            return self.due;
         }
-        if !self.is_measuring.swap(true, Ordering::AcqRel) {
-            self.started = Some(now);
-            let _ = self.requests.send(());
-        } else if age > self.timeout {
-            let timeout = self.timeout;
-            let problem = format!("the function of `balance_by` has not returned in {timeout:?}");
-            core.problems.set(Source::Meter, Some(problem));
+        if self.is_measuring.swap(true, Ordering::AcqRel) {
+            if self.started.is_some_and(|at| now.since(at) > self.timeout) {
+                let problem = format!("{} has not returned in {:?}", self.subject, self.timeout);
+                core.problems.set(Source::Meter, Some(problem));
+            }
+            return now.after(self.interval);
         }
-        now.after(self.interval)
+        self.due = match self.started {
+            None => now.after(self.first_interval),
+            Some(_) => now.after(self.interval),
+        };
+        self.started = Some(now);
+        let _ = self.requests.send(());
+        self.due
     }
 }
 
@@ -138,13 +174,4 @@ fn leader_that_ignores_load(core: &Core, reporter: &Reporter) -> Option<BrokerId
     let is_count = |json: String| matches!(serde_json::from_str(&json), Ok(Settings::Count(_)));
     let strategy = health.and_then(|health| health.strategy);
     (leader != core.broker && strategy.is_none_or(is_count)).then_some(leader)
-}
-
-fn describe_failure(measured: &[(BundleId, Result<f64, String>)]) -> Option<String> {
-    measured.iter().find_map(|(bundle, amount)| {
-        let reason = amount.as_ref().err()?;
-        Some(format!(
-            "the function of `balance_by` gave no load for {bundle}: {reason}"
-        ))
-    })
 }

@@ -1,6 +1,11 @@
 //! Load reports, placement, and the threads that balance and split.
 
 pub(super) mod balancing;
+#[cfg(target_os = "linux")]
+mod cgroup;
+pub(super) mod counters;
+mod cpu;
+pub(super) mod gauge;
 pub(super) mod guarded_placement;
 mod imbalance;
 pub(super) mod load_reports;
@@ -8,3 +13,4 @@ pub(super) mod meter;
 mod report_check;
 pub(super) mod reporter;
 pub(super) mod splitting;
+pub(super) mod traffic;

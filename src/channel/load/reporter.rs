@@ -2,6 +2,7 @@
 
 use super::load_reports::LoadReports;
 use super::splitting::LocalSplitter;
+use super::traffic::Measurement;
 use crate::channel::runtime::core::Core;
 use crate::ids::BundleId;
 use crate::planner::LoadReport;
@@ -13,51 +14,100 @@ use std::sync::Arc;
 /// The load of each bundle, if it could be measured.
 type Amounts = Vec<(BundleId, Option<f64>)>;
 
+/// Where a broker's load figures come from.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum LoadSource {
+    /// Only from `Channel::report`.
+    Application,
+    /// From `Builder::balance_by`.
+    Gauge,
+    /// From `Builder::balance_by_traffic`.
+    Traffic,
+}
+
 /// Passes every load report to the splitter, the load store and placement.
 #[derive(Debug)]
 pub(crate) struct Reporter {
     pub(super) load_reports: LoadReports,
     /// The splitter of this broker's own bundles, if it has one.
     pub(crate) local_splitter: Option<LocalSplitter>,
-    /// With `balance_by`: guards the last report of the application, and the last measurement.
-    latest: Option<Mutex<(LoadReport, Amounts)>>,
+    source: LoadSource,
+    /// Guards the parts of the next report. Held to replace or combine them.
+    latest: Mutex<Latest>,
+}
+
+#[derive(Debug, Default)]
+struct Latest {
+    /// The last report of the application.
+    given: LoadReport,
+    /// The topics that came with it.
+    topics: Topics,
+    /// The last values of the gauge.
+    amounts: Amounts,
+    /// How many measurements of traffic have been published.
+    traffic_reports: u64,
 }
 
 impl Reporter {
-    pub(crate) const fn new(
+    pub(crate) fn new(
         load_reports: LoadReports,
         local_splitter: Option<LocalSplitter>,
+        source: LoadSource,
     ) -> Self {
         Self {
             load_reports,
             local_splitter,
-            latest: None,
+            source,
+            latest: Mutex::default(),
         }
     }
 
-    /// Makes every report include the last measurement.
-    pub(crate) fn expect_measurements(&mut self) {
-        self.latest = Some(Mutex::default());
-    }
-
-    /// Publishes a report of the application.
-    pub(crate) fn report(&self, core: &Arc<Core>, mut report: LoadReport, topics: Topics) {
-        if let Some(latest) = &self.latest {
-            let mut latest = latest.lock();
-            latest.0 = report;
-            report = combine(&latest);
+    /// Accepts a report of the application.
+    pub(crate) fn report(&self, core: &Arc<Core>, report: LoadReport, topics: Topics) {
+        match self.source {
+            LoadSource::Application => self.publish(core, report, topics),
+            LoadSource::Gauge => {
+                let mut latest = self.latest.lock();
+                latest.given = report;
+                let combined = latest.with_amounts();
+                drop(latest);
+                self.publish(core, combined, topics);
+            }
+            // It waits for the next measurement. Publishing the last one again would make old rates
+            // look new to the leader, and count as another round of the splitter.
+            LoadSource::Traffic => {
+                let mut latest = self.latest.lock();
+                latest.given = report;
+                latest.topics = topics;
+            }
         }
-        self.publish(core, report, topics);
     }
 
-    /// Publishes a measurement.
-    pub(crate) fn report_measured(&self, core: &Arc<Core>, amounts: Amounts) {
-        let Some(latest) = &self.latest else { return };
-        let mut latest = latest.lock();
-        latest.1 = amounts;
-        let report = combine(&latest);
+    /// Publishes the values of the gauge.
+    pub(super) fn report_gauge(&self, core: &Arc<Core>, amounts: Amounts) {
+        let mut latest = self.latest.lock();
+        latest.amounts = amounts;
+        let report = latest.with_amounts();
         drop(latest);
         self.publish(core, report, Topics::new());
+    }
+
+    /// Publishes a measurement of traffic.
+    pub(super) fn report_traffic(&self, core: &Arc<Core>, measurement: Measurement) {
+        let mut latest = self.latest.lock();
+        let given = latest.given.clone();
+        // There are two measurements in each round of balancing. The splitter gets one of them, so
+        // that its `hits` take as long here as on the leader.
+        latest.traffic_reports += 1;
+        let is_split_round = latest.traffic_reports.is_multiple_of(2);
+        let topics = is_split_round.then(|| latest.topics.clone());
+        drop(latest);
+
+        let report = measurement.complete(given);
+        match topics {
+            Some(topics) => self.publish(core, report, topics),
+            None => self.load_reports.publish(core, report),
+        }
     }
 
     fn publish(&self, core: &Arc<Core>, report: LoadReport, topics: Topics) {
@@ -68,12 +118,15 @@ impl Reporter {
     }
 }
 
-fn combine((given, amounts): &(LoadReport, Amounts)) -> LoadReport {
-    let known = amounts.iter();
-    let known = known.filter_map(|(bundle, amount)| Some((bundle.clone(), (*amount)?)));
-    let mut report = given.clone().amounts(MEASURED_METRIC, known);
-    for (bundle, _) in amounts {
-        report.load.bundles.entry(bundle.clone()).or_default();
+impl Latest {
+    /// The application's report, with the values of the gauge as a metric.
+    fn with_amounts(&self) -> LoadReport {
+        let known = self.amounts.iter();
+        let known = known.filter_map(|(bundle, amount)| Some((bundle.clone(), (*amount)?)));
+        let mut report = self.given.clone().amounts(MEASURED_METRIC, known);
+        for (bundle, _) in &self.amounts {
+            report.load.bundles.entry(bundle.clone()).or_default();
+        }
+        report
     }
-    report
 }

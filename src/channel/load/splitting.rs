@@ -1,9 +1,10 @@
 //! Splits of this broker's own bundles, by the load that it reports itself.
 //!
-//! Each report is a round. It is planned on the thread that reports, so that no other thread waits
-//! for the plan.
+//! A round is planned on the thread that reports, so that no other thread waits for the plan.
 
+use super::report_check::{bundles_without_topics, split_problem};
 use crate::balance::{SplitOrder, SplitReport, Splitter, Switch};
+use crate::channel::observe::problems::Source;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
@@ -61,6 +62,7 @@ impl LocalSplitter {
 
     /// Plans a round by the load of this broker, and begins the splits.
     pub(crate) fn run_round(&self, core: &Core, report: LoadReport, topics: Topics) {
+        let without_topics = bundles_without_topics(&report.load);
         let (load, context) = Context::split([(core.broker.clone(), report)]);
         for order in self.plan(core, load, &context.profiles, topics) {
             let (progress, bundle) = (Arc::clone(&self.progress), order.split.bundle.clone());
@@ -70,6 +72,8 @@ impl LocalSplitter {
             };
             core.submit(order.request(), None, ReplyTo::Internal(Box::new(reply)));
         }
+        let problem = split_problem(&self.progress.lock().state.last, &without_topics);
+        core.problems.set(Source::Splitter, problem);
     }
 
     fn plan(

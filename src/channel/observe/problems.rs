@@ -16,8 +16,10 @@ pub(crate) enum Source {
     Reports,
     /// The load stays uneven, and the strategy moves nothing.
     Imbalance,
-    /// The function of `balance_by` failed.
+    /// A measurement of this broker's load failed.
     Meter,
+    /// This broker's splitter could not use its load report.
+    Splitter,
     /// The leader ignores this broker's measurements.
     Leader,
 }
@@ -55,7 +57,7 @@ impl Problems {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
         for (source, problem) in &*self.by_source.lock() {
-            if balances || matches!(source, Source::Meter | Source::Leader) {
+            if balances || matches!(source, Source::Meter | Source::Splitter | Source::Leader) {
                 problems.push(problem.clone());
             }
         }

@@ -2,6 +2,7 @@
 
 use super::served::{BrokerLink, Handle, Opened, RejectFence, Served};
 use crate::channel::hooks::handler::{Completion, OwnershipHandler};
+use crate::channel::load::counters::TrafficCounters;
 use crate::ids::{BrokerId, BundleId, BundleRef, Fence, KeyRange, Namespace, SharedIdMap};
 use crate::protocol::Origin;
 use crate::sync::Mutex;
@@ -35,6 +36,9 @@ struct Kept<T> {
 pub(crate) trait Ownerships: Send + Sync {
     /// Sets the callback for rejected fencing tokens.
     fn connect(&self, reject_fence: RejectFence);
+
+    /// Gives a traffic counter to each bundle that is opened from now on.
+    fn count_traffic(&self, counters: &Arc<TrafficCounters>);
 
     /// Records whether the broker's lease is in doubt. Returns whether that changed.
     fn set_in_doubt(&self, is_in_doubt: bool) -> bool;
@@ -109,6 +113,17 @@ impl<T> OpenBundles<T> {
         drop(before);
     }
 
+    /// Records the end of `acquire` for a bundle that was added when the hook began. Otherwise a
+    /// slow hook would count as time without traffic.
+    fn mark_opened(&self, bundle: &BundleId) {
+        if let Some(counters) = self.broker.traffic.get()
+            && let Some(served) = self.find(bundle)
+            && let Some(counter) = served.traffic_counter()
+        {
+            counters.mark_opened(counter);
+        }
+    }
+
     /// Removes a bundle, so that it can be closed.
     pub(crate) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
         self.map.pin().remove(bundle)?.close()
@@ -149,6 +164,10 @@ impl<T> OpenBundles<T> {
 impl<T: Send + Sync> Ownerships for OpenBundles<T> {
     fn connect(&self, reject_fence: RejectFence) {
         let _ = self.broker.reject_fence.set(reject_fence);
+    }
+
+    fn count_traffic(&self, counters: &Arc<TrafficCounters>) {
+        let _ = self.broker.traffic.set(Arc::clone(counters));
     }
 
     fn set_in_doubt(&self, is_in_doubt: bool) -> bool {
@@ -203,8 +222,15 @@ impl<H: OwnershipHandler> OwnershipHandler for TrackingHandler<H> {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
         // Safe before the hook ends: the broker does not serve the bundle until then.
         self.open.open(bundle.clone(), fence, ());
-        let (open, failed) = (Arc::clone(&self.open), bundle.clone());
-        done.on_failure(move || drop(open.close(&failed)));
+        let open = Arc::clone(&self.open);
+        let acquired = bundle.clone();
+        done.on_end(move |has_succeeded| {
+            if has_succeeded {
+                open.mark_opened(&acquired);
+            } else {
+                open.close(&acquired);
+            }
+        });
         self.handler.acquire(bundle, fence, done);
     }
 

@@ -118,6 +118,9 @@ impl<T> Router<T> {
         {
             Server::Me(range, fence) => {
                 let served = self.open.find_in(namespace, range)?;
+                if let Some(counter) = served.traffic_counter() {
+                    counter.note_key(key);
+                }
                 (served.fence() == fence && core.is_running()).then_some(Route::Here(served))
             }
             Server::Peer(broker) => (!core.is_poisoned()).then_some(Route::Elsewhere { broker }),

@@ -1,5 +1,6 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
+use crate::channel::load::counters::{TrafficCounter, TrafficCounters};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
@@ -43,6 +44,8 @@ pub(crate) struct Opened<T> {
     fence: Fence,
     value: T,
     broker: Arc<BrokerLink>,
+    /// `None` unless the broker measures traffic.
+    traffic: Option<Arc<TrafficCounter>>,
     has_ended: AtomicBool,
     /// Guards the waiters for a change of the ownership. They are completed outside the lock.
     /// Allocated on first use.
@@ -66,6 +69,8 @@ pub(crate) type RejectFence = Arc<dyn Fn(BundleId, Fence) + Send + Sync>;
 pub(crate) struct BrokerLink {
     pub(crate) is_in_doubt: AtomicBool,
     pub(crate) reject_fence: OnceLock<RejectFence>,
+    /// Set if the broker measures traffic.
+    pub(crate) traffic: OnceLock<Arc<TrafficCounters>>,
 }
 
 impl<T> Served<T> {
@@ -84,6 +89,21 @@ impl<T> Served<T> {
     #[must_use]
     pub fn fence(&self) -> Fence {
         self.0.opened.fence
+    }
+
+    /// Counts messages, and their total size in bytes, towards the load of this bundle. Call it for
+    /// what you receive and for what you deliver. It takes no lock, and does nothing unless the
+    /// broker uses [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
+    #[inline]
+    pub fn record_traffic(&self, messages: usize, bytes: usize) {
+        if let Some(counter) = self.traffic_counter() {
+            counter.record(messages, bytes);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn traffic_counter(&self) -> Option<&TrafficCounter> {
+        self.0.opened.traffic.as_deref()
     }
 
     /// Completes when this ownership is in doubt or has ended. Background work should stop then and
@@ -136,11 +156,14 @@ impl<T> Served<T> {
 
 impl<T> Opened<T> {
     pub(crate) fn new(bundle: BundleId, fence: Fence, value: T, broker: Arc<BrokerLink>) -> Self {
+        let counters = broker.traffic.get();
+        let traffic = counters.map(|counters| counters.add(bundle.clone(), fence));
         Self {
             bundle,
             fence,
             value,
             broker,
+            traffic,
             has_ended: AtomicBool::new(false),
             waiters: Mutex::default(),
         }

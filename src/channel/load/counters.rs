@@ -1,0 +1,127 @@
+//! The counters behind [`Served::record_traffic`](crate::Served::record_traffic).
+
+use crate::clock::{Clock, Tick};
+use crate::ids::{BundleId, Fence};
+use crate::planner::Traffic;
+use crate::sync::Mutex;
+use std::mem;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+// Keys have 32 bits, so these two values are not keys.
+const NO_KEY: u64 = u64::MAX;
+const SEVERAL_KEYS: u64 = u64::MAX - 1;
+
+/// Counts the traffic of one ownership of a bundle.
+#[derive(Debug)]
+pub(crate) struct TrafficCounter {
+    pub(super) bundle: BundleId,
+    pub(super) fence: Fence,
+    /// When `acquire` ended, in nanoseconds of the broker's clock.
+    opened_at: AtomicU64,
+    messages: AtomicU64,
+    bytes: AtomicU64,
+    /// The only key that has been routed to the bundle, [`NO_KEY`] or [`SEVERAL_KEYS`].
+    routed_key: AtomicU64,
+}
+
+impl TrafficCounter {
+    #[inline]
+    pub(crate) fn record(&self, messages: usize, bytes: usize) {
+        self.messages.fetch_add(messages as u64, Relaxed);
+        self.bytes.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// Notes that a request was routed to the bundle. Only the first two keys cause a write.
+    #[inline]
+    pub(crate) fn note_key(&self, key: u32) {
+        let key = u64::from(key);
+        let update = |known| match known {
+            NO_KEY => Some(key),
+            SEVERAL_KEYS => None,
+            _ => (known != key).then_some(SEVERAL_KEYS),
+        };
+        let _ = self.routed_key.fetch_update(Relaxed, Relaxed, update);
+    }
+
+    /// A lower bound for the number of topics. The splitter only needs to know whether there are
+    /// two, because a cut cannot divide the traffic of a single key.
+    pub(super) fn topics_min(&self) -> u64 {
+        match self.routed_key.load(Relaxed) {
+            NO_KEY => 0,
+            SEVERAL_KEYS => 2,
+            _ => 1,
+        }
+    }
+
+    pub(super) fn opened_at(&self) -> Tick {
+        Tick::from_nanos(self.opened_at.load(Relaxed))
+    }
+
+    /// Returns what was recorded since the last call.
+    pub(super) fn take(&self) -> Counts {
+        Counts {
+            messages: self.messages.swap(0, Relaxed),
+            bytes: self.bytes.swap(0, Relaxed),
+        }
+    }
+}
+
+/// The traffic between two measurements.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Counts {
+    messages: u64,
+    bytes: u64,
+}
+
+impl Counts {
+    /// Recorded traffic has no direction, so all of it is reported as incoming.
+    pub(super) fn rate_over(self, time: Duration) -> Traffic {
+        Traffic {
+            message_rate_in: self.messages as f64 / time.as_secs_f64(),
+            throughput_in: self.bytes as f64 / time.as_secs_f64(),
+            ..Traffic::default()
+        }
+    }
+}
+
+/// Creates a counter for each bundle that a broker opens, and passes it to the meter.
+///
+/// The meter holds the counters and not the bundles. So it never delays a `release`, and it still
+/// sees the traffic of a bundle that has left since the last measurement.
+#[derive(Debug)]
+pub(crate) struct TrafficCounters {
+    clock: Arc<dyn Clock>,
+    /// Guards the counters that the meter has not seen yet. Held to add one or to take all.
+    added: Mutex<Vec<Arc<TrafficCounter>>>,
+}
+
+impl TrafficCounters {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        let added = Mutex::default();
+        Self { clock, added }
+    }
+
+    pub(crate) fn add(&self, bundle: BundleId, fence: Fence) -> Arc<TrafficCounter> {
+        let counter = Arc::new(TrafficCounter {
+            bundle,
+            fence,
+            opened_at: AtomicU64::new(self.clock.now().nanos()),
+            messages: AtomicU64::new(0),
+            bytes: AtomicU64::new(0),
+            routed_key: AtomicU64::new(NO_KEY),
+        });
+        self.added.lock().push(Arc::clone(&counter));
+        counter
+    }
+
+    /// Records the end of `acquire` for a counter that was added when the hook began.
+    pub(crate) fn mark_opened(&self, counter: &TrafficCounter) {
+        counter.opened_at.store(self.clock.now().nanos(), Relaxed);
+    }
+
+    pub(super) fn take_added(&self) -> Vec<Arc<TrafficCounter>> {
+        mem::take(&mut self.added.lock())
+    }
+}

@@ -1,0 +1,72 @@
+//! The CPU usage of this process, where it says something about one broker.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// How many brokers of this process measure their CPU usage.
+static MEASURING_BROKERS: AtomicUsize = AtomicUsize::new(0);
+
+/// One reading of the process's CPU clock and limit.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct CpuSample {
+    /// The CPU time of all threads since the process started.
+    pub(super) time: Duration,
+    /// How many cores the process may use.
+    pub(super) cores: f64,
+}
+
+/// A broker's access to the CPU clock of its process.
+#[derive(Debug)]
+pub(super) struct ProcessCpu(());
+
+impl ProcessCpu {
+    pub(super) fn new() -> Self {
+        MEASURING_BROKERS.fetch_add(1, Ordering::Relaxed);
+        Self(())
+    }
+
+    /// Returns `None` outside Linux, and while several brokers share the process: they would all
+    /// report the same usage, however uneven their traffic is.
+    pub(super) fn sample(&self) -> Option<CpuSample> {
+        if MEASURING_BROKERS.load(Ordering::Relaxed) > 1 {
+            return None;
+        }
+        read_sample()
+    }
+}
+
+impl Drop for ProcessCpu {
+    fn drop(&mut self) {
+        MEASURING_BROKERS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn read_sample() -> Option<CpuSample> {
+    // The quota is read each time, because a running container can be resized.
+    let cores = match super::cgroup::cpu_limit(&crate::storage::read_kernel_file) {
+        Some(cores) => cores,
+        None => std::thread::available_parallelism().ok()?.get() as f64,
+    };
+    let time = crate::clock::process_cpu_time();
+    Some(CpuSample { time, cores })
+}
+
+#[cfg(not(target_os = "linux"))]
+const fn read_sample() -> Option<CpuSample> {
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cpu_is_not_sampled_while_brokers_share_the_process() {
+        let first = ProcessCpu::new();
+        let second = ProcessCpu::new();
+        assert!(first.sample().is_none() && second.sample().is_none());
+        drop(second);
+        assert_eq!(first.sample().is_some(), cfg!(target_os = "linux"));
+    }
+}

@@ -1,0 +1,41 @@
+//! Reads the application's number for [`balance_by`](crate::channel::Builder::balance_by).
+
+use crate::channel::hooks::handler::describe_panic;
+use crate::channel::routing::open_bundles::OpenBundles;
+use crate::channel::routing::served::Served;
+use crate::ids::BundleId;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+
+/// Returns the load of each open bundle, or why it has none.
+pub(crate) type Measure = Box<dyn Fn() -> Vec<(BundleId, Result<f64, String>)> + Send>;
+
+/// Applies the application's function to each open bundle.
+pub(crate) fn measure_each<T: Send + Sync + 'static>(
+    open: Arc<OpenBundles<T>>,
+    load: impl Fn(&Served<T>) -> f64 + Send + 'static,
+) -> Measure {
+    Box::new(move || {
+        // A `Served` delays its release, so only the one that is being measured is kept.
+        let bundles = Vec::from_iter(open.all().iter().map(|served| served.bundle().clone()));
+        let measure = |bundle| {
+            let served = open.find(&bundle)?;
+            let amount = match catch_unwind(AssertUnwindSafe(|| load(&served))) {
+                Ok(amount) if amount.is_finite() && amount >= 0.0 => Ok(amount),
+                Ok(amount) => Err(format!("it returned {amount}")),
+                Err(panic) => Err(describe_panic(&*panic)),
+            };
+            Some((bundle, amount))
+        };
+        bundles.into_iter().filter_map(measure).collect()
+    })
+}
+
+pub(super) fn describe_failure(measured: &[(BundleId, Result<f64, String>)]) -> Option<String> {
+    measured.iter().find_map(|(bundle, amount)| {
+        let reason = amount.as_ref().err()?;
+        Some(format!(
+            "the function of `balance_by` gave no load for {bundle}: {reason}"
+        ))
+    })
+}

@@ -1,0 +1,396 @@
+//! Turns counters and CPU time into the load reports of
+//! [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
+
+use super::counters::{TrafficCounter, TrafficCounters};
+use super::cpu::CpuSample;
+use crate::balance::{self, Balancer, LeaderBalancer, Schedule};
+use crate::clock::Tick;
+use crate::ids::{BundleId, Fence};
+use crate::planner::avg::{self, AvgShedder, MEASURED_METRIC};
+use crate::planner::{BundleLoad, LoadReport, Resource, Traffic};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The application reports the limit of this metric to replace the CPU quota.
+const CPU_METRIC: &str = "cpu";
+
+/// The largest factor by which a measurement is scaled. So a bundle is reported once it has been
+/// open for a quarter of an interval.
+const SCALE_MAX: u32 = 4;
+
+/// `avg` without Apache Pulsar's minimum traffic for a move. That minimum suits cheap messages, and
+/// would leave a broker overloaded by a few hundred costly requests per second.
+pub(crate) fn default_balancer() -> LeaderBalancer {
+    let config = avg::Config {
+        message_rate_min: 0.0,
+        throughput_min: 0.0,
+        ..avg::Config::default()
+    };
+    let shedder = AvgShedder::new(config).expect("a minimum of zero is valid");
+    let balancer = Balancer::new(Box::new(shedder), balance::Config::default());
+    LeaderBalancer::new(balancer, Schedule::with_pause())
+}
+
+/// Computes the rates between successive measurements.
+#[derive(Debug)]
+pub(super) struct TrafficSampler {
+    source: Arc<TrafficCounters>,
+    counters: Vec<Arc<TrafficCounter>>,
+    baseline: Option<Baseline>,
+}
+
+/// The clocks at the start of an interval.
+#[derive(Clone, Copy, Debug)]
+struct Baseline {
+    at: Tick,
+    cpu: Option<CpuSample>,
+}
+
+/// The load of a broker with the bundles that it has at the end of an interval.
+#[derive(Debug, Default)]
+pub(super) struct Measurement {
+    bundles: BTreeMap<BundleId, BundleLoad>,
+    /// The traffic of keys that have just been split or merged. It is still on this broker, but
+    /// the rates of the new bundles are not known yet.
+    unattributed: Traffic,
+    /// In cores.
+    cpu: Option<Resource>,
+}
+
+/// The traffic of a bundle that the report omits, averaged over the whole interval.
+struct Omitted<'a> {
+    bundle: &'a BundleId,
+    traffic: Traffic,
+}
+
+impl TrafficSampler {
+    pub(super) const fn new(source: Arc<TrafficCounters>) -> Self {
+        Self {
+            source,
+            counters: Vec::new(),
+            baseline: None,
+        }
+    }
+
+    /// Ends an interval and begins the next. The first call returns `None`: the CPU time until
+    /// then was spent on starting up and replaying the log, which is not load.
+    pub(super) fn measure(
+        &mut self,
+        now: Tick,
+        cpu: Option<CpuSample>,
+        is_served: impl Fn(&BundleId, Fence) -> bool,
+    ) -> Option<Measurement> {
+        self.counters.extend(self.source.take_added());
+        let baseline = self.baseline.replace(Baseline { at: now, cpu });
+        let Some(baseline) = baseline.filter(|baseline| baseline.at < now) else {
+            for counter in &self.counters {
+                counter.take();
+            }
+            return None;
+        };
+        let interval = now.since(baseline.at);
+
+        let mut measurement = Measurement::default();
+        let mut handled = Traffic::default();
+        let mut departed = Vec::new();
+        let mut arrived = Vec::new();
+        for counter in &self.counters {
+            let bundle = &counter.bundle;
+            let counts = counter.take();
+            let traffic = counts.rate_over(interval);
+            handled = handled + traffic;
+            let open_for = now.since(counter.opened_at()).min(interval);
+            if !is_served(bundle, counter.fence) {
+                departed.push(Omitted { bundle, traffic });
+            } else if open_for * SCALE_MAX < interval {
+                // Its rate would be a guess. It must not be listed as unknown either: the leader
+                // takes any listed bundle as proof that the report shows the move.
+                arrived.push(Omitted { bundle, traffic });
+            } else {
+                let load = BundleLoad {
+                    short_term: counts.rate_over(open_for),
+                    topics: counter.topics_min(),
+                    ..BundleLoad::default()
+                };
+                measurement.bundles.insert(bundle.clone(), load);
+            }
+        }
+        measurement.unattributed =
+            overlapping_traffic(&departed, &arrived) + overlapping_traffic(&arrived, &departed);
+
+        let listed = measurement.bundles.values().map(|load| load.short_term);
+        let reported = listed.sum::<Traffic>() + measurement.unattributed;
+        measurement.cpu = baseline.cpu.zip(cpu).map(|(before, after)| {
+            let time = after.time.saturating_sub(before.time);
+            let cores_used = time.div_duration_f64(interval);
+            Resource::new(cores_used * cpu_scale(reported, handled), after.cores)
+        });
+
+        // Once a bundle is closed, only this list holds its counter.
+        self.counters
+            .retain(|counter| Arc::strong_count(counter) > 1);
+        Some(measurement)
+    }
+}
+
+/// Sums the traffic of the `bundles` that share keys with one of the `others`.
+fn overlapping_traffic(bundles: &[Omitted<'_>], others: &[Omitted<'_>]) -> Traffic {
+    bundles
+        .iter()
+        .filter(|one| one.traffic != Traffic::default())
+        .filter(|one| others.iter().any(|other| other.bundle.overlaps(one.bundle)))
+        .map(|one| one.traffic)
+        .sum()
+}
+
+/// The CPU time of an interval includes work for bundles that have left since. Unscaled, a broker
+/// that has just shed load would look hot, and shed again. The factor is bounded because some of
+/// the CPU time does not depend on traffic.
+fn cpu_scale(reported: Traffic, handled: Traffic) -> f64 {
+    if handled.messages() == 0.0 {
+        return 1.0;
+    }
+    let max = f64::from(SCALE_MAX);
+    (reported.messages() / handled.messages()).clamp(max.recip(), max)
+}
+
+impl Measurement {
+    /// Fills in what the application's own report leaves out.
+    pub(super) fn complete(self, mut report: LoadReport) -> LoadReport {
+        // The application's report may be old, so the measurement decides which bundles are listed.
+        let mut rates = Vec::new();
+        let mut total = self.unattributed;
+        let given = std::mem::take(&mut report.load.bundles);
+        for (bundle, measured) in self.bundles {
+            let mut load = given.get(&bundle).copied().flatten().unwrap_or_default();
+            if load.short_term == Traffic::default() {
+                load.short_term = measured.short_term;
+            }
+            if load.topics == 0 {
+                load.topics = measured.topics;
+            }
+            total = total + load.short_term;
+            rates.push((bundle.clone(), load.short_term.messages()));
+            report.load.bundles.insert(bundle, Some(load));
+        }
+        if report.load.traffic == Traffic::default() {
+            report.load.traffic = total;
+        }
+
+        let cores = take_cpu_limit(&mut report);
+        let metrics = &mut report.profile.metrics;
+        let scores_by_metric = metrics.contains_key(MEASURED_METRIC);
+        if report.load.cpu.is_none() && !scores_by_metric {
+            let with_limit = |cpu: Resource| Resource::new(cpu.usage, cores.unwrap_or(cpu.limit));
+            report.load.cpu = self.cpu.map(with_limit);
+        }
+
+        // Traffic alone gives a broker no score, so the message rate takes the place of the CPU.
+        if report.load.cpu.is_none() {
+            let metric = metrics.entry(MEASURED_METRIC.to_owned()).or_default();
+            if metric.bundles.is_empty() && metric.usage.is_none() {
+                metric.bundles.extend(rates);
+                metric.usage = Some(total.messages());
+            }
+        }
+        report
+    }
+}
+
+/// Removes the metric `cpu` if it only has a limit, and returns that limit.
+fn take_cpu_limit(report: &mut LoadReport) -> Option<f64> {
+    let metrics = &mut report.profile.metrics;
+    let metric = metrics.get(CPU_METRIC)?;
+    if metric.usage.is_some() || !metric.bundles.is_empty() {
+        return None;
+    }
+    metrics.remove(CPU_METRIC)?.limit
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::{Clock, ManualClock};
+    use std::time::Duration;
+
+    const WHOLE: &str = "acme/orders/0x00000000_0xffffffff";
+    const LOWER: &str = "acme/orders/0x00000000_0x80000000";
+    const UPPER: &str = "acme/orders/0x80000000_0xffffffff";
+
+    /// A broker with two cores. Each message has 100 bytes and takes 1 ms of CPU time.
+    struct Broker {
+        clock: ManualClock,
+        sampler: TrafficSampler,
+        open: BTreeMap<BundleId, Arc<TrafficCounter>>,
+        cpu_time: Duration,
+    }
+
+    fn id(bundle: &str) -> BundleId {
+        bundle.parse().unwrap()
+    }
+
+    impl Broker {
+        /// Takes the baseline after a busy startup.
+        fn start(bundles: &[&str]) -> Self {
+            let clock = ManualClock::default();
+            let counters = Arc::new(TrafficCounters::new(Arc::new(clock.clone())));
+            let mut broker = Self {
+                clock,
+                sampler: TrafficSampler::new(counters),
+                open: BTreeMap::new(),
+                cpu_time: Duration::from_secs(60),
+            };
+            broker.serve(bundles, 3, 9_000);
+            assert!(broker.measure().is_none());
+            broker
+        }
+
+        /// Serves exactly these bundles for some time, each with `rate` messages per second.
+        fn serve(&mut self, bundles: &[&str], seconds: usize, rate: usize) {
+            let bundles = Vec::from_iter(bundles.iter().copied().map(id));
+            self.open.retain(|bundle, _| bundles.contains(bundle));
+            for bundle in bundles {
+                let add = || self.sampler.source.add(bundle.clone(), Fence::new(1));
+                let counter = self.open.entry(bundle.clone()).or_insert_with(add);
+                counter.record(seconds * rate, seconds * rate * 100);
+                self.cpu_time += Duration::from_millis((seconds * rate) as u64);
+            }
+            self.clock.advance(Duration::from_secs(seconds as u64));
+        }
+
+        fn measure(&mut self) -> Option<Measurement> {
+            let cpu = CpuSample {
+                time: self.cpu_time,
+                cores: 2.0,
+            };
+            let is_served = |bundle: &BundleId, _| self.open.contains_key(bundle);
+            self.sampler.measure(self.clock.now(), Some(cpu), is_served)
+        }
+
+        fn report(&mut self) -> LoadReport {
+            self.measure().unwrap().complete(LoadReport::new())
+        }
+    }
+
+    fn rates(report: &LoadReport) -> Vec<f64> {
+        let loads = report.load.bundles.values();
+        Vec::from_iter(loads.map(|load| load.unwrap().short_term.messages()))
+    }
+
+    fn cpu_percent(report: &LoadReport) -> f64 {
+        report.load.cpu.unwrap().percent().unwrap().round()
+    }
+
+    #[test]
+    fn first_report_excludes_the_startup() {
+        let mut broker = Broker::start(&[LOWER, UPPER]);
+        broker.serve(&[LOWER, UPPER], 5, 500);
+        let report = broker.report();
+        assert_eq!(rates(&report), [500.0, 500.0]);
+        assert_eq!(report.load.traffic.messages(), 1_000.0);
+        assert_eq!(report.load.traffic.bytes(), 100_000.0);
+        assert_eq!(cpu_percent(&report), 50.0);
+        assert!(report.profile.metrics.is_empty());
+    }
+
+    #[test]
+    fn arrival_is_measured_over_the_time_it_was_open() {
+        let mut broker = Broker::start(&[LOWER]);
+        broker.serve(&[LOWER], 20, 500);
+        broker.serve(&[LOWER, UPPER], 10, 500);
+        let report = broker.report();
+        assert_eq!(rates(&report), [500.0, 500.0]);
+        assert_eq!(cpu_percent(&report), 50.0);
+    }
+
+    #[test]
+    fn very_recent_arrival_is_omitted_until_the_next_report() {
+        let mut broker = Broker::start(&[LOWER]);
+        broker.serve(&[LOWER], 28, 500);
+        broker.serve(&[LOWER, UPPER], 2, 500);
+        let report = broker.report();
+        assert!(report.load.bundles.keys().eq([&id(LOWER)]));
+        assert_eq!(cpu_percent(&report), 25.0);
+
+        broker.serve(&[LOWER, UPPER], 30, 500);
+        assert_eq!(rates(&broker.report()), [500.0, 500.0]);
+    }
+
+    #[test]
+    fn cpu_excludes_bundles_that_have_left() {
+        let mut broker = Broker::start(&[LOWER, UPPER]);
+        broker.serve(&[LOWER, UPPER], 29, 800);
+        broker.serve(&[LOWER], 1, 800);
+        let report = broker.report();
+        assert_eq!(rates(&report), [800.0]);
+        assert_eq!(cpu_percent(&report), 40.0);
+        assert_eq!(broker.sampler.counters.len(), 1);
+    }
+
+    #[test]
+    fn cpu_of_other_work_is_not_scaled_to_zero() {
+        let mut broker = Broker::start(&[LOWER]);
+        broker.serve(&[LOWER], 1, 1);
+        for expected in [25.0, 100.0] {
+            broker.serve(&[], 1_000, 0);
+            broker.cpu_time += Duration::from_secs(2_000);
+            assert_eq!(cpu_percent(&broker.report()), expected);
+        }
+    }
+
+    #[test]
+    fn split_and_merge_do_not_change_the_load_of_the_broker() {
+        let whole: &[&str] = &[WHOLE];
+        let halves: &[&str] = &[LOWER, UPPER];
+        for (before, after) in [(whole, halves), (halves, whole)] {
+            for seconds_after in [0, 3, 15] {
+                let mut broker = Broker::start(before);
+                broker.serve(before, 30 - seconds_after, 1_000 / before.len());
+                broker.serve(after, seconds_after, 1_000 / after.len());
+                let report = broker.report();
+                assert_eq!(report.load.traffic.messages(), 1_000.0);
+                assert_eq!(cpu_percent(&report), 50.0);
+                let listed = if seconds_after == 15 { after.len() } else { 0 };
+                assert_eq!(rates(&report), vec![1_000.0 / after.len() as f64; listed]);
+            }
+        }
+    }
+
+    fn completed(given: LoadReport) -> LoadReport {
+        let mut broker = Broker::start(&[LOWER]);
+        broker.serve(&[LOWER], 30, 400);
+        broker.measure().unwrap().complete(given)
+    }
+
+    #[test]
+    fn reported_cpu_limit_replaces_the_quota() {
+        let report = completed(LoadReport::new().limit("cpu", 0.5));
+        assert_eq!(cpu_percent(&report), 80.0);
+        assert!(report.profile.metrics.is_empty());
+    }
+
+    #[test]
+    fn reported_message_limit_replaces_the_cpu() {
+        let report = completed(LoadReport::new().limit("load", 1_000.0));
+        assert_eq!(report.load.cpu, None);
+        let metric = &report.profile.metrics["load"];
+        assert_eq!(metric.limit, Some(1_000.0));
+        assert_eq!(metric.bundles, [(id(LOWER), 400.0)].into());
+    }
+
+    #[test]
+    fn reported_values_win_except_for_bundles_that_have_left() {
+        let load = BundleLoad {
+            topics: 70,
+            ..BundleLoad::default()
+        };
+        let mut given = LoadReport::new().label("zone", "west");
+        given.load.cpu = Some(Resource::new(95.0, 100.0));
+        given.load.bundles = [(id(LOWER), Some(load)), (id(UPPER), Some(load))].into();
+        let report = completed(given);
+        assert_eq!(cpu_percent(&report), 95.0);
+        assert_eq!(rates(&report), [400.0]);
+        assert_eq!(report.load.bundles[&id(LOWER)].unwrap().topics, 70);
+        assert_eq!(report.profile.labels["zone"], "west");
+    }
+}

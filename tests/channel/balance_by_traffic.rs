@@ -1,0 +1,365 @@
+//! Brokers that measure their own traffic, and mistakes in reports that are written by hand.
+
+use crate::setup::*;
+use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Splitter};
+use deedbook::channel::{Builder, StartError};
+use deedbook::clock::{BootClock, Clock, ManualClock};
+use deedbook::ids::LogId;
+use deedbook::log::MemoryLog;
+use deedbook::planner::split::{self, NoSplitReason};
+use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport, Mode, Resource, Traffic};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange};
+use deedbook::{OwnershipHandler, Strategy};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+/// The default time between two measurements.
+const INTERVAL: Duration = Duration::from_secs(30);
+
+/// Brokers in one process, with a clock that the test advances.
+struct TestCluster {
+    cluster: Cluster,
+    clock: Arc<ManualClock>,
+}
+
+impl TestCluster {
+    fn new() -> Self {
+        let clock = Arc::new(ManualClock::default());
+        let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
+        let year = Duration::from_secs(365 * 24 * 3600);
+        let cluster = Cluster::embedded(log, clock.clone(), year);
+        Self { cluster, clock }
+    }
+
+    fn join(&self, broker: &str) -> Builder {
+        Channel::join(self.cluster.clone(), name(broker))
+    }
+
+    /// Starts a broker that measures its traffic, and waits for its first report.
+    fn start(&self, builder: Builder) -> Channel {
+        let broker = start(builder.balance_by_traffic());
+        advance_until(&self.clock, &[&broker], || {
+            self.last_report(&broker).is_some()
+        });
+        broker
+    }
+
+    fn last_report(&self, broker: &Channel) -> Option<balance::Reported> {
+        let name = broker.status().broker;
+        let mut reports = self.cluster.loads().collect().into_iter();
+        reports.find(|report| report.broker == name)
+    }
+
+    /// Advances the clock to the next measurement, and returns the reports.
+    fn measure_after<const N: usize>(
+        &self,
+        time: Duration,
+        brokers: [&Channel; N],
+    ) -> [BrokerLoad; N] {
+        self.clock.advance(time);
+        brokers.map(|broker| {
+            until(|| {
+                catch_up(broker);
+                self.last_report(broker).unwrap().at == self.clock.now()
+            });
+            // This wakes the balancer, which sleeps in real time.
+            broker.plan_balancing().wait().unwrap();
+            self.last_report(broker).unwrap().load
+        })
+    }
+}
+
+/// Gives the broker 24 bundles.
+fn fill(broker: &Channel) {
+    let namespace = "acme/events".parse().unwrap();
+    let created = broker.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 24));
+    created.wait_result().unwrap();
+    broker.place_namespace(&namespace).wait().unwrap();
+}
+
+fn cpu_report(percent: f64) -> LoadReport {
+    let mut report = LoadReport::new();
+    report.load.cpu = Some(Resource::new(percent, 100.0));
+    report
+}
+
+/// Sends two small messages per second to each of 24 bundles, until an empty broker has its share.
+fn assert_balances(report: impl Fn(&Channel)) {
+    let cluster = TestCluster::new();
+    let a = cluster.start(cluster.join("a"));
+    fill(&a);
+    let b = cluster.start(cluster.join("b"));
+    until(|| {
+        for broker in [&a, &b] {
+            report(broker);
+            for bundle in broker.served() {
+                bundle.record_traffic(60, 6_000);
+            }
+        }
+        cluster.measure_after(INTERVAL, [&a, &b]);
+        until(|| a.served().len() + b.served().len() == 24);
+        (10..=14).contains(&b.served().len())
+    });
+}
+
+#[test]
+fn brokers_in_one_process_are_balanced_by_their_message_rates() {
+    assert_balances(|_| {});
+}
+
+#[test]
+fn few_costly_requests_are_balanced_by_cpu() {
+    assert_balances(|broker| broker.report(cpu_report(4.0 * broker.served().len() as f64)));
+}
+
+#[test]
+fn empty_broker_reports_before_a_whole_interval_has_passed() {
+    let cluster = TestCluster::new();
+    let started = cluster.clock.now();
+    let a = start(cluster.join("a").balance_by_traffic());
+    // The baseline is taken on another thread, so the clock approaches its limit ever more slowly.
+    until(|| {
+        catch_up(&a);
+        std::thread::park_timeout(Duration::from_millis(1));
+        let left = started.after(INTERVAL / 2).since(cluster.clock.now());
+        cluster.clock.advance(left / 100);
+        cluster.last_report(&a).is_some()
+    });
+    assert!(cluster.last_report(&a).unwrap().load.bundles.is_empty());
+}
+
+/// Passes the completion of each `acquire` to the test.
+struct SlowToOpen(mpsc::Sender<Completion>);
+
+impl OwnershipHandler for SlowToOpen {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        self.0.send(done).unwrap();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+#[test]
+fn rate_counts_all_threads_and_excludes_a_slow_acquire() {
+    let cluster = TestCluster::new();
+    let (sender, acquires) = mpsc::channel();
+    let a = cluster.start(cluster.join("a").handler(SlowToOpen(sender)));
+    cluster.measure_after(INTERVAL, [&a]);
+
+    let _placed = a.place(&whole());
+    let acquire = acquires.recv_timeout(LIMIT).unwrap();
+    cluster.clock.advance(Duration::from_secs(10));
+    acquire.done();
+    let bundle = here(&a, 7);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| (0..5_000).for_each(|_| bundle.record_traffic(1, 50)));
+        }
+    });
+
+    let [load] = cluster.measure_after(Duration::from_secs(20), [&a]);
+    assert_eq!(load.traffic.messages(), 1_000.0);
+    assert_eq!(load.traffic.bytes(), 50_000.0);
+    assert_eq!(load.bundles[&whole()].unwrap().short_term, load.traffic);
+}
+
+#[test]
+fn traffic_of_a_job_is_reported() {
+    let cluster = TestCluster::new();
+    let runtime = runtime();
+    let (sender, tasks) = mpsc::channel();
+    let task = move |_, partition| {
+        sender.send(partition).unwrap();
+        std::future::pending()
+    };
+    let builder = cluster.join("a");
+    let a = cluster.start(builder.run("acme/mail", 1, runtime.handle().clone(), task));
+    let mut partition = None;
+    advance_until(&cluster.clock, &[&a], || {
+        partition = tasks.try_recv().ok();
+        partition.is_some()
+    });
+    cluster.measure_after(INTERVAL, [&a]);
+    partition.unwrap().record_traffic(90, 0);
+    let [load] = cluster.measure_after(INTERVAL, [&a]);
+    assert_eq!(load.traffic.messages(), 3.0);
+}
+
+fn splitter() -> Splitter {
+    Splitter::new(split::Config::default()).unwrap()
+}
+
+/// Ten times the default limit for splits, over one interval.
+const HOT_MESSAGES: usize = 300_000 * 30;
+
+#[test]
+fn hot_keys_are_separated_and_a_single_one_is_not_split_further() {
+    let cluster = TestCluster::new();
+    let a = cluster.start(cluster.join("a").split(splitter()));
+    for _ in 0..60 {
+        // Both keys are in the lower half, so it takes two splits to separate them.
+        for key in [0x1000_0000, 0x5000_0000] {
+            here(&a, key).record_traffic(HOT_MESSAGES, 0);
+        }
+        cluster.measure_after(INTERVAL, [&a]);
+        until(|| a.splitting().unwrap().under_way.is_empty());
+    }
+    assert_eq!(a.served().len(), 3);
+    let reasons = Vec::from_iter(a.splitting().unwrap().last.whole.into_values());
+    assert_eq!(reasons, [NoSplitReason::OneTopic; 2]);
+    assert_eq!(a.status().problems, [""; 0]);
+}
+
+#[test]
+fn splitter_counts_one_hit_per_minute_however_often_the_application_reports() {
+    let cluster = TestCluster::new();
+    let a = cluster.start(cluster.join("a").split(splitter()));
+    for _ in 0..6 {
+        for key in [1, u32::MAX] {
+            here(&a, key).record_traffic(HOT_MESSAGES, 0);
+            a.report(LoadReport::new().label("zone", "west"));
+        }
+        cluster.measure_after(INTERVAL, [&a]);
+    }
+    let reason = a.splitting().unwrap().last.whole[&whole()];
+    assert_eq!(reason, NoSplitReason::Hits { hits: 3, needed: 3 });
+}
+
+#[test]
+fn measuring_both_traffic_and_a_gauge_is_refused() {
+    let builder = TestCluster::new().join("a").balance_by(|_| 1.0);
+    let Err(StartError::Config { field, .. }) = builder.balance_by_traffic().start() else {
+        panic!("the broker has started");
+    };
+    assert_eq!(field, "balance_by_traffic");
+}
+
+/// All threads use one bundle, which is the worst case for its counters.
+#[test]
+#[ignore = "a measurement; run it with `--profile bench` and `--nocapture`"]
+fn cost_of_recording_traffic() {
+    const CALLS: u32 = 2_000;
+    let broker = start(Channel::join(Cluster::memory(), name("a")).balance_by_traffic());
+    let bundle = here(&broker, 0);
+    let route = || drop(broker.route_key(bundle.bundle().namespace(), 0));
+    let record = || bundle.record_traffic(1, 100);
+    let median = |call: &(dyn Fn() + Sync)| {
+        let mut times = Vec::from_iter((0..1_001).map(|_| {
+            let began = BootClock.now();
+            (0..CALLS).for_each(|_| call());
+            BootClock.now().since(began) / CALLS
+        }));
+        times.sort_unstable();
+        times[500]
+    };
+    for (subject, call) in [("route", &route as &(dyn Fn() + Sync)), ("record", &record)] {
+        let alone = median(call);
+        let contended = std::thread::scope(|scope| {
+            scope.spawn(|| median(call));
+            median(call)
+        });
+        println!("{subject}: {alone:?} on one thread, {contended:?} on two");
+    }
+}
+
+/// A report as an application writes it, with `rate` messages of 500 bytes for each bundle.
+fn manual_report(broker: &Channel, cpu_percent: f64, rate: f64) -> LoadReport {
+    let mut load = BundleLoad::default();
+    load.short_term.message_rate_in = rate;
+    load.short_term.throughput_in = rate * 500.0;
+    let mut report = cpu_report(cpu_percent);
+    for bundle in broker.owned() {
+        report.load.bundles.insert(bundle, Some(load));
+        report.load.traffic = report.load.traffic + load.short_term;
+    }
+    report
+}
+
+fn avg(mode: Mode) -> LeaderBalancer {
+    let shedder = Strategy::Avg.settings(mode).build().unwrap();
+    let balancer = Balancer::new(shedder, balance::Config::default());
+    LeaderBalancer::new(balancer, Schedule::default())
+}
+
+/// Lets the leader plan one round.
+fn run_round(cluster: &TestCluster, leader: &Channel) {
+    cluster.clock.advance(2 * INTERVAL);
+    until(|| {
+        leader.plan_balancing().wait().unwrap();
+        let last = leader.balancing().unwrap().last;
+        last.is_some_and(|round| round.began == cluster.clock.now())
+    });
+}
+
+fn has_problem(broker: &Channel, text: &str) -> bool {
+    let problems = broker.status().problems;
+    problems.iter().any(|problem| problem.contains(text))
+}
+
+/// Checks that the problem is listed in every round while `report` keeps a hot broker from
+/// shedding, and no longer once the report is corrected.
+fn assert_listed(mode: Mode, problem: &str, report: impl Fn(&Channel) -> LoadReport) {
+    let cluster = TestCluster::new();
+    let a = start(cluster.join("a").balance(avg(mode)));
+    fill(&a);
+    let b = start(cluster.join("b"));
+    for round in 0..20 {
+        a.report(report(&a));
+        b.report(cpu_report(5.0));
+        run_round(&cluster, &a);
+        let is_listed = has_problem(&a, problem);
+        assert!(
+            round < 15 || is_listed,
+            "{mode:?}: {:?}",
+            a.status().problems
+        );
+    }
+    until(|| {
+        a.report(manual_report(&a, 95.0, 1_000.0));
+        b.report(cpu_report(5.0));
+        run_round(&cluster, &a);
+        !has_problem(&a, problem)
+    });
+}
+
+#[test]
+fn report_without_the_total_traffic_is_a_problem() {
+    for mode in [Mode::Reference, Mode::Safe] {
+        assert_listed(mode, "`BrokerLoad::traffic`", |broker| {
+            let mut report = manual_report(broker, 95.0, 1_000.0);
+            report.load.traffic = Traffic::default();
+            report
+        });
+    }
+}
+
+#[test]
+fn hot_broker_below_the_minimum_traffic_is_a_problem() {
+    for mode in [Mode::Reference, Mode::Safe] {
+        assert_listed(mode, "`message_rate_min`", |broker| {
+            manual_report(broker, 95.0, 75.0)
+        });
+    }
+}
+
+#[test]
+fn oversized_bundle_without_a_topic_count_is_a_problem() {
+    let on_owner = |builder: Builder| builder.balance(avg(Mode::Safe)).split(splitter());
+    let on_leader = |builder: Builder| builder.balance(avg(Mode::Safe).splitting(splitter()));
+    for configure in [on_owner, on_leader] {
+        let cluster = TestCluster::new();
+        let a = start(configure(cluster.join("a")));
+        here(&a, 0);
+        for topics in [0, 1] {
+            let mut report = manual_report(&a, 50.0, 300_000.0);
+            for load in report.load.bundles.values_mut().flatten() {
+                load.topics = topics;
+            }
+            a.report(report);
+            run_round(&cluster, &a);
+            assert_eq!(has_problem(&a, "`BundleLoad::topics`"), topics == 0);
+        }
+    }
+}
