@@ -17,6 +17,7 @@ mod footprint;
 mod guard;
 mod hints;
 mod inspection;
+mod message_broker;
 mod outbox;
 mod reading;
 mod recovery;

@@ -1,0 +1,90 @@
+//! Runs the example in a child process.
+
+use super::example::{self, settings::Settings};
+use crate::server::{Postgres, Process, eventually};
+use clap::Parser;
+use std::process::Command;
+use std::{env, fs};
+use tempfile::NamedTempFile;
+
+/// The arguments of the example, one on each line.
+const ARGUMENTS: &str = "MESSAGE_BROKER_ARGUMENTS";
+
+/// Cargo does not build examples for a single test program, so this program acts as the example.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "started by the other tests"]
+async fn example_process() {
+    if let Ok(arguments) = env::var(ARGUMENTS) {
+        let arguments = ["message_broker"].into_iter().chain(arguments.lines());
+        example::run(Settings::parse_from(arguments)).await.unwrap();
+    }
+}
+
+/// A child process whose output can be read while it runs.
+pub(super) struct Running {
+    pub(super) process: Process,
+    output: NamedTempFile,
+}
+
+impl Running {
+    pub(super) fn spawn(command: &mut Command) -> Self {
+        let output = NamedTempFile::new().unwrap();
+        command.stdout(output.as_file().try_clone().unwrap());
+        command.stderr(output.as_file().try_clone().unwrap());
+        let process = Process(command.spawn().unwrap());
+        Self { process, output }
+    }
+
+    pub(super) fn example(arguments: &[&str]) -> Self {
+        let mut command = Command::new(env::current_exe().unwrap());
+        command.args(["--exact", "message_broker::process::example_process"]);
+        command.args(["--ignored", "--nocapture"]);
+        Self::spawn(command.env(ARGUMENTS, arguments.join("\n")))
+    }
+
+    pub(super) fn output(&self) -> String {
+        fs::read_to_string(self.output.path()).unwrap()
+    }
+
+    /// Waits until `N` brokers of this process are ready, and returns their URLs.
+    pub(super) fn urls<const N: usize>(&mut self) -> [String; N] {
+        eventually("the brokers are ready", || {
+            let exit = self.process.0.try_wait().unwrap();
+            let output = self.output();
+            assert_eq!(exit, None, "{output}");
+            let lines = output.split("ready at ").skip(1);
+            let urls = lines.filter_map(|rest| Some(rest.split_once('\n')?.0.to_owned()));
+            Vec::from_iter(urls).try_into().ok()
+        })
+    }
+
+    /// Waits for the exit, and returns whether its status was 0.
+    pub(super) fn succeeds(&mut self) -> bool {
+        eventually("the process exits", || self.process.0.try_wait().unwrap()).success()
+    }
+
+    /// Sends a signal, and checks that the shutdown is clean.
+    pub(super) fn stop(&mut self, signal: &str) {
+        self.process.signal(signal);
+        assert!(self.succeeds(), "{}", self.output());
+    }
+}
+
+/// A process with one broker, which is ready.
+pub(super) struct Broker {
+    pub(super) running: Running,
+    pub(super) url: String,
+}
+
+impl Broker {
+    pub(super) fn start(server: &Postgres, flags: &[&str]) -> Self {
+        let database = server.url();
+        Self::with_arguments(&[&[&*database, "--listen=127.0.0.1:0"], flags].concat())
+    }
+
+    pub(super) fn with_arguments(arguments: &[&str]) -> Self {
+        let mut running = Running::example(arguments);
+        let [url] = running.urls();
+        Self { running, url }
+    }
+}
