@@ -15,7 +15,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 /// Which broker a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {
-    /// [`broker`] with release 0.1.0.
+    /// [`broker`] with an earlier release.
     Released,
     /// [`broker`] with today's library, and a hook `prepare`.
     Current,
