@@ -55,9 +55,12 @@ impl Channel {
         Builder::new(broker).cluster(cluster).rules(RULES_VERSION)
     }
 
-    /// Returns a builder for a guest: a proxy or a tool that never owns a bundle and never leads.
+    /// Returns a builder for a guest: a proxy or a tool that never owns a bundle.
     /// It can [find owners](Self::find_owner), have bundles assigned, and issue every command. Give
     /// each guest a name that no other member uses.
+    ///
+    /// A guest leads only while no broker runs, and only to carry out its own `suspend`, `resume` or
+    /// `force_unload`.
     ///
     /// # Examples
     ///
@@ -80,11 +83,18 @@ impl Channel {
     pub fn guest(cluster: impl Into<Cluster>, name: BrokerId) -> Builder {
         let mut builder = Self::join(cluster, name);
         builder.settings.metadata.is_guest = true;
+        builder.settings.startup.is_guest = true;
         builder
     }
 }
 
 impl Builder {
+    pub(crate) fn legacy(broker: BrokerId) -> Self {
+        let mut builder = Self::new(broker);
+        builder.settings.startup.is_legacy = true;
+        builder
+    }
+
     pub(crate) fn new(broker: BrokerId) -> Self {
         let open = Arc::<OpenBundles<()>>::default();
         Self {
@@ -358,12 +368,14 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Ties the broker's lease to a check of the application, which runs before each heartbeat.
+    /// Sets a check of the application, which runs with each heartbeat: three times per session TTL.
     ///
     /// While the check fails, panics, or takes longer than a quarter of the session TTL, the broker
-    /// sends no heartbeats, is not ready, and lists the reason in its
-    /// [status](crate::Status::problems). If that lasts until the session expires, other brokers
-    /// take its bundles. It joins again once the check passes. Default: no check.
+    /// is not ready, and lists the reason in its [status](crate::Status::problems). It still serves
+    /// its bundles. After three failures in a row it stops serving, releases them, and then ends
+    /// its session, so that other brokers take them. The releases get [`Config::hook_limit`], or
+    /// one session TTL if the check hangs. The broker joins again once the check passes. Default:
+    /// no check.
     ///
     /// The check runs on a thread of its own and may block. Check only this process: a check of a
     /// database that all brokers share stops all of them at once.

@@ -242,7 +242,7 @@ impl Attempt {
             last,
         } = writing.as_mut();
         let mut written = None;
-        let rows = table.rows_after(last.as_ref());
+        let rows = table.stored().rows_after(last.as_ref());
         for (bundle, row) in rows.take(self.config.step_items.max(1)) {
             writer.write_row(bundle, row)?;
             written = Some(bundle.clone());
@@ -251,7 +251,7 @@ impl Attempt {
             *last = written;
             return Ok(Stage::Write(writing));
         }
-        writer.write_offers(table.offers())?;
+        writer.write_offers(table.stored().offers())?;
         Ok(Stage::Publish(writing.writer.seal()?))
     }
 

@@ -10,9 +10,12 @@ impl Channel {
     /// Like [`join`](Self::join), but announces protocol version 1, which disables prepared
     /// handovers for the whole cluster. Without [`Builder::cluster`], the broker gets a cluster of
     /// its own in memory.
+    ///
+    /// Its brokers free a bundle that no broker can take, stay empty once they are drained, and never
+    /// cancel an overdue `acquire` or `release`.
     #[doc(hidden)]
     pub fn builder(broker: BrokerId) -> Builder {
-        Builder::new(broker)
+        Builder::legacy(broker)
     }
 }
 

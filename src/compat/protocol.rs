@@ -158,7 +158,11 @@ impl Protocol {
         placement: Box<dyn Placement>,
         now: Tick,
     ) -> (Self, Vec<Effect>) {
-        let mut protocol = Self::new(me, config, Startup::default(), placement, now);
+        let startup = Startup {
+            is_legacy: true,
+            ..Startup::default()
+        };
+        let mut protocol = Self::new(me, config, startup, placement, now);
         let effects = protocol.run(now, [Event::Flush]);
         (protocol, effects)
     }
@@ -166,8 +170,12 @@ impl Protocol {
     /// Sets the protocol version that the broker announces, at most [`RULES_VERSION`]. Default: 1.
     /// Call it before the first step. From version 2 on, the driver must run what
     /// [`take_preparations`](Self::take_preparations) returns.
+    ///
+    /// Without this call, a bundle that no broker can take becomes free, and a drained broker stays
+    /// empty.
     #[doc(alias = "set_protocol_version")]
     pub fn announce_rules(&mut self, version: u32) {
+        self.machine.startup_mut().is_legacy = false;
         self.machine.startup_mut().rules = version.clamp(1, RULES_VERSION);
     }
 

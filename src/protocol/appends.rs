@@ -156,6 +156,10 @@ impl Appends {
         }
     }
 
+    pub(crate) const fn has_marker(&self) -> bool {
+        self.has_marker
+    }
+
     /// Appends an empty entry, unless one is in flight.
     pub(crate) fn append_marker(&mut self) {
         self.append(Body::Changes(Vec::new()), None, Purpose::Marker);
@@ -434,7 +438,13 @@ impl InFlight {
         for (change, purpose) in entry.changes().iter().zip(purposes).rev() {
             let alone = std::slice::from_ref(change);
             match (
-                resolve_changes(table, table.next(), entry.signature(), alone, &mut rows),
+                resolve_changes(
+                    &table.stored(),
+                    table.next(),
+                    entry.signature(),
+                    alone,
+                    &mut rows,
+                ),
                 resolution,
             ) {
                 (Ok(_), _) => lane.waiting.push_front(Item {

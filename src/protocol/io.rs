@@ -144,8 +144,10 @@ pub struct Merge {
 /// How a broker closed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CloseReport {
-    /// The bundles that it still owned when the timeout elapsed. A channel also lists those whose
-    /// `release` failed or did not finish.
+    /// The bundles that it still owned when the timeout elapsed, or that their next broker did not
+    /// serve by then. Also those that may have lost writes, because a `release` was cut short at any
+    /// time since the broker started. A channel adds those whose last `release` failed or did not
+    /// finish.
     pub left: Vec<BundleId>,
 }
 

@@ -45,6 +45,7 @@ mod log;
 mod readers;
 mod registry;
 mod stalls;
+mod stepping_aside;
 
 pub use readers::Protocol;
 
@@ -67,6 +68,8 @@ pub(crate) struct Machine {
     leadership: Option<Leadership>,
     /// The bundles that it hands over while it closes.
     outgoing: OutgoingBundles,
+    /// How many health checks in a row have failed.
+    failed_checks: u32,
     output: Output,
 }
 
@@ -92,6 +95,7 @@ impl Machine {
             deferred: DeferredAssignments::default(),
             leadership: None,
             outgoing: OutgoingBundles::default(),
+            failed_checks: 0,
             output: Output::default(),
         };
         machine.membership().register();
@@ -166,8 +170,12 @@ impl Machine {
             }
             if !self.view.leaving.is_closed() {
                 self.reconcile();
+                if self.leadership.is_some() && !self.election().may_lead() {
+                    self.resign();
+                }
+                self.leave_if_released();
                 self.close_if_empty();
-                self.leave_if_isolated();
+                self.rejoin_if_reading();
             }
         }
         let session = self.view.session.token().unwrap_or_default();
@@ -231,6 +239,9 @@ impl Machine {
         let is_own_step =
             entry.is_some_and(|entry| entry.epoch.is_none()) && author == view.holder();
         self.bundles.on_change(view, is_own_step, change);
+        if view.startup.is_legacy && entry.is_some_and(|entry| entry.epoch.is_some()) {
+            self.deferred.add_orphan(view, change);
+        }
         if let Some(leadership) = &mut self.leadership {
             leadership.on_change(&self.view, &mut self.output, change);
         }
@@ -294,6 +305,7 @@ impl Machine {
             Event::Load(load) => self.destinations.observe(&load),
             Event::Constrain(constraints) => self.destinations.constrain(*constraints),
             Event::Close { deadline } => self.on_close(deadline),
+            Event::Checkup(checkup) => self.on_checkup(checkup),
             Event::EndDrain => self.end_drain(),
             Event::FenceRejected { bundle, fence } => {
                 let failures = &mut self.destinations.tracker.failures;
@@ -323,21 +335,22 @@ impl Machine {
                     .check_hook(&self.view, failures, &mut self.output, id)
             }
             Timer::GiveUp(session) if self.view.session.token() == Some(session) => {
-                self.end_session()
+                self.step_aside()
             }
-            Timer::GiveUp(_) => {}
+            Timer::GiveUp(_) | Timer::Leave => {}
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
             Timer::CloseSkipPrepares => self.enter_phase(Phase::SkippingPrepares),
-            Timer::CloseReserve => self.enter_phase(Phase::Releasing),
-            Timer::CloseEnd => self.close(),
+            Timer::CloseReserve { until } => self.step_aside_until(until),
         }
     }
 
     fn on_request(&mut self, ticket: Ticket, request: Ask, deadline: Option<Tick>) {
+        let may_need_leader =
+            self.view.startup.is_guest && matches!(request, Ask::Intervene { .. });
         if self.view.leaving.is_closed() {
             self.requests().refuse(ticket, &request, Answer::Closed);
-        } else if self.requests().begin(ticket, request, deadline) {
+        } else if self.requests().begin(ticket, request, deadline) || may_need_leader {
             self.membership().list_members_now();
         }
     }
@@ -353,6 +366,7 @@ impl Machine {
         if let Some(leadership) = &mut self.leadership {
             let mut cleanup = Cleanup {
                 view: &self.view,
+                operations: &self.operations,
                 leadership,
                 destinations: &mut self.destinations,
                 appends: &mut self.appends,
@@ -379,6 +393,7 @@ impl Machine {
     const fn election(&mut self) -> Election<'_> {
         Election {
             view: &self.view,
+            operations: &self.operations,
             leadership: &mut self.leadership,
             appends: &mut self.appends,
             output: &mut self.output,

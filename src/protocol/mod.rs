@@ -82,6 +82,6 @@ pub use ownership::unserved::UnservedBundle;
 pub use crate::compat::protocol::{Effect, Input};
 
 pub(crate) use io::ask::Ask;
-pub(crate) use io::event::{Command, Event, RegistryCall};
+pub(crate) use io::event::{Checkup, Command, Event, RegistryCall};
 pub(crate) use io::hook::HookEnd;
 pub(crate) use io::startup::Startup;

@@ -2,7 +2,8 @@
 //! namespace exists.
 //!
 //! Signals are ordinary log entries, so they work on every engine, reach brokers that start later,
-//! and record their author. A broker treats an unknown signal as an unused namespace.
+//! and record their author. A broker treats an unknown signal as an unused namespace. A signal has no
+//! bundles: it appears only among the [namespaces](crate::state::Facts::namespaces) of a table.
 
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::Members;
@@ -117,5 +118,5 @@ pub fn probe() -> &'static BrokerId {
 /// Whether a namespace is a signal.
 #[must_use]
 pub fn is_signal(namespace: &Namespace) -> bool {
-    namespace.tenant() == TENANT
+    namespace.is_signal()
 }

@@ -37,7 +37,7 @@ pub enum Error {
     Unavailable(#[from] AppendError),
     /// The request was not sent, because the broker's
     /// [health check](crate::channel::Builder::health_check) failed. No registry returns this.
-    #[error("the health check failed, so no heartbeats are sent: {reason}")]
+    #[error("the health check failed: {reason}")]
     Unhealthy {
         /// The error of the check.
         reason: String,

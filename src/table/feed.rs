@@ -52,10 +52,10 @@ impl Table {
         horizon: Position,
     ) -> Result<(), snapshot::Error> {
         let mut writer = Writer::begin(sink, horizon, self.facts(), BLOCK_BYTES)?;
-        for (bundle, row) in self.rows() {
+        for (bundle, row) in self.stored().rows_after(None) {
             writer.write_row(bundle, row)?;
         }
-        writer.write_offers(self.offers())?;
+        writer.write_offers(self.stored().offers())?;
         Ok(writer.seal()?.commit()?)
     }
 }

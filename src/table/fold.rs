@@ -2,6 +2,7 @@
 
 mod queries;
 mod replay;
+mod signals;
 mod view;
 
 pub use replay::Tally;
@@ -15,8 +16,9 @@ use super::rows::Rows;
 use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
 use crate::state::{
     Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection, Resolved, Row,
-    Signature, State, resolve_into,
+    Signature, State, View, resolve_into,
 };
+use signals::SignalRows;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -52,6 +54,7 @@ pub struct Table {
     /// The sessions among the facts, by hash.
     sessions: IdMap<BrokerId, SessionToken>,
     rows: Rows,
+    signal_rows: SignalRows,
     offers: IdMap<BundleId, Offer>,
     crashes: CrashCounts,
     /// Built on first use, then kept up to date.
@@ -94,6 +97,7 @@ impl Default for Table {
             facts: Facts::default(),
             sessions: IdMap::default(),
             rows: Rows::default(),
+            signal_rows: SignalRows::default(),
             indexes: OnceLock::new(),
             offers: IdMap::default(),
             crashes: CrashCounts::default(),
@@ -134,8 +138,20 @@ impl Table {
             if row.version >= horizon {
                 return Err(Error::FromTheFuture { bundle });
             }
+            if bundle.namespace().is_signal() {
+                table.signal_rows.set(bundle, Some(row));
+                continue;
+            }
             table.update_crash_count(&bundle, &row);
             table.rows.place(bundle, row);
+        }
+        for signal in table
+            .facts
+            .namespaces
+            .keys()
+            .filter(|name| name.is_signal())
+        {
+            table.signal_rows.complete(signal);
         }
         let found = table.rows.index_all();
         found.map_err(|bundle| Error::Twice { bundle })?;
@@ -146,8 +162,9 @@ impl Table {
     /// Adds the offers of a snapshot to its rows.
     pub(super) fn with_offers(mut self, offers: BTreeMap<BundleId, Offer>) -> Result<Self, Error> {
         let has_offers = self.facts.rules_version >= OFFERS_SINCE;
-        let is_invalid =
-            |bundle: &&BundleId| !has_offers || Row::state_of(self.get(bundle)) != State::Owned;
+        let is_invalid = |bundle: &&BundleId| {
+            !has_offers || Row::state_of(self.stored().row(bundle)) != State::Owned
+        };
         if let Some(bundle) = offers.keys().find(is_invalid).cloned() {
             return Err(Error::StrayOffer { bundle });
         }
@@ -195,7 +212,7 @@ impl Table {
         changes: Option<&mut Vec<RowChange>>,
     ) -> Result<Option<Resolution>, Error> {
         self.fold(position, entry.signature(), changes, |table, rows| {
-            resolve_into(table, position, entry, rows)
+            resolve_into(&table.stored(), position, entry, rows)
         })
     }
 
@@ -236,6 +253,10 @@ impl Table {
             }
             if !self.offers.is_empty() {
                 self.offers.remove(&bundle);
+            }
+            if bundle.namespace().is_signal() {
+                self.signal_rows.set(bundle, after);
+                continue;
             }
             let Some(changes) = &mut changes else {
                 self.set_row(&bundle, after);
@@ -305,7 +326,8 @@ impl Table {
     /// A hash of the whole table. Equal tables have equal digests.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        Digest::compute(&self.facts, self.rows.all(), self.offers.iter())
+        let rows = self.rows.all().chain(self.signal_rows.all());
+        Digest::compute(&self.facts, rows, self.offers.iter())
     }
 
     /// The net changes from this table to a later one: first the removed rows, then the changed and
@@ -346,7 +368,7 @@ impl Table {
                 key,
             };
             let mut next = 0;
-            for (bundle, row) in self.rows.in_namespace(namespace, None) {
+            for (bundle, row) in self.stored().rows_in(namespace, None) {
                 if row.record.state() == State::Deleted {
                     continue;
                 }

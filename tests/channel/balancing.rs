@@ -58,8 +58,7 @@ fn start(
     let balancer = Balancer::new(Box::new(shedder), config);
     let mut schedule = Schedule::default();
     schedule.interval = Duration::from_millis(5);
-    let channel = Channel::builder(broker(name))
-        .cluster(cluster.clone())
+    let channel = Channel::join(cluster.clone(), broker(name))
         .handler(handler)
         .balance(LeaderBalancer::new(balancer, schedule))
         .start()
@@ -113,7 +112,7 @@ fn uneven_pair(cluster: &Cluster, script: impl Fn() + Send + Sync + 'static) -> 
     a.ensure_namespace(&namespace, cuts).wait_result().unwrap();
     a.place_namespace(&namespace).wait().unwrap();
     until(&a, |balancing| balancing.last.is_some());
-    let b = Channel::builder(broker("b:1")).cluster(cluster.clone());
+    let b = Channel::join(cluster.clone(), broker("b:1"));
     [a, b.start().unwrap()]
 }
 
@@ -167,7 +166,7 @@ fn hung_strategy_does_not_block_shutdown() {
     let mut schedule = Schedule::default();
     schedule.interval = Duration::from_secs(3600);
     let balancer = Balancer::new(Box::new(shedder), balance::Config::default());
-    let builder = Channel::builder(broker("a:1")).cluster(cluster());
+    let builder = Channel::join(cluster(), broker("a:1"));
     let a = builder.balance(LeaderBalancer::new(balancer, schedule));
     let a = a.start().unwrap();
     barrier.wait();
@@ -286,7 +285,7 @@ fn balancer_uses_the_current_constraints() {
     config.constraints = drained("b:1");
     let shedder = Box::new(ListsDrainedBrokers);
     let balancer = Balancer::new(shedder, balance::Config::default());
-    let a = Channel::builder(broker("a:1"))
+    let a = Channel::join(Cluster::memory(), broker("a:1"))
         .config(config)
         .balance(LeaderBalancer::new(balancer, Schedule::default()))
         .start()

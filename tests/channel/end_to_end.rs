@@ -74,8 +74,7 @@ impl Brokers {
         let (sender, hooks) = mpsc::channel();
         let mut config = Config::default();
         config.takeover_margin = Duration::from_millis(50);
-        let channel = Channel::builder(broker(name))
-            .cluster(self.cluster.clone())
+        let channel = Channel::join(self.cluster.clone(), broker(name))
             .handler(HookRecorder(sender))
             .config(config)
             .start()
@@ -331,7 +330,7 @@ fn leader_compacts_and_new_readers_start_from_the_snapshot() {
     policy.entries_max = 20;
     policy.interval_min = Duration::ZERO;
     let start = |name| {
-        let builder = Channel::builder(broker(name)).cluster(cluster.clone());
+        let builder = Channel::join(cluster.clone(), broker(name));
         let channel = builder.compaction(policy.clone()).start().unwrap();
         assert!(channel.wait_ready(LIMIT), "{name} is ready");
         channel
@@ -368,10 +367,7 @@ fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
     let folder = tempfile::tempdir().unwrap();
     let fence = {
         let cluster = Cluster::file(folder.path()).unwrap();
-        let a = Channel::builder(broker("a"))
-            .cluster(cluster)
-            .start()
-            .unwrap();
+        let a = Channel::join(cluster, broker("a")).start().unwrap();
         assert!(a.wait_ready(LIMIT));
         a.create_namespace(&namespace(), None)
             .wait()
@@ -383,10 +379,7 @@ fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
     };
     let cluster = Cluster::file(folder.path()).unwrap();
     // The lock on the files proves that the old process is gone: the new one takes over at once.
-    let a = Channel::builder(broker("a"))
-        .cluster(cluster.clone())
-        .start()
-        .unwrap();
+    let a = Channel::join(cluster.clone(), broker("a")).start().unwrap();
     assert!(a.wait_ready(LIMIT));
     let taken = a.wait_until(&whole(), move |row| {
         row.is_some_and(|row| row.fence > fence)
@@ -442,8 +435,7 @@ fn leader_balances_by_the_reports_of_all_brokers() {
         let balancer = Balancer::new(Box::new(MoveOneToIdleBroker), config);
         let mut schedule = Schedule::default();
         schedule.interval = Duration::from_millis(20);
-        let channel = Channel::builder(broker(name))
-            .cluster(cluster.clone())
+        let channel = Channel::join(cluster.clone(), broker(name))
             .balance(LeaderBalancer::new(balancer, schedule))
             .start()
             .unwrap();

@@ -58,7 +58,7 @@ fn owner_splits_a_bundle_between_its_topics() {
         algorithm: SplitAlgorithm::TopicCountEquallyDivide,
         ..Config::default()
     });
-    let channel = Channel::builder(broker("a:1")).split(splitter.unwrap());
+    let channel = Channel::join(Cluster::memory(), broker("a:1")).split(splitter.unwrap());
     let channel = channel.start().unwrap();
     assert!(channel.wait_ready(LIMIT));
     let created = channel.create_namespace(whole().namespace(), None);
@@ -108,7 +108,7 @@ fn placement_uses_the_reports_of_all_brokers() {
     for (usage, wanted) in [([80.0, 10.0], "b:1"), ([10.0, 80.0], "a:1")] {
         let cluster = Cluster::memory();
         let [a, b] = ["a:1", "b:1"].map(|name| {
-            let channel = Channel::builder(broker(name)).cluster(cluster.clone());
+            let channel = Channel::join(cluster.clone(), broker(name));
             let by_load = LeastLoaded::by_usage(UsageConfig::default()).unwrap();
             let channel = channel.placement(by_load).start().unwrap();
             assert!(channel.wait_ready(LIMIT));
@@ -158,7 +158,7 @@ fn placement_uses_the_report_ttl_of_the_balancer() {
         let shedder = Strategy::Avg.settings(Mode::Safe).build().unwrap();
         let balancer = Balancer::new(shedder, balance::Config::default());
         let (sender, observed) = mpsc::channel();
-        let channel = Channel::builder(broker("b:1")).cluster(cluster.clone());
+        let channel = Channel::join(cluster.clone(), broker("b:1"));
         let channel = channel.placement(Observer(sender));
         let channel = channel.balance(LeaderBalancer::new(balancer, schedule));
         let channel = channel.start().unwrap();

@@ -40,7 +40,7 @@ fn unhealthy_broker_loses_its_bundles_and_rejoins() {
     is_broken.store(true, Ordering::SeqCst);
     let reports = || Health::of_members(&cluster.loads().profiles(), &b.members());
     advance_until(&clock, &[&a, &b], || !reports().is_empty());
-    let expected = ["the health check failed, so no heartbeats are sent: disk is read-only"];
+    let expected = ["the health check failed: disk is read-only"];
     let status = a.status();
     assert!(!status.ready);
     assert_eq!(status.problems, expected);

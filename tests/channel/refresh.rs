@@ -20,7 +20,7 @@ fn refresh_completes_once_the_entry_is_applied() {
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
     let cluster = Cluster::embedded(log.clone(), clock, LIMIT);
     let start = |name: &str| {
-        let channel = Channel::builder(name.parse().unwrap()).cluster(cluster.clone());
+        let channel = Channel::join(cluster.clone(), name.parse().unwrap());
         let channel = channel.start().unwrap();
         assert!(channel.wait_ready(LIMIT), "{name} is ready");
         channel

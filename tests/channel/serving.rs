@@ -35,7 +35,7 @@ fn start(cluster: &Cluster, name: &str) -> Channel {
 }
 
 fn start_with(cluster: &Cluster, name: &str, hooks: impl OwnershipHandler) -> Channel {
-    let builder = Channel::builder(broker(name)).cluster(cluster.clone());
+    let builder = Channel::join(cluster.clone(), broker(name));
     let channel = builder.handler(hooks).start().unwrap();
     assert!(channel.wait_ready(LIMIT), "{name} is ready");
     channel
@@ -174,7 +174,7 @@ fn broker_is_ready_only_with_a_valid_lease() {
     let cluster = Cluster::on(log, registry.clone(), clock.clone());
 
     let closed = registry.gate.lock();
-    let builder = Channel::builder(broker("a")).cluster(cluster);
+    let builder = Channel::join(cluster, broker("a"));
     let a = builder.start().unwrap();
     let ready = a.ready();
     assert_eq!(ready.get(), None, "it has no session");

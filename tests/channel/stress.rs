@@ -73,10 +73,7 @@ fn concurrent_commands_keep_the_table_consistent() {
     let cluster = Cluster::memory();
     let names = ["a", "b", "c", "d"].map(|name| BrokerId::new(name).unwrap());
     let channels = names.clone().map(|name| {
-        let channel = Channel::builder(name)
-            .cluster(cluster.clone())
-            .start()
-            .unwrap();
+        let channel = Channel::join(cluster.clone(), name).start().unwrap();
         assert!(channel.wait_ready(LIMIT));
         channel
     });

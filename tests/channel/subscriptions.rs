@@ -20,7 +20,7 @@ type Copy = BTreeMap<BundleId, Row>;
 
 fn start() -> (Cluster, Channel) {
     let cluster = Cluster::memory();
-    let builder = Channel::builder("a:1".parse().unwrap()).cluster(cluster.clone());
+    let builder = Channel::join(cluster.clone(), "a:1".parse().unwrap());
     let channel = builder.start().unwrap();
     assert!(channel.wait_ready(LIMIT));
     (cluster, channel)

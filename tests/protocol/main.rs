@@ -82,6 +82,7 @@ mod split;
 mod splitting;
 mod stale_members;
 mod stalled_offers;
+mod stepping_aside;
 #[path = "../support/mod.rs"]
 mod support;
 mod system;

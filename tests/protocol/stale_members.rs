@@ -157,3 +157,31 @@ fn leader_with_a_slow_registry_leaves_an_assignment_to_a_new_broker() {
     cluster.advance(seconds(10)).unwrap();
     assert_eq!(answer.outcome(), "done", "{:?}", hooks(&cluster, &bundle));
 }
+
+#[test]
+fn end_drain_works_before_the_broker_has_listed_its_mark() {
+    let mut cluster = cluster(&["a", "b"]);
+    cluster.cut_registry(&broker("b"), seconds(1));
+    done(&mut cluster, "a", drain("b"));
+    cluster.end_drain(&broker("b"));
+    cluster.advance(seconds(30)).unwrap();
+    assert!(is_destination(&cluster, "a", "b"));
+}
+
+#[test]
+fn undrain_signal_is_found_in_a_snapshot() {
+    let mut cluster = cluster(&["a"]);
+    cluster.add_broker(&broker("b"));
+    until_ready(&mut cluster, "b");
+    done(&mut cluster, "a", drain("b"));
+    cluster.advance(seconds(1)).unwrap();
+    cluster.cut_log(&broker("b"), seconds(8));
+    cluster.advance(seconds(1)).unwrap();
+    // The log is trimmed only up to an earlier snapshot.
+    for name in [undrain_signal("b"), namespace(), "t/other".parse().unwrap()] {
+        done(&mut cluster, "a", set(name));
+        cluster.compact_now().unwrap().unwrap();
+    }
+    cluster.advance(seconds(30)).unwrap();
+    assert!(is_destination(&cluster, "a", "b"));
+}

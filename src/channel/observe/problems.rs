@@ -55,6 +55,7 @@ impl Problems {
     /// One sentence for each problem.
     pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
+        problems.extend(protocol.log_problem());
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
         for (source, problem) in &*self.by_source.lock() {
             if balances || matches!(source, Source::Meter | Source::Splitter | Source::Leader) {

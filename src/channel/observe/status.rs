@@ -9,8 +9,9 @@ use crate::ids::{BrokerId, BundleId, Epoch, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::Avoided;
 use crate::protocol::{Counters, OverdueHook, Protocol, UnservedBundle, Wait};
-use crate::state::State;
+use crate::state::{Record, State};
 use crate::table;
+use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -90,6 +91,7 @@ impl Status {
         let leader = protocol.members().and_then(Members::leader_holder);
         let mut problems = core.list_problems(&protocol);
         problems.extend(describe_missing_broker(&protocol));
+        problems.extend(describe_forbidden(&protocol));
         Self {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
@@ -131,5 +133,29 @@ fn describe_missing_broker(protocol: &Protocol) -> Option<String> {
     Some(match waiting.count() {
         0 => format!("no live broker serves the namespace of {first}"),
         others => format!("no live broker serves the namespaces of {first} and {others} more"),
+    })
+}
+
+/// Like [`describe_missing_broker`], for bundles whose brokers are alive but may not take them.
+fn describe_forbidden(protocol: &Protocol) -> Option<String> {
+    protocol.epoch()?;
+    let waits_for_broker = |record: &Record| {
+        record.holder().is_none()
+            && record.destination().map(Destination::from_name) != Some(Destination::Suspended)
+    };
+    let mut refusals = protocol
+        .table()
+        .in_flight()
+        .filter(|&(bundle, row)| {
+            waits_for_broker(&row.record) && !lacks_broker(protocol, (bundle, row))
+        })
+        .filter_map(|(bundle, _)| protocol.check_any_destination(bundle).err());
+    let first = refusals.next()?;
+    Some(match refusals.count() {
+        0 => format!("a wanted bundle is not served, because {first}"),
+        others => format!(
+            "{} wanted bundles are not served; for example, {first}",
+            others + 1
+        ),
     })
 }

@@ -207,7 +207,7 @@ impl Stepper {
         let entry = entry.filter(|_| self.balancer.is_some());
         let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
         let is_from_registry = matches!(event, Event::Registry(_));
-        let is_constrain = matches!(event, Event::Constrain(_));
+        let changes_report = matches!(event, Event::Constrain(_) | Event::Checkup(_));
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
@@ -244,7 +244,7 @@ impl Stepper {
         if lease_until != mem::replace(&mut self.lease_until, lease_until) {
             self.lease.set(lease_until);
         }
-        if is_from_registry || is_constrain {
+        if is_from_registry || changes_report {
             self.health.update(core, now);
             core.wake_waits_for_dead_owners();
         }
@@ -255,7 +255,7 @@ impl Stepper {
         if is_ready && core.replies.awaits_ready() && core.is_ready() {
             core.replies.answer_ready();
         }
-        if !self.drain_ends.is_empty() && core.protocol.read().is_destination(&core.broker) {
+        if !self.drain_ends.is_empty() && core.protocol.read().has_ended_drain() {
             for completer in self.drain_ends.drain(..) {
                 completer.complete(());
             }
@@ -322,10 +322,11 @@ impl Stepper {
         };
         let wake = protocol.next_wake();
         self.health.watch(now, &protocol);
-        let overdue = (!core.cancellations.is_empty()).then(|| protocol.overdue_hooks(now));
+        let may_cancel = !core.cancellations.is_empty() && !protocol.machine.startup().is_legacy;
+        let overdue = may_cancel.then(|| protocol.hooks_to_cancel());
         drop(protocol);
-        for hook in overdue.into_iter().flatten() {
-            core.cancellations.remove(&hook.bundle);
+        for bundle in overdue.into_iter().flatten() {
+            core.cancellations.remove(&bundle);
         }
         let mut while_ready = [None; 2];
         if self.was_ready {

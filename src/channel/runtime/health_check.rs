@@ -1,4 +1,4 @@
-//! The application's health check, which gates the broker's heartbeats.
+//! The application's health check, which runs with each heartbeat.
 
 use crate::channel::hooks::async_handler::HookError;
 use crate::channel::hooks::handler::describe_panic;
@@ -30,11 +30,16 @@ impl HealthCheck {
         }
     }
 
+    /// Whether the last run has timed out, and has still not returned.
+    pub(crate) fn is_running(&self) -> bool {
+        self.last.as_ref().is_some_and(|last| last.get().is_none())
+    }
+
     /// Returns why the application is unhealthy, if it is.
     pub(crate) fn run(&mut self) -> Result<(), String> {
         let timeout = self.timeout;
         let timed_out = || format!("it did not return within {timeout:?}");
-        if self.last.as_ref().is_some_and(|last| last.get().is_none()) {
+        if self.is_running() {
             return Err(timed_out());
         }
         let ((completer, result), check) = (pending::channel(), Arc::clone(&self.check));

@@ -4,7 +4,7 @@
 use super::core::Core;
 use super::health_check::HealthCheck;
 use super::queue::Message;
-use crate::protocol::{Event, RegistryAnswer, RegistryCall};
+use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall};
 use crate::registry::{Error, Registry};
 use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
@@ -24,18 +24,30 @@ pub(crate) fn run(
     calls: &Receiver<RegistryCall>,
 ) {
     for call in calls {
-        if let Some(check) = health_check
-            && matches!(call, RegistryCall::Register(_) | RegistryCall::Renew(_))
-        {
-            let result = check.lock().run();
-            let error = result.err().map(|reason| Error::Unhealthy { reason });
-            core.problems.set_unhealthy(error);
+        if let (Some(check), RegistryCall::Register(_)) = (health_check, call) {
+            check_health(core, &mut check.lock());
         }
         if let Some(answer) = call_registry(core, registry, &call) {
             core.queue
                 .push(Message::Step(Event::Registry(Box::new(answer))));
         }
+        // An unhealthy broker needs its lease to release its bundles, so the renewal comes first.
+        if let (Some(check), RegistryCall::Renew(_)) = (health_check, call) {
+            check_health(core, &mut check.lock());
+        }
     }
+}
+
+fn check_health(core: &Core, check: &mut HealthCheck) {
+    let result = check.run();
+    let checkup = match result {
+        Ok(()) => Checkup::Passed,
+        Err(_) if check.is_running() => Checkup::TimedOut,
+        Err(_) => Checkup::Failed,
+    };
+    core.problems
+        .set_unhealthy(result.err().map(|reason| Error::Unhealthy { reason }));
+    core.queue.push(Message::Step(Event::Checkup(checkup)));
 }
 
 fn call_registry(
@@ -53,7 +65,7 @@ fn call_registry(
             Some(RegistryAnswer::Registered { sent_at, result })
         }
         RegistryCall::Renew(session) => {
-            let result = health.and_then(|()| registry.renew(session));
+            let result = registry.renew(session);
             Some(RegistryAnswer::Renewed {
                 sent_at,
                 session,

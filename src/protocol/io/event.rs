@@ -49,6 +49,8 @@ pub(crate) enum Event {
     Load(Box<ClusterLoad>),
     /// New constraints, which replace the old ones.
     Constrain(Box<Constraints>),
+    /// The application's health check has run.
+    Checkup(Checkup),
     /// Ends a drain of this broker.
     EndDrain,
     /// Hand over all bundles, and close by the deadline.
@@ -60,6 +62,14 @@ pub(crate) enum Event {
     /// The end of a batch of events. The changes of a batch share log entries, so nothing is
     /// appended before this.
     Flush,
+}
+
+/// The result of the application's health check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Checkup {
+    Passed,
+    Failed,
+    TimedOut,
 }
 
 /// Everything that a driver does for the state machine.

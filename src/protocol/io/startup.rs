@@ -13,6 +13,12 @@ pub(crate) struct Startup {
     pub(crate) rules_read: u32,
     /// Whether a supervisor guarantees that all earlier processes with this name have exited.
     pub(crate) replaces_predecessor: bool,
+    /// Whether it keeps the promises that `Channel::builder` made before release 0.3.0: a bundle that
+    /// no broker can take becomes free, a drained broker stays empty, and no hook is cancelled for
+    /// being overdue.
+    pub(crate) is_legacy: bool,
+    /// Whether it owns nothing, and only sends requests.
+    pub(crate) is_guest: bool,
 }
 
 impl Default for Startup {
@@ -21,12 +27,19 @@ impl Default for Startup {
             rules: 1,
             rules_read: RULES_VERSION,
             replaces_predecessor: false,
+            is_legacy: false,
+            is_guest: false,
         }
     }
 }
 
 impl Startup {
     pub(crate) const fn registration(&self) -> Registration {
-        Registration::knowing(self.rules)
+        let registration = Registration::knowing(self.rules);
+        if self.is_guest {
+            registration.as_guest()
+        } else {
+            registration
+        }
     }
 }

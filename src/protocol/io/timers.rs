@@ -27,7 +27,7 @@ pub(crate) enum Timer {
     Hook(HookId),
     /// An acquire hook has run for so long that its bundle is confirmed before it ends.
     Confirm(HookId),
-    /// End this session: only the leader can take a bundle from it.
+    /// Step aside from this session: only the leader can take a bundle from it.
     GiveUp(SessionToken),
     /// Send an entry again.
     Resend(EntryId),
@@ -36,9 +36,9 @@ pub(crate) enum Timer {
     /// The close deadline is near: further handovers skip `prepare`.
     CloseSkipPrepares,
     /// Only the reserve of the close timeout is left.
-    CloseReserve,
-    /// The last releases have timed out.
-    CloseEnd,
+    CloseReserve { until: Tick },
+    /// The releases of a broker that steps aside have timed out.
+    Leave,
 }
 
 /// The timers, in the order in which they become due.

@@ -14,6 +14,7 @@ use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
 use crate::protocol::ownership::{assigning, releasing};
+use crate::protocol::requests::operations::Operations;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Body, Change, Phase, Record, Row, State, View};
 use crate::table::Destination;
@@ -26,6 +27,7 @@ const TOMBSTONE_SCAN_PAUSE: Duration = Duration::from_secs(1);
 /// One cleanup round: appends what the leader changes.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
+    pub(crate) operations: &'a Operations,
     pub(crate) leadership: &'a mut Leadership,
     pub(crate) destinations: &'a mut Destinations,
     pub(crate) appends: &'a mut Appends,
@@ -77,6 +79,13 @@ impl<'a> Cleanup<'a> {
         }
     }
 
+    /// A guest changes only what its operator asked for. Brokers reclaim the rest when they return.
+    fn may_change(&self, bundle: &BundleId) -> bool {
+        let is_responsible =
+            !self.view.startup.is_guest || !self.operations.steered(bundle).is_empty();
+        is_responsible && !self.appends.overrides(bundle)
+    }
+
     fn append(&mut self, change: Override<'_>) {
         let Override { bundle, row, next } = change;
         let change = Change {
@@ -111,7 +120,7 @@ impl<'a> Cleanup<'a> {
                 let wait = delay.saturating_add(grace);
                 if view.now.since(*since) < wait {
                     self.output.set(since.after(wait), Timer::Cleanup);
-                } else if !self.appends.overrides(bundle) {
+                } else if self.may_change(bundle) {
                     due.push((bundle, row));
                 }
             }
@@ -146,7 +155,7 @@ impl<'a> Cleanup<'a> {
                 Some(next @ (Destination::Suspended | Destination::Unassigned { .. })) => {
                     assigning(Some(next.name()))
                 }
-                _ => assigning(view.or_unassigned(bundle, self.choose(bundle, None))),
+                _ => assigning(view.after_departure(bundle, self.choose(bundle, None))),
             },
         }
     }
@@ -176,9 +185,7 @@ impl<'a> Cleanup<'a> {
         }
         let in_flight = self.view.table.in_flight();
         let without_holder: Vec<_> = in_flight
-            .filter(|(bundle, row)| {
-                row.record.holder().is_none() && !self.appends.overrides(bundle)
-            })
+            .filter(|(bundle, row)| row.record.holder().is_none() && self.may_change(bundle))
             .collect();
         let mut overrides = Vec::new();
         for (bundle, row) in without_holder {
@@ -240,7 +247,7 @@ impl<'a> Cleanup<'a> {
                 view.after_crash(bundle)
             }
             Destination::Broker(_) if !is_alive => {
-                view.or_unassigned(bundle, self.choose(bundle, None))
+                view.after_departure(bundle, self.choose(bundle, None))
             }
             // If no other broker may have it, the assignment remains.
             _ => Some(self.choose(bundle, Some(destination))?),
@@ -283,7 +290,7 @@ impl<'a> Cleanup<'a> {
     /// unloads those that are owned.
     fn end_namespace(&mut self, namespace: Namespace) {
         let view = self.view;
-        let mut rows = view.table.rows_of(&namespace);
+        let mut rows = view.table.stored().rows_in(&namespace, None);
         if rows.all(|(_, row)| matches!(row.record.state(), State::Free | State::Deleted)) {
             drop(rows);
             let purpose = Purpose::End(namespace.clone());
@@ -294,8 +301,18 @@ impl<'a> Cleanup<'a> {
             );
             return;
         }
-        for (bundle, row) in view.table.rows_of(&namespace) {
-            if row.record.state() == State::Owned {
+        for (bundle, row) in view.table.stored().rows_in(&namespace, None) {
+            if namespace.is_signal() {
+                // An earlier release has assigned it like a bundle. No current broker would release it.
+                if row.record.state().is_active() && !self.appends.overrides(bundle) {
+                    self.append(Override {
+                        bundle,
+                        row,
+                        next: Some(Record::Free),
+                    });
+                }
+                self.leadership.ending.insert(namespace.clone());
+            } else if row.record.state() == State::Owned {
                 let next = releasing(row, None);
                 self.appends.append_step(bundle, row, next);
             }

@@ -8,6 +8,7 @@ use crate::protocol::io::{CloseReport, RegistryAnswer};
 use crate::protocol::requests::drain;
 use crate::protocol::session::leaving::Phase;
 use crate::state::State;
+use std::collections::BTreeSet;
 
 impl Machine {
     pub(super) fn on_close(&mut self, deadline: Tick) {
@@ -19,12 +20,12 @@ impl Machine {
         let time = deadline.since(view.now);
         let time = time - view.config.close_reserve.min(time / 2);
         let reserve_at = view.now.after(time);
-        self.output.set(reserve_at, Timer::CloseReserve);
+
         // Releases always get their time, even if that overruns a short deadline. The last quarter
         // of the reserve is for the registry.
         let reserve = view.config.close_reserve;
-        self.output
-            .set(reserve_at.after(reserve - reserve / 4), Timer::CloseEnd);
+        let until = reserve_at.after(reserve - reserve / 4);
+        self.output.set(reserve_at, Timer::CloseReserve { until });
         // The last quarter is for the bundles that no broker has prepared by then.
         self.output
             .set(view.now.after(time - time / 4), Timer::CloseSkipPrepares);
@@ -55,9 +56,7 @@ impl Machine {
         if !view.leaving.is_closing() || view.leaving.is_closed() || !self.bundles.is_idle() {
             return;
         }
-        if view.leaving.stops_serving() {
-            return self.close();
-        }
+
         let is_empty = view.holder().is_none_or(|session| {
             let mut assigned = view.table.destined_to(&view.me);
             view.table.held_by(session).next().is_none()
@@ -83,11 +82,12 @@ impl Machine {
         }
         self.view.leaving.enter(Phase::Closed);
         self.appends.send(&self.view, &mut self.output);
-        let held = self.view.held().into_iter();
-        let left = held.map(|(bundle, _)| bundle.clone()).collect();
-        if let Some(leadership) = self.leadership.take() {
-            self.output.call(RegistryCall::Resign(leadership.epoch));
-        }
+        let held = self.view.held().into_iter().map(|(bundle, _)| bundle);
+        let mut left: BTreeSet<_> = held.collect();
+        left.extend(self.outgoing.in_transit(&self.view));
+        left.extend(&self.bundles.cut_short);
+        let left = left.into_iter().cloned().collect();
+        self.resign();
         // While releases still run, the lease is left to expire: until then nobody takes over.
         if let Some(session) = self
             .view

@@ -8,7 +8,7 @@ use crate::protocol::appends::Resolution;
 use crate::protocol::appends::lane::Purpose;
 use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::signals::{SessionSignal, end_of_drain};
+use crate::protocol::signals::SessionSignal;
 use crate::state::{Entry, Fact, Rejection, State};
 use crate::table::{Destination, Error, Table};
 use std::time::Duration;
@@ -36,6 +36,9 @@ impl Machine {
             Err(rejection) => {
                 self.output.counters.count_rejection(rejection);
                 self.repeat_requests(entry);
+                if matches!(rejection, Rejection::ChangeCount { count: 0 }) && self.view.caught_up {
+                    self.view.log.heard_from.insert(entry.author.session);
+                }
                 Resolution::Rejected(rejection.clone())
             }
         };
@@ -99,15 +102,8 @@ impl Machine {
             }
             Some(Fact::NamespaceCreated(namespace)) => {
                 self.lookups.touch_namespace(namespace);
-                // A replay also has the signals to earlier processes.
-                let read_to = SessionToken::at(self.view.table.next());
-                if (self.view.caught_up
-                    || self.view.session.token().is_some_and(|own| own < read_to))
-                    && end_of_drain(&self.view.me).as_ref() == Some(namespace)
-                {
-                    // Its author has seen the mark, even if this broker has not.
-                    self.view.leaving.assume_marked();
-                    self.end_drain();
+                if namespace.is_signal() {
+                    self.follow_undrain_signal();
                 }
             }
             Some(Fact::RulesRaised(_)) => self.on_rules(),
@@ -225,6 +221,7 @@ impl Machine {
         if self.view.leaving.is_standby() {
             self.touch_own();
         }
+        self.follow_undrain_signal();
         self.on_rules();
         self.schedule_cleanup(Duration::ZERO);
     }
@@ -238,7 +235,7 @@ impl Machine {
     /// A broker that reads no more serves nothing: other brokers get its bundles.
     pub(super) fn stop_reading(&mut self) {
         self.publish_peers();
-        self.end_session();
+        self.step_aside();
         self.lookups.touch_all();
     }
 
@@ -272,7 +269,10 @@ impl Machine {
             // The next member list retries it.
             Purpose::Signal(_) => {}
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}
-            Purpose::Marker => self.touch_own(),
+            Purpose::Marker => {
+                self.check_drain_after_marker();
+                self.touch_own();
+            }
             Purpose::LeaderStarted => self.on_leader_started(&resolution),
             Purpose::Override { removes, .. } => {
                 if matches!(resolution, Resolution::Accepted { .. }) {

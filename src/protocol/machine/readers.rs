@@ -5,6 +5,7 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
+use crate::protocol::destinations::Rank;
 use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::config::Config;
@@ -123,8 +124,9 @@ impl Protocol {
     pub fn acting_epoch(&self) -> Option<Epoch> {
         let leadership = self.machine.leadership.as_ref();
         let acts = leadership.is_some_and(|leadership| leadership.acts);
-        self.epoch()
-            .filter(|_| acts && !self.machine.view.leaving.is_closing())
+        self.epoch().filter(|_| {
+            acts && !self.machine.view.leaving.is_closing() && !self.machine.view.startup.is_guest
+        })
     }
 
     /// The dead sessions whose takeover this broker, as leader, is waiting to start.
@@ -176,6 +178,19 @@ impl Protocol {
         self.machine.view.members.is_current()
     }
 
+    /// Whether all requests to end a drain of this broker have had their effect.
+    pub(crate) fn has_ended_drain(&self) -> bool {
+        let view = &self.machine.view;
+        view.leaving.drain_check.is_none() && view.is_destination(&view.me) && view.is_ready()
+    }
+
+    /// Checks that some broker may take a bundle, at least as a last resort.
+    pub(crate) fn check_any_destination(&self, bundle: &BundleId) -> Result<(), Refused> {
+        self.machine
+            .destinations
+            .check_any(&self.machine.view, bundle, None, Rank::Standby)
+    }
+
     /// Checks that other brokers may take all bundles of this one.
     pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {
         let view = &self.machine.view;
@@ -186,6 +201,16 @@ impl Protocol {
     #[must_use]
     pub fn overdue_hooks(&self, now: Tick) -> Vec<OverdueHook> {
         self.machine.bundles.runs.overdue(now).collect()
+    }
+
+    /// The bundles whose overdue hook a driver should cancel, if it can.
+    pub(crate) fn hooks_to_cancel(&self) -> Vec<BundleId> {
+        self.machine.bundles.runs.to_cancel().cloned().collect()
+    }
+
+    /// Why this broker cannot use the log, if it cannot.
+    pub(crate) fn log_problem(&self) -> Option<String> {
+        self.machine.view.log.problem()
     }
 
     /// How many `prepare` hooks are running.

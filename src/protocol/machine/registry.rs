@@ -3,7 +3,7 @@
 use super::Machine;
 use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
-use crate::log::Members;
+use crate::log::{AppendError, Members};
 use crate::protocol::appends::Resolution;
 use crate::protocol::io::RegistryAnswer;
 use crate::protocol::io::event::RegistryCall;
@@ -43,6 +43,9 @@ impl Machine {
     }
 
     fn on_registered(&mut self, sent_at: Tick, result: Result<SessionToken, Error>) {
+        if let Err(Error::Unavailable(AppendError::Refused(refusal))) = &result {
+            self.view.log.record_refusal(self.view.now, refusal);
+        }
         let Ok(token) = result else {
             let wait = self.view.config.retry_interval;
             return self.membership().register_after(wait);
@@ -86,6 +89,7 @@ impl Machine {
         self.touch_offers();
         self.check_log();
         self.check_peers();
+        self.show_progress();
         let view = &self.view;
         (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
         if update.has_arrival {
@@ -114,6 +118,7 @@ impl Machine {
                 self.touch_own();
             }
         }
+        self.check_drain_after_list(request);
         self.announce_drains();
         if update.changed {
             self.lookups.touch_all();
@@ -131,7 +136,7 @@ impl Machine {
         // Constraints, load and avoidance change without an event.
         let unassigned = Destination::UNASSIGNED.name();
         let has_waiting = self.view.table.destined_to(&unassigned).next().is_some();
-        if has_waiting || self.view.rules_to_raise().is_some() {
+        if has_waiting || self.view.startup.is_guest || self.view.rules_to_raise().is_some() {
             self.schedule_cleanup(Duration::ZERO);
         }
         self.requests().begin_waiting();
@@ -183,7 +188,8 @@ impl Machine {
         self.membership().check_name_is_free(wait);
     }
 
-    /// Ends the session voluntarily.
+    /// Ends the session at once. A broker that still has a lease [steps aside](Self::step_aside)
+    /// instead.
     pub(super) fn end_session(&mut self) {
         if let Some(token) = self.view.session.token() {
             self.output.call(RegistryCall::Leave(token));
@@ -196,7 +202,13 @@ impl Machine {
             let table = &self.view.table;
             (self.view.session)
                 .prune(|token| table.holders().any(|holder| holder.session == token));
-            self.view.leaving.isolated_until = None;
+            if !self.view.leaving.is_closing() {
+                self.view.leaving.releases_until = None;
+            }
+            // A request to end the drain may still be waiting. The next session has no mark.
+            if self.view.leaving.drain_check.take().is_some() {
+                self.view.leaving.end_drain(None);
+            }
             self.leadership = None;
             self.requests().on_session_lost();
             self.appends.forget();

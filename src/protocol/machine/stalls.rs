@@ -6,7 +6,7 @@ use crate::log::AppendRefused;
 use crate::protocol::appends::Resolution;
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::event::RegistryCall;
-use crate::protocol::session::log_health::Sample;
+use crate::protocol::session::log_health::{Checkpoint, Sample};
 use crate::state::{Record, Row, State};
 use crate::table::Destination;
 
@@ -43,9 +43,9 @@ impl Machine {
             self.output.call(RegistryCall::Resign(leader.epoch));
         }
         if blocks_others && view.log.is_isolated(view.now, &view.config) {
-            let deadline = view.now.after(view.config.hook_limit);
-            view.leaving.isolated_until.get_or_insert(deadline);
-            self.touch_own();
+            // It cannot hand its bundles over, and the leader takes only those of ended sessions.
+            view.log.left_at = Some(view.table.next());
+            self.step_aside();
         } else if was_stalled && !view.log.is_stalled() {
             self.touch_own();
         }
@@ -59,7 +59,7 @@ impl Machine {
         let Some(list) = view.members.list().filter(|_| view.leaving.is_broker) else {
             return;
         };
-        let (before, since) = view.log.checkpoint;
+        let Checkpoint { before, since } = view.log.checkpoint;
         let is_awaited = |(bundle, row): &(&BundleId, &Row)| match &row.record {
             _ if !(1..row.version.get()).contains(&list.newest().get()) => false,
             Record::Assigning { destination } => {
@@ -69,16 +69,16 @@ impl Machine {
                         && any().is_ok()
             }
             record => {
-                record
-                    .holder()
-                    .is_some_and(|holder| holder.broker != view.me)
-                    && (record.state() == State::Releasing || row.is_unconfirmed())
+                record.holder().is_some_and(|holder| {
+                    holder.broker != view.me && !view.log.heard_from.contains(&holder.session)
+                }) && (record.state() == State::Releasing || row.is_unconfirmed())
             }
         };
         let old = (view.table.in_flight()).filter(|(_, row)| row.version < before);
         let crashes = old.filter(is_awaited).map(|(id, _)| view.table.crashes(id));
         let Some(crashes) = crashes.min().filter(|_| view.is_ready()) else {
-            self.view.log.checkpoint = (view.table.next(), view.now);
+            self.view.log.checkpoint = self.checkpoint();
+            self.view.log.heard_from.clear();
             return;
         };
         let backoff = config.crash_backoff(crashes).saturating_mul(2);
@@ -88,36 +88,55 @@ impl Machine {
         }
     }
 
+    /// Writes to the log while a slow hook of this broker holds up a change, so that
+    /// [its peers](Self::check_peers) see that it can use the log.
+    pub(super) fn show_progress(&mut self) {
+        let view = &self.view;
+        let Checkpoint { before, since } = view.log.own_checkpoint;
+        let patience = view
+            .config
+            .hook_limit
+            .saturating_add(view.config.in_flight_limit);
+        // A row is noticed in the second period after its change at the latest.
+        if view.now.since(since) < patience / 4 || !view.is_ready() {
+            return;
+        }
+        let is_held_up = |row: &Row| row.version < before && row.record.holder() == view.holder();
+        if view.table.in_flight().any(|(_, row)| is_held_up(row)) {
+            self.appends.append_marker();
+        }
+        self.view.log.own_checkpoint = self.checkpoint();
+    }
+
+    fn checkpoint(&self) -> Checkpoint {
+        Checkpoint {
+            before: self.view.table.next(),
+            since: self.view.now,
+        }
+    }
+
     /// Updates the log's health with the outcome of an entry of this broker.
     pub(super) fn record_outcome(&mut self, resolution: &Resolution) {
         match resolution {
             Resolution::Refused(AppendRefused::Fenced) => {}
-            Resolution::Refused(_) => self.view.log.on_refused(self.view.now),
+            Resolution::Refused(refusal) => self.view.log.on_refused(self.view.now, refusal),
             _ => {
                 if self.view.log.is_stalled() {
                     self.touch_own();
                 }
                 self.view.log.on_round_trip();
+                if matches!(resolution, Resolution::Accepted { .. }) {
+                    self.view.log.refusal = None;
+                }
             }
         }
     }
 
-    /// Ends the session of an isolated broker once it has released everything: it cannot hand its
-    /// bundles over, and the leader takes only those of ended sessions. It registers again when it
-    /// has read something.
-    pub(super) fn leave_if_isolated(&mut self) {
+    /// Registers again once a broker that left for being isolated has read something.
+    pub(super) fn rejoin_if_reading(&mut self) {
         let read_to = self.view.table.next();
-        if self.view.leaving.is_closing() {
-            return;
-        }
-        let is_due = |deadline| self.bundles.is_idle() || self.view.now >= deadline;
-        if self.view.leaving.isolated_until.is_some_and(is_due) {
-            self.view.log.left_at = Some(read_to);
-            self.end_session();
-        } else if (self.view.log.left_at)
-            .take_if(|at| *at < read_to)
-            .is_some()
-        {
+        let has_read = self.view.log.left_at.take_if(|at| *at < read_to).is_some();
+        if has_read && !self.view.leaving.is_closing() {
             self.membership().register();
         }
     }

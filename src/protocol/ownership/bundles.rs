@@ -26,6 +26,8 @@ pub(crate) struct Bundles {
     pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last attempt to hand each bundle over.
     pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
+    /// The bundles that went on without waiting for a `release`, which then failed or was cancelled.
+    pub(crate) cut_short: BTreeSet<BundleId>,
     touched: Touched,
     /// For a bundle whose hook runs, the bundles that wait for its end.
     awaited: IdMap<BundleId, Vec<BundleId>>,
@@ -338,6 +340,9 @@ impl Bundles {
         let Some((run, was_overdue)) = self.runs.end(id) else {
             return;
         };
+        if run.is_release() && end.is_err() && (was_overdue || run.is_abandoned) {
+            self.cut_short.insert(run.bundle.clone());
+        }
         let bundle = run.bundle;
         output
             .counters

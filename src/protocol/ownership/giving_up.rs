@@ -36,7 +36,7 @@ impl Ownership<'_> {
             return self.redirect(bundle, row, offered);
         }
         // Destinations must know that the bundle can come back.
-        let is_unannounced = may_keep && !view.is_standby(&view.me);
+        let is_unannounced = may_keep && view.is_last_resort() && !view.is_standby(&view.me);
         if is_served && (is_unannounced || (prepares || may_keep) && !self.may_retry(bundle)) {
             return;
         }
@@ -126,6 +126,16 @@ impl Ownership<'_> {
     /// it had failed: `is_mine` is false for what it gives up, and the fence stops late writes. The
     /// bundle's next hook here still waits for this one.
     pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want) {
+        let is_needed = matches!(want, Want::Take | Want::Serve | Want::Split(_));
+        if is_needed
+            && self.may_keep(bundle)
+            && self
+                .bundles
+                .runs
+                .cancel_release(self.view, self.output, bundle)
+        {
+            return;
+        }
         let is_served = self.bundles.serves(bundle, row.fence);
         match want {
             Want::Release(destination) => self.finish_release(bundle, row, destination),

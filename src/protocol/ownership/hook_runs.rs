@@ -38,6 +38,16 @@ pub(crate) struct Run {
     alive_at: Tick,
     /// Whether the broker has ended a session because of it.
     has_ended_session: bool,
+    /// Whether the broker has stepped aside without waiting for its end.
+    pub(crate) is_abandoned: bool,
+    /// Since when the next hook of its bundle has been waiting for this overdue `release`.
+    awaited_since: Option<Tick>,
+}
+
+impl Run {
+    pub(crate) fn is_release(&self) -> bool {
+        self.kind == "release"
+    }
 }
 
 impl HookRuns {
@@ -68,6 +78,8 @@ impl HookRuns {
             since: now,
             alive_at: now,
             has_ended_session: false,
+            is_abandoned: false,
+            awaited_since: None,
         };
         self.running.insert(id, run);
     }
@@ -182,6 +194,47 @@ impl HookRuns {
             bundle: run.bundle.clone(),
             running_for: now.since(run.since),
         })
+    }
+
+    /// The bundles whose overdue hook should be cancelled. A `release` may still store its writes,
+    /// so it runs on until another hook waits for it.
+    pub(crate) fn to_cancel(&self) -> impl Iterator<Item = &BundleId> {
+        let overdue = self.overdue.values().filter_map(|id| self.running.get(id));
+        overdue
+            .filter(|run| !run.is_release() || run.awaited_since.is_some())
+            .map(|run| &run.bundle)
+    }
+
+    /// The bundle is needed here again. If its overdue hook is a `release`, has that cancelled, and
+    /// returns whether the driver may still be doing so.
+    pub(crate) fn cancel_release(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        bundle: &BundleId,
+    ) -> bool {
+        let run = self
+            .overdue
+            .get(bundle)
+            .and_then(|id| self.running.get_mut(id));
+        let Some(run) = run.filter(|run| run.is_release()) else {
+            return false;
+        };
+        let until = run
+            .awaited_since
+            .get_or_insert(view.now)
+            .after(view.config.retry_interval);
+        if view.now < until {
+            output.set(until, Timer::Reconcile(bundle.clone()));
+        }
+        view.now < until
+    }
+
+    /// The session ends although these hooks are still running.
+    pub(crate) fn abandon_all(&mut self) {
+        for run in self.running.values_mut() {
+            run.is_abandoned = true;
+        }
     }
 
     /// When a driver that can cancel the bundle's overdue hook has certainly done so.

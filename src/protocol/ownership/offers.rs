@@ -52,7 +52,7 @@ impl Ownership<'_> {
 
     /// The destination prepares, and then asks the owner to release the bundle.
     fn take_offer(&mut self, bundle: &BundleId, row: &Row, from: &Holder) {
-        if !self.may_take(bundle) {
+        if !self.may_take(bundle) || self.view.leaving.stops_serving() {
             return self.cancel_change(bundle, row);
         }
         if self.destinations.tracker.is_queued(bundle) {
@@ -180,7 +180,12 @@ impl Ownership<'_> {
         bundles: impl IntoIterator<Item = &'b BundleId>,
     ) {
         for bundle in bundles {
-            if self.bundles.is_overdue(bundle) {
+            if self.bundles.is_overdue(bundle)
+                && !self
+                    .bundles
+                    .runs
+                    .cancel_release(self.view, self.output, bundle)
+            {
                 return self.cancel_change(cause, row);
             }
             self.bundles.touch_after_hook(bundle, cause);

@@ -71,7 +71,11 @@ impl Ownership<'_> {
     /// Gives up a bundle that this broker is assigned or owns. Without a next broker it waits for
     /// the leader, unless it needs no owner.
     pub(super) fn pass_on(&mut self, bundle: &BundleId, row: &Row, next: Option<BrokerId>) {
-        let next = self.view.or_unassigned(bundle, next);
+        let next = if self.view.leaving.is_leaving() {
+            self.view.after_departure(bundle, next)
+        } else {
+            self.view.or_unassigned(bundle, next)
+        };
         self.append_step(bundle, row, super::releasing(row, next));
     }
 }

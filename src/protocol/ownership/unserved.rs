@@ -35,7 +35,7 @@ pub(crate) fn all(
     now: Tick,
 ) -> Vec<UnservedBundle> {
     let candidates = BTreeSet::from_iter(candidates(view, bundles, failures));
-    let releases = bundles.runs.all().filter(|run| run.kind == "release");
+    let releases = bundles.runs.all().filter(|run| run.is_release());
     let releases: IdMap<_, _> = releases.map(|run| (&run.bundle, run.since)).collect();
     let describe = |bundle| {
         let released_since = releases.get(bundle).copied();

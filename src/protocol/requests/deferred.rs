@@ -7,6 +7,7 @@ use crate::protocol::io::{Action, Request};
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::session::view::BrokerView;
 use crate::state::Record;
+use crate::table::RowChange;
 use std::collections::BTreeMap;
 
 /// The keys that are still wanted. Requests add at most
@@ -47,10 +48,23 @@ impl DeferredAssignments {
         }
     }
 
+    /// A legacy leader frees an orphan that no broker can take. It is assigned when one can.
+    pub(crate) fn add_orphan(&mut self, view: &BrokerView, change: &RowChange) {
+        let was_wanted = change.before.as_ref().is_some_and(|row| {
+            matches!(row.record, Record::Owned { .. }) || row.record.destination().is_some()
+        });
+        if was_wanted && view.needs_owner(&change.bundle) {
+            self.add_bundle(view, &change.bundle, None);
+        }
+    }
+
     pub(crate) fn add_key(&mut self, view: &BrokerView, namespace: &Namespace, key: u32) {
         match view.table.at_key(namespace, key) {
             Some((bundle, _)) => self.add_bundle(view, bundle, None),
-            None if view.config.bundles_on_demand.is_some() && !namespace.is_fixed() => {
+            None if view.config.bundles_on_demand.is_some()
+                && !namespace.is_fixed()
+                && !namespace.is_signal() =>
+            {
                 self.add(view, namespace, key, Assignment::default());
             }
             None => {}

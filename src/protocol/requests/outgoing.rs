@@ -18,26 +18,33 @@ impl OutgoingBundles {
         self.in_flight.extend(bundles);
     }
 
-    /// Whether none of them is still in transit. One that waits for the leader counts as in
-    /// transit, except for a closing broker, which cannot wait for a successor.
+    /// Those that no other broker serves yet.
+    pub(crate) fn in_transit(&self, view: &BrokerView) -> impl Iterator<Item = &BundleId> {
+        self.in_flight
+            .iter()
+            .filter(|bundle| is_in_transit(view, bundle))
+    }
+
+    /// Whether none of them is still in transit.
     pub(crate) fn has_arrived(&mut self, view: &BrokerView) -> bool {
         while let Some(bundle) = self.in_flight.first() {
-            let record = view.table.get(bundle).map(|row| &row.record);
-            let is_in_transit = match record {
-                Some(Record::Assigning { destination }) => {
-                    match Destination::from_name(destination) {
-                        Destination::Unassigned { .. } => !view.leaving.is_closing(),
-                        other => other.broker().is_some(),
-                    }
-                }
-                other => matches!(other, Some(Record::Releasing { .. })),
-            };
-            if is_in_transit {
+            if is_in_transit(view, bundle) {
                 return false;
             }
             self.arrived.extend(self.in_flight.pop_first());
         }
         true
+    }
+}
+
+fn is_in_transit(view: &BrokerView, bundle: &BundleId) -> bool {
+    match view.table.get(bundle).map(|row| &row.record) {
+        Some(Record::Assigning { destination }) => match Destination::from_name(destination) {
+            // The last broker cannot wait for a successor.
+            Destination::Unassigned { crashes: 0 } => !view.leaving.is_closing(),
+            other => other != Destination::Suspended,
+        },
+        other => matches!(other, Some(Record::Releasing { .. })),
     }
 }
 

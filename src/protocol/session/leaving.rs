@@ -1,7 +1,7 @@
 //! Whether this broker leaves: because its process closes, or because it is drained.
 
 use crate::clock::Tick;
-use crate::ids::SessionToken;
+use crate::ids::{Position, SessionToken};
 
 /// The state of this broker's drain or shutdown.
 #[derive(Debug, Default)]
@@ -11,11 +11,26 @@ pub(crate) struct Leaving {
     is_drained: bool,
     /// The session whose drain has ended, until the log shows that.
     pub(crate) undraining: Option<SessionToken>,
+    /// Set while a request to end the drain waits to learn whether there is one.
+    pub(crate) drain_check: Option<DrainCheck>,
+    /// The version of the last `undrain` signal that was obeyed, or was meant for an earlier process.
+    pub(crate) undrain_seen: Position,
     /// Whether a member list has shown this process without the mark. A guest always has it.
     pub(crate) is_broker: bool,
-    /// By when the session ends, if this broker alone cannot use the log.
-    pub(crate) isolated_until: Option<Tick>,
+    /// While this broker steps aside: when it leaves even if releases are still running.
+    pub(crate) releases_until: Option<Tick>,
     closing: Option<Closing>,
+}
+
+/// What a broker waits for, to be sure that it knows of every drain that has begun.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DrainCheck {
+    /// A marker that was already in flight, and may precede the drain.
+    EarlierMarker,
+    /// A marker, after which it has read the log far enough.
+    Marker,
+    /// This member list, or a later one.
+    List(u64),
 }
 
 #[derive(Debug)]
@@ -35,8 +50,7 @@ pub(crate) enum Phase {
     Preparing,
     /// There is no time left to prepare them.
     SkippingPrepares,
-    /// There is no time left for the log: all bundles are released, regardless of their rows.
-    Releasing,
+
     /// The remaining releases start, regardless of the limit on concurrent hooks.
     Ending,
     Closed,
@@ -57,11 +71,6 @@ impl Leaving {
         let begins = self.undraining != Some(session) && !self.is_leaving();
         self.is_drained |= begins;
         begins
-    }
-
-    /// Another member has seen this broker drained.
-    pub(crate) const fn assume_marked(&mut self) {
-        self.is_drained |= self.is_broker && self.closing.is_none();
     }
 
     /// Ends the drain; false if there is none.
@@ -102,7 +111,7 @@ impl Leaving {
     }
 
     pub(crate) fn stops_serving(&self) -> bool {
-        self.has_reached(Phase::Releasing) || self.isolated_until.is_some()
+        self.releases_until.is_some()
     }
 
     pub(crate) fn is_ending(&self) -> bool {

@@ -1,8 +1,10 @@
 //! Whether this broker can use the log. Its heartbeats may arrive although it cannot.
 
 use crate::clock::Tick;
-use crate::ids::{Epoch, Position};
+use crate::ids::{Epoch, Position, SessionToken};
+use crate::log::AppendRefused;
 use crate::protocol::io::config::Config;
+use std::collections::BTreeSet;
 
 /// Detects that this broker cannot read or append. It is checked with each member list.
 #[derive(Debug, Default)]
@@ -16,10 +18,29 @@ pub(crate) struct LogHealth {
     stall: Option<Stall>,
     /// How far it had read when it ended its session for being isolated, until it reads more.
     pub(crate) left_at: Option<Position>,
-    /// The rows before this position have been waiting for other brokers since this time.
-    pub(crate) checkpoint: (Position, Tick),
+    /// Ages the changes that wait for other brokers.
+    pub(crate) checkpoint: Checkpoint,
+    /// The sessions that have shown since then that they can use the log.
+    pub(crate) heard_from: BTreeSet<SessionToken>,
+    /// Ages the changes that wait for this broker.
+    pub(crate) own_checkpoint: Checkpoint,
+    /// Why the log last refused to write, unless it has recovered.
+    pub(crate) refusal: Option<Refusal>,
     /// The version of the last assignment that a command has asked another broker to change.
     pub(crate) requested: Position,
+}
+
+/// The rows with a version below `before` have not changed since `since`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Checkpoint {
+    pub(crate) before: Position,
+    pub(crate) since: Tick,
+}
+
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    cause: AppendRefused,
+    at: Tick,
 }
 
 /// None of this broker's entries has come back for [`in_flight_limit`](Config::in_flight_limit).
@@ -78,8 +99,33 @@ impl LogHealth {
     }
 
     /// The log has refused an entry.
-    pub(crate) fn on_refused(&mut self, now: Tick) {
+    pub(crate) fn on_refused(&mut self, now: Tick, cause: &AppendRefused) {
         self.waiting_since.get_or_insert(now);
+        self.record_refusal(now, cause);
+    }
+
+    /// Remembers a refusal, unless it concerns only that one entry.
+    pub(crate) fn record_refusal(&mut self, at: Tick, cause: &AppendRefused) {
+        use AppendRefused::{Busy, Codec, Fenced, TooLarge};
+        if !matches!(cause, Fenced | TooLarge { .. } | Codec(_) | Busy { .. }) {
+            self.refusal = Some(Refusal {
+                cause: cause.clone(),
+                at,
+            });
+        }
+    }
+
+    /// Describes why this broker cannot use the log, if it cannot.
+    pub(crate) fn problem(&self) -> Option<String> {
+        match &self.refusal {
+            Some(Refusal { cause, .. }) => {
+                Some(format!("the log refuses changes of ownership: {cause}"))
+            }
+            None if self.is_stalled() => {
+                Some("this broker cannot write to the log, or cannot read it back".to_owned())
+            }
+            None => None,
+        }
     }
 
     /// Returns whether the broker should append an entry to test the log.
@@ -96,6 +142,10 @@ impl LogHealth {
             self.waiting_since.get_or_insert(now);
         }
         let Some(since) = self.waiting_since else {
+            // The empty entry that tests the log may fit on a disk that is too full for any other.
+            // So a refusal ends with an accepted change, or when none has followed it for a while.
+            self.refusal
+                .take_if(|last| now.since(last.at) >= config.in_flight_limit);
             return (self.behind_since).is_some_and(|at| now.since(at) >= config.renew_interval());
         };
         if now.since(since) >= config.in_flight_limit {

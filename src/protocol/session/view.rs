@@ -107,7 +107,7 @@ impl BrokerView {
         self.has_valid_lease(now)
             && self.session.alive().is_some_and(is_listed)
             && !self.log.is_stalled()
-            && self.leaving.isolated_until.is_none()
+            && !self.leaving.stops_serving()
     }
 
     /// Whether this broker confirms assignments before it acquires, because it has not read the
@@ -172,7 +172,11 @@ impl BrokerView {
     /// The version of a namespace: that of its most recently changed bundle, or zero if it is
     /// absent.
     pub(crate) fn version_of(&self, namespace: &Namespace) -> Position {
-        let versions = self.table.rows_of(namespace).map(|(_, row)| row.version);
+        let versions = self
+            .table
+            .stored()
+            .rows_in(namespace, None)
+            .map(|(_, row)| row.version);
         versions.max().unwrap_or_default()
     }
 
@@ -209,7 +213,24 @@ impl BrokerView {
         let all = self.members.list().into_iter().flat_map(Members::sessions);
         let others = all.filter_map(|(_, info)| info.draining.then_some(&info.broker));
         let others = others.filter(|broker| **broker != self.me && self.is_standby(broker));
-        others.chain(self.leaving.is_standby().then_some(&self.me))
+        others.chain(self.is_last_resort().then_some(&self.me))
+    }
+
+    /// Whether this broker is drained, and takes the bundles that no other broker can serve.
+    pub(crate) const fn is_last_resort(&self) -> bool {
+        self.leaving.is_standby() && !self.startup.is_legacy
+    }
+
+    /// The next destination of a bundle whose broker leaves or is dead.
+    pub(crate) fn after_departure(
+        &self,
+        bundle: &BundleId,
+        chosen: Option<BrokerId>,
+    ) -> Option<BrokerId> {
+        if self.startup.is_legacy {
+            return chosen;
+        }
+        self.or_unassigned(bundle, chosen)
     }
 
     /// The next destination of a bundle: the chosen broker, or else the leader's queue. `None` if

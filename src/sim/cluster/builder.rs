@@ -55,7 +55,7 @@ pub struct Builder {
     async_brokers: BTreeSet<BrokerId>,
     log: Option<MakeLog>,
     on_disk: bool,
-    rules: u32,
+    rules: Option<u32>,
     is_supervised: bool,
     balancing: Balancing,
 }
@@ -80,7 +80,7 @@ impl SimulatedCluster {
             async_brokers: BTreeSet::new(),
             log: None,
             on_disk: false,
-            rules: 1,
+            rules: None,
             is_supervised: false,
             balancing: Balancing::default(),
         }
@@ -263,10 +263,13 @@ impl Builder {
     }
 
     /// Sets the [protocol version](crate::channel::Builder::rules) that brokers announce. Version 2
-    /// enables prepared handovers and merges. Default: 1.
+    /// enables prepared handovers and merges.
+    ///
+    /// Without this call, brokers behave like those of `Channel::builder`: they announce version 1,
+    /// free a bundle that no broker can take, and stay empty once they are drained.
     #[doc(alias = "protocol_version")]
     pub const fn rules(mut self, version: u32) -> Self {
-        self.rules = version;
+        self.rules = Some(version);
         self
     }
 

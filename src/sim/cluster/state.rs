@@ -156,8 +156,8 @@ pub(super) struct Balancing {
 /// The protocol versions of the brokers.
 #[derive(Debug)]
 pub(super) struct Upgrade {
-    /// The protocol version that upgraded brokers announce.
-    pub(super) rules: u32,
+    /// The protocol version that upgraded brokers announce; `None` for legacy brokers.
+    pub(super) rules: Option<u32>,
     /// The interval between upgrades of brokers; `None` if there is no upgrade.
     pub(super) every: Option<Span>,
     /// The brokers whose next process is still of the older version.

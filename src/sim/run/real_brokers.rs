@@ -94,7 +94,7 @@ impl RealBrokers {
             },
             ..Delays::default()
         };
-        let builder = SimulatedCluster::builder(scenario.seed);
+        let builder = SimulatedCluster::builder(scenario.seed).rules(1);
         let mut builder = builder.log(make_log).delays(delays);
         for broker in scenario.owners.keys() {
             builder = builder.broker(broker.clone());

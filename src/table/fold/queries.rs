@@ -5,7 +5,6 @@ use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position};
 use crate::state::{Facts, Offer, Row, State};
 use crate::table::index::Indexes;
 use crate::table::slots::SlotId;
-use std::ops::Bound;
 
 impl Table {
     /// How many brokers in a row have died while opening a bundle that is not served yet.
@@ -61,9 +60,9 @@ impl Table {
 
     /// All offers, by namespace and range.
     pub fn offers(&self) -> impl Iterator<Item = (&BundleId, &Offer)> {
-        let mut offers: Vec<_> = self.offers.iter().collect();
-        offers.sort_unstable_by_key(|(bundle, _)| *bundle);
-        offers.into_iter()
+        self.stored()
+            .offers()
+            .filter(|(bundle, _)| !bundle.namespace().is_signal())
     }
 
     /// All rows, by namespace and range.
@@ -73,18 +72,9 @@ impl Table {
 
     /// The rows after a bundle, or all rows, ordered by namespace and range.
     pub fn rows_after(&self, last: Option<&BundleId>) -> impl Iterator<Item = (&BundleId, &Row)> {
-        let same = last.map(|last| self.rows.in_namespace(last.namespace(), Some(last.range())));
-        let namespaces = match last {
-            Some(last) => Bound::Excluded(last.namespace()),
-            None => Bound::Unbounded,
-        };
-        let later = self
-            .facts
-            .namespaces
-            .range::<Namespace, _>((namespaces, Bound::Unbounded));
-        same.into_iter()
-            .flatten()
-            .chain(later.flat_map(|(namespace, _)| self.rows.in_namespace(namespace, None)))
+        self.stored()
+            .rows_after(last)
+            .filter(|(bundle, _)| !bundle.namespace().is_signal())
     }
 
     /// How many rows there are.

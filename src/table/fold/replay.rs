@@ -121,7 +121,7 @@ impl Table {
             changes.extend(entry.changes());
             let (signature, mut rows) = (entry.signature(), replay_state.change_buffer());
             let resolution = self.fold(position, signature, rows.as_mut(), |table, resolved| {
-                resolve_changes(table, position, signature, &changes, resolved)
+                resolve_changes(&table.stored(), position, signature, &changes, resolved)
             })?;
             replay_state
                 .tally
@@ -147,8 +147,8 @@ impl Table {
             return None;
         }
         let Some(slot) = self.rows.find(&mut replay_state.hints, number, bundle) else {
-            // Only splits and merges create rows.
-            return Some(false);
+            // Only splits and merges create rows. Those of signals are kept elsewhere.
+            return (!bundle.namespace().is_signal()).then_some(false);
         };
         let Signature { author, epoch } = signature;
         let context = Context {

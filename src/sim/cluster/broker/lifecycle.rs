@@ -61,7 +61,8 @@ impl SimulatedCluster {
         if is_old_version {
             startup.rules_read = startup.rules;
         } else {
-            startup.rules = self.upgrade.rules;
+            startup.rules = self.upgrade.rules.unwrap_or(1);
+            startup.is_legacy = self.upgrade.rules.is_none();
         }
         let mut earlier = self.nodes.iter().filter(|node| node.broker == *broker);
         startup.replaces_predecessor =

@@ -2,7 +2,6 @@
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{Allowed, Constraints};
-use crate::protocol::signals::is_signal;
 use crate::protocol::{Action, Request};
 use crate::sim::cluster::api::failure::Failure;
 use crate::sim::cluster::broker::node::ProcessState;
@@ -81,8 +80,7 @@ impl SimulatedCluster {
             return;
         }
         let rows = node.protocol.table().rows();
-        let free = rows
-            .filter(|(bundle, row)| row.record == Record::Free && !is_signal(bundle.namespace()));
+        let free = rows.filter(|(_, row)| row.record == Record::Free);
         let free: Vec<(BundleId, bool)> = free
             .map(|(bundle, row)| {
                 let is_current = self.table().get(bundle) == Some(row);
@@ -145,6 +143,10 @@ impl SimulatedCluster {
         let session_of = |cluster: &Self| cluster.protocol(broker)?.session();
         let (began, session) = (self.now(), session_of(self));
         self.availability.disturb(began);
+        // An empty broker starts a new session on purpose, to remove its mark from the registry.
+        let holds_bundles = self
+            .protocol(broker)
+            .is_some_and(|protocol| protocol.held().next().is_some());
         self.end_drain(broker);
         // A registration would have arrived by now, and no lease runs out that fast.
         self.advance_observed(self.delays.registry.max * 2, observe)?;
@@ -153,7 +155,7 @@ impl SimulatedCluster {
             .zip(successor)
             .is_some_and(|(old, new)| old.session < new);
         let is_stable = self.availability.disturbed() == began;
-        if is_replaced && is_stable && self.must_keep_session(broker) {
+        if is_replaced && holds_bundles && is_stable && self.must_keep_session(broker) {
             let broker = broker.clone();
             return Err(Box::new(
                 self.failure(Violation::SessionReplaced { broker }),

@@ -250,6 +250,7 @@ impl Chaos {
             config.prepares_max = 1;
         }
         let mut builder = SimulatedCluster::builder(self.seed)
+            .rules(1)
             .workload(workload)
             .faults(faults)
             .config(config)

@@ -31,6 +31,14 @@ impl SimulatedCluster {
 
     /// Processes an entry of the history.
     pub(in crate::sim) fn on_entry_applied(&mut self, entry: &Entry, applied: &Applied) {
+        // Legacy brokers do not promise to keep a bundle wanted.
+        if self.upgrade.rules.is_none() {
+            for change in applied.outcome.iter().flatten() {
+                if let Some(row) = &change.before {
+                    self.availability.may_free(&change.bundle, row.version);
+                }
+            }
+        }
         self.availability.on_entry(applied);
         for change in entry.changes() {
             self.count_work(&change.bundle, Work::Change);
@@ -124,6 +132,7 @@ impl SimulatedCluster {
         let mut stalled = node.hooks.values().filter(|hook| hook.stall.is_some());
         self.is_connected(node)
             && !node.is_closing
+            && (self.upgrade.rules.is_some() || node.protocol.is_destination(&node.broker))
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
             && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
     }

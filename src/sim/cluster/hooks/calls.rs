@@ -121,9 +121,9 @@ impl SimulatedCluster {
         if !self.node(id).is_async {
             return;
         }
-        for overdue in self.node(id).protocol.overdue_hooks(self.clock(id)) {
+        for overdue in self.node(id).protocol.hooks_to_cancel() {
             let Some((&hook, running)) = self.node_mut(id).hooks.iter_mut().find(|(_, running)| {
-                running.bundle == overdue.bundle
+                running.bundle == overdue
                     && running.kind != HookKind::Prepare
                     && !running.is_dropped
             }) else {

@@ -89,6 +89,7 @@ impl fmt::Display for EventText<'_> {
             Event::Load(load) => write!(f, "< load of {} brokers", load.brokers.len()),
             Event::Constrain(_) => write!(f, "< constraints"),
             Event::Close { .. } => write!(f, "< close"),
+            Event::Checkup(checkup) => write!(f, "< health check {checkup:?}"),
             Event::EndDrain => write!(f, "< end drain"),
             Event::TimeOfDay(_) | Event::Wake | Event::Flush => write!(f, "< wake"),
         }

@@ -2,7 +2,6 @@
 
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
 use crate::planner::split::{self, SplitAlgorithm};
-use crate::protocol::signals::is_signal;
 use crate::protocol::{Action, Merge, Request};
 use crate::sim::rng::{Rng, Span};
 use crate::state::Row;
@@ -154,5 +153,5 @@ pub(in crate::sim) fn draw_bundle(rng: &mut Rng, table: &Table) -> Option<(Bundl
     let count = u64::try_from(table.row_count()).unwrap_or(0);
     let index = usize::try_from(rng.below(count)).unwrap_or(0);
     let (bundle, row) = table.rows().nth(index)?;
-    (!is_signal(bundle.namespace())).then(|| (bundle.clone(), row.clone()))
+    Some((bundle.clone(), row.clone()))
 }

@@ -24,7 +24,7 @@ impl SimulatedCluster {
             return;
         };
         let table = &self.history.table;
-        if self.upgrade.rules > 1 && self.rng.per_mille(100) {
+        if self.upgrade.rules > Some(1) && self.rng.per_mille(100) {
             if let Some(merge) = draw_merge(&mut self.rng, table) {
                 let ticket = self.next_ticket();
                 self.submit_ask(&broker, ticket, Ask::Merge(merge));

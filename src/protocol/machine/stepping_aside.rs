@@ -1,0 +1,89 @@
+//! The one way in which a broker gives up its session: it stops serving, runs `release` while it
+//! still renews its lease, and then leaves. In any other order, the next owner could fence storage
+//! before this broker has flushed.
+//!
+//! | cause | time for the releases | it registers again |
+//! | --- | --- | --- |
+//! | `close` has no time left for handovers | most of `close_reserve` | never |
+//! | the health check fails | `hook_limit` | when the check passes |
+//! | the health check hangs | `session_ttl` | when the check passes |
+//! | it alone cannot use the log | `hook_limit` | when it has read something |
+//! | the log is unreadable, or too new | `hook_limit` | never |
+//! | a split hangs under protocol version 1 | `hook_limit` | at once |
+//! | the drain of an empty broker ends | - | at once |
+
+use super::Machine;
+use crate::clock::Tick;
+use crate::protocol::io::event::{Checkup, RegistryCall};
+use crate::protocol::io::timers::Timer;
+
+/// A broker steps aside when this many health checks in a row have failed. That many heartbeats fit
+/// into a lease, so a failure that a lease would outlast costs nothing.
+const FAILED_CHECKS_MAX: u32 = 3;
+
+impl Machine {
+    /// Steps aside, and gives the releases the usual timeout of a hook.
+    pub(super) fn step_aside(&mut self) {
+        self.step_aside_until(self.view.now.after(self.view.config.hook_limit));
+    }
+
+    /// Stops serving, and leaves when all bundles are released or the deadline has passed.
+    pub(super) fn step_aside_until(&mut self, deadline: Tick) {
+        let leaving = &mut self.view.leaving;
+        let has_left = self.view.session.token().is_none() && !leaving.is_closing();
+        if has_left
+            || leaving
+                .releases_until
+                .is_some_and(|earlier| earlier <= deadline)
+        {
+            return;
+        }
+        leaving.releases_until = Some(deadline);
+        self.output.set(deadline, Timer::Leave);
+        // Takeovers from other brokers must not wait for these releases.
+        self.resign();
+        self.touch_own();
+    }
+
+    /// Completes stepping aside, if that is due.
+    pub(super) fn leave_if_released(&mut self) {
+        let Some(deadline) = self.view.leaving.releases_until else {
+            return;
+        };
+        let is_late = self.view.now >= deadline;
+        if self.view.leaving.is_closing() {
+            // Nothing runs after `close`, so it also waits to release what is still being acquired.
+            if is_late || self.bundles.is_idle() {
+                self.close();
+            }
+        } else if is_late || !self.bundles.may_flush() {
+            self.bundles.runs.abandon_all();
+            self.end_session();
+            self.reconcile();
+        }
+    }
+
+    pub(super) fn on_checkup(&mut self, checkup: Checkup) {
+        let config = &self.view.config;
+        let time = match checkup {
+            Checkup::Passed => {
+                self.failed_checks = 0;
+                return;
+            }
+            Checkup::Failed => config.hook_limit,
+            // A process that cannot finish its check is unlikely to finish a `release`.
+            Checkup::TimedOut => config.session_ttl.min(config.hook_limit),
+        };
+        self.failed_checks = self.failed_checks.saturating_add(1);
+        // A closing broker is already handing its bundles over, under its caller's deadline.
+        if self.failed_checks >= FAILED_CHECKS_MAX && !self.view.leaving.is_closing() {
+            self.step_aside_until(self.view.now.after(time));
+        }
+    }
+
+    pub(super) fn resign(&mut self) {
+        if let Some(leadership) = self.leadership.take() {
+            self.output.call(RegistryCall::Resign(leadership.epoch));
+        }
+    }
+}
