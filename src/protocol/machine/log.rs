@@ -107,7 +107,12 @@ impl Machine {
                 }
             }
             Some(Fact::RulesRaised(_)) => self.on_rules(),
-            Some(Fact::LeaderStarted(_)) | None => {}
+            // Requests to the leader are repeated for the new one.
+            Some(Fact::LeaderStarted(_)) => {
+                self.lookups.touch_all();
+                self.operations.touch_all();
+            }
+            None => {}
         }
         if let Some(
             Fact::NamespaceCreated(namespace)

@@ -90,8 +90,7 @@ impl Machine {
         self.check_log();
         self.check_peers();
         self.show_progress();
-        let view = &self.view;
-        (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
+        self.preparations.arrivals.forget_idle(&self.view);
         if update.has_arrival {
             self.retry_with_arrivals();
         }
@@ -135,7 +134,11 @@ impl Machine {
         }
         // Constraints, load and avoidance change without an event.
         let unassigned = Destination::UNASSIGNED.name();
-        let has_waiting = self.view.table.destined_to(&unassigned).next().is_some();
+        let table = &self.view.table;
+        let has_waiting = table.destined_to(&unassigned).next().is_some()
+            || table
+                .crashed()
+                .any(|bundle| table.destination(bundle).is_some());
         if has_waiting || self.view.startup.is_guest || self.view.rules_to_raise().is_some() {
             self.schedule_cleanup(Duration::ZERO);
         }

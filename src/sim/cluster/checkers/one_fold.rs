@@ -25,12 +25,13 @@ impl OneFold {
         if self.digests.len() >= KEPT {
             self.digests.pop_first();
         }
-        self.digests.insert(whole.next(), whole.digest());
+        self.digests
+            .insert(whole.next(), Digest::with_crashes(whole));
     }
 
     /// Compares the table of a snapshot.
     pub(in crate::sim) fn check_snapshot(&self, table: &Table) -> Result<(), Violation> {
-        let found = table.digest();
+        let found = Digest::with_crashes(table);
         match self.digests.get(&table.next()) {
             Some(&expected) if expected != found => Err(Violation::WrongSnapshot {
                 horizon: table.next(),
@@ -46,7 +47,7 @@ impl OneFold {
         let Some(&expected) = self.digests.get(&table.next()) else {
             return Ok(());
         };
-        let found = table.digest();
+        let found = Digest::with_crashes(table);
         if found == expected {
             return Ok(());
         }
