@@ -10,7 +10,7 @@ use std::sync::mpsc;
 fn signals_are_not_bundles() {
     let a = start(Channel::join(Cluster::memory(), name("a")));
     let (sender, heard) = mpsc::channel();
-    let _listener = a.listen(move |bundle, _| _ = sender.send(bundle.clone()));
+    a.listen(move |bundle, _| _ = sender.send(bundle.clone()));
     let signal = signals::balancing_off();
     a.ensure_namespace(signal, None).wait_result().unwrap();
     assert!(a.read(signals::is_balancing_off));

@@ -91,6 +91,8 @@ impl BrokerCommand<'_> {
     ///
     /// The broker stays empty until its process exits or
     /// [ends the drain](crate::Channel::end_drain). It still answers lookups and may be the leader.
+    /// A broker of [`Channel::join`](crate::Channel::join) also remains the last resort for bundles
+    /// that no other broker can serve.
     pub fn drain(self) -> Pending<CommandResult> {
         self.submit(|broker, expected| Request::Drain { broker, expected })
     }
