@@ -46,6 +46,8 @@ pub(super) struct Cluster {
     pub(super) moved: f64,
     shedder: Box<dyn Shedder>,
     elected_at: Duration,
+    /// A broker that leads again still knows the last round of its previous term.
+    last_round: Option<Duration>,
     rng: ChaCha8Rng,
 }
 
@@ -62,6 +64,7 @@ impl Cluster {
             moved: 0.0,
             shedder: strategy.settings(Mode::Safe).build().unwrap(),
             elected_at: Duration::ZERO,
+            last_round: None,
             rng: ChaCha8Rng::seed_from_u64(seed),
         }
     }
@@ -130,7 +133,8 @@ impl Cluster {
             self.measure();
         }
         let mut context = Context::default();
-        context.elapsed = (self.now > self.elected_at).then_some(self.interval);
+        context.elapsed = self.last_round.map(|last| self.now.saturating_sub(last));
+        self.last_round = Some(self.now);
         context.observed = Some(self.now.saturating_sub(self.elected_at));
         let reports = self.reports();
         let plan = self

@@ -192,3 +192,68 @@ fn absurd_reports_do_not_stop_balancing() {
         assert!(cluster.scores()[1] > 0.0, "{strategy}");
     }
 }
+
+/// A faulty counter reports nonsense for ten minutes, as traffic or as CPU usage alone.
+#[test]
+fn estimate_recovers_from_a_series_of_invalid_or_absurd_reports() {
+    let invalid = [f64::NAN, 0.0, f64::INFINITY, -1.0, 1e300];
+    let absurd = [1e18, 9e18, 2e18, 7e18, 4e18];
+    for strategy in STRATEGIES {
+        for values in [invalid, absurd] {
+            for has_traffic in [true, false] {
+                let mut cluster = Cluster::new(strategy, 0);
+                cluster.noise = 0.02;
+                for _ in 0..3 {
+                    cluster.add(100.0, &[4.0; 12]);
+                }
+                cluster.run(15 * MINUTE);
+                for value in values.repeat(2) {
+                    if has_traffic {
+                        cluster.bundles[0].load = value;
+                    } else {
+                        cluster.machines[0].background = value;
+                    }
+                    cluster.round();
+                }
+                cluster.bundles[0].load = 4.0;
+                cluster.machines[0].background = 0.0;
+                cluster.run(15 * MINUTE);
+
+                let scores = cluster.scores();
+                for (verdict, score) in cluster.round().brokers.values().zip(scores) {
+                    let estimate = verdict.smoothed.unwrap_or(score);
+                    assert!(
+                        (estimate - score).abs() < 20.0,
+                        "{strategy}, {values:?}, traffic {has_traffic}: {estimate} for {score}"
+                    );
+                }
+            }
+        }
+    }
+}
+
+/// The step of 26 points is only about two and a half times the noise, so it has to be averaged.
+#[test]
+fn step_within_heavy_noise_is_answered_within_twice_the_memory() {
+    for strategy in STRATEGIES {
+        for seed in 0..9 {
+            let mut cluster = Cluster::new(strategy, seed);
+            cluster.noise = 0.3;
+            cluster.burst_chance = 0.05;
+            for _ in 0..4 {
+                cluster.add(100.0, &[2.75; 16]);
+            }
+            for bundle in &mut cluster.bundles {
+                bundle.movable_at = 40 * MINUTE;
+            }
+            cluster.run(40 * MINUTE);
+            cluster.bundles_of(0).for_each(|bundle| bundle.load *= 1.5);
+            let minutes = (1..=40).find(|_| {
+                cluster.round();
+                cluster.bundles_of(0).count() < 16
+            });
+            println!("{strategy}, seed {seed}: {minutes:?} minutes");
+            assert!(minutes.is_some(), "{strategy}, seed {seed}");
+        }
+    }
+}

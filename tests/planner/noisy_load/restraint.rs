@@ -4,7 +4,7 @@ use super::STRATEGIES;
 use super::cluster::{Cluster, MINUTE, pick};
 use crate::support::load::cluster_with_bundles;
 use crate::support::random_load::for_each_seed;
-use deedbook::planner::{Constraints, Context, DryRun, Mode, Strategy};
+use deedbook::planner::{Constraints, Context, DryRun, Mode, Settings, Strategy};
 use rand_chacha::ChaCha8Rng;
 
 /// An even cluster whose reports often differ by more than the thresholds. No move can improve it.
@@ -31,7 +31,9 @@ fn new_leader_moves_less_than_a_tenth_of_the_load_while_it_learns() {
     for_each_seed("new_leader_moves_less", |rng| {
         for strategy in STRATEGIES {
             let mut cluster = noisy_cluster(strategy, rng);
+            let time_between_terms = pick(rng, &[0, 120]) * MINUTE;
             for _ in 0..5 {
+                cluster.now += time_between_terms;
                 cluster.elect(strategy.settings(Mode::Safe).build().unwrap());
                 cluster.run(15 * MINUTE);
             }
@@ -85,5 +87,45 @@ fn estimate_follows_the_end_of_a_recurring_burst() {
     for minute in 0..300 {
         cluster.bundles[0].load = if minute % 40 >= 36 { 30.0 } else { 3.0 };
         assert_eq!(cluster.round().moves, [], "minute {minute}");
+    }
+}
+
+/// After a pause the estimate rests on a single report, like that of a new leader.
+#[test]
+fn first_report_after_a_long_pause_is_not_taken_for_lasting_load() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.noise = 0.9;
+        cluster.burst_chance = 0.05;
+        for _ in 0..6 {
+            cluster.add(100.0, &[3.0; 12]);
+        }
+        cluster.run(60 * MINUTE);
+        cluster.moved = 0.0;
+        for _ in 0..10 {
+            cluster.now += 120 * MINUTE;
+            cluster.run(15 * MINUTE);
+        }
+        // No more than noise alone may move in these 150 minutes.
+        assert!(cluster.moved < 2.5 * 0.05, "{strategy}: {}", cluster.moved);
+    }
+}
+
+#[test]
+fn recurring_bursts_move_nothing_with_a_configured_history_ratio() {
+    for history_ratio in [0.0, 0.5, 0.8] {
+        let mut settings = Strategy::Payback.settings(Mode::Safe);
+        if let Settings::Payback(config) = &mut settings {
+            config.history_ratio = history_ratio;
+        }
+        let mut cluster = Cluster::new(Strategy::Payback, 0);
+        cluster.elect(settings.build().unwrap());
+        cluster.add(100.0, &[3.0; 10]);
+        cluster.add(100.0, &[3.0; 10]);
+        for minute in 0..200 {
+            cluster.bundles[0].load = if minute % 20 >= 17 { 40.0 } else { 3.0 };
+            let moves = cluster.round().moves.len();
+            assert_eq!(moves, 0, "ratio {history_ratio}, minute {minute}");
+        }
     }
 }

@@ -62,24 +62,18 @@ impl Estimator {
             .collect();
         self.follow_bundles(&reports);
         smoothing.follows_moves = !self.departed.is_empty();
-        for (index, dimension) in dimensions.iter().enumerate() {
-            let tracks = self.tracks.values_mut().zip(&reports);
-            let columns =
-                tracks.filter_map(|(track, report)| track.column(report, dimension, index));
-            let mut columns: Vec<_> = columns.collect();
-            let growth = common_growth(&columns);
-            for sample in columns.iter_mut().flat_map(|column| &mut column.samples) {
-                sample.level.scale(growth);
-            }
-            let variance_per_unit = typical_variance(&columns);
-            for (column, report) in columns.iter_mut().zip(&reports) {
-                column.series.noise.floor = variance_per_unit * column.load();
-                column
-                    .series
-                    .observe_bundles(&mut column.samples, smoothing);
-                column
-                    .series
-                    .observe_background(report, dimension, smoothing);
+        // Both passes go broker by broker, so that its bundles are fetched from memory only twice.
+        let tracks = self.tracks.values().zip(&reports);
+        let readings: Vec<_> = tracks
+            .map(|(track, report)| track.read(report, dimensions))
+            .collect();
+        let trends: Vec<_> = (0..dimensions.len())
+            .map(|index| Trend::of(&readings, index))
+            .collect();
+        for ((track, report), reading) in self.tracks.values_mut().zip(&reports).zip(readings) {
+            track.observe_bundles(&reading, &trends, smoothing);
+            for (series, dimension) in track.series.iter_mut().zip(dimensions) {
+                series.observe_background(report, dimension, smoothing);
             }
         }
         let tracks = self.tracks.values().zip(reports);
@@ -117,33 +111,51 @@ impl Estimator {
     }
 }
 
-/// One broker in one dimension, during a round.
-struct Column<'a> {
-    series: &'a mut Series,
-    samples: Vec<Sample<'a>>,
+/// The report of one broker, before it enters the estimate.
+struct Reading {
+    /// For each bundle, one in each dimension; not a number if unknown. They have the precision of
+    /// a level, so that constant load leaves no residual.
+    amounts: Vec<f32>,
+    /// One for each dimension.
+    totals: Vec<Totals>,
 }
 
-impl Column<'_> {
-    fn load(&self) -> f64 {
-        self.samples.iter().map(|sample| sample.level.value()).sum()
+/// The bundles of one broker that have both an amount and a level in a dimension.
+#[derive(Clone, Copy, Default)]
+struct Totals {
+    amounts: f64,
+    levels: f64,
+    variance: f64,
+}
+
+/// What the brokers have in common in one dimension.
+struct Trend {
+    growth: f64,
+    variance_per_unit: f64,
+}
+
+impl Trend {
+    fn of(readings: &[Reading], dimension: usize) -> Self {
+        let loaded: Vec<_> = readings
+            .iter()
+            .filter_map(|reading| reading.totals.get(dimension).copied())
+            .filter(|totals| totals.levels > 0.0)
+            .collect();
+        Self {
+            growth: common_growth(&loaded),
+            variance_per_unit: typical_variance(&loaded),
+        }
     }
 }
 
 /// Returns the factor by which at least nine tenths of the brokers have risen or fallen. It
 /// applies to all levels at once, so a daily cycle counts neither as noise nor as a step.
-fn common_growth(columns: &[Column<'_>]) -> f64 {
-    let growth = |column: &Column<'_>| {
-        let known = || {
-            column
-                .samples
-                .iter()
-                .filter(|sample| sample.level.is_known())
-        };
-        let amounts: f64 = known().map(|sample| sample.amount).sum();
-        let levels: f64 = known().map(|sample| sample.level.value()).sum();
-        (amounts > 0.0 && levels > 0.0).then(|| amounts / levels)
-    };
-    let mut factors: Vec<_> = columns.iter().filter_map(growth).collect();
+fn common_growth(brokers: &[Totals]) -> f64 {
+    let mut factors: Vec<_> = brokers
+        .iter()
+        .filter(|totals| totals.amounts > 0.0)
+        .map(|totals| totals.amounts / totals.levels)
+        .collect();
     factors.sort_by(f64::total_cmp);
     let tenth = factors.len() / 10;
     let growth = match factors.get(tenth..factors.len() - tenth) {
@@ -160,12 +172,9 @@ fn common_growth(columns: &[Column<'_>]) -> f64 {
 
 /// Returns the variance of the median broker per unit of load. A broker that seems quieter has
 /// probably been lucky, or has just received its bundles.
-fn typical_variance(columns: &[Column<'_>]) -> f64 {
-    let share = |column: &Column<'_>| {
-        let load = column.load();
-        (load > 0.0).then(|| column.series.noise.variance() / load)
-    };
-    let mut shares: Vec<_> = columns.iter().filter_map(share).collect();
+fn typical_variance(brokers: &[Totals]) -> f64 {
+    let share = |totals: &Totals| totals.variance / totals.levels;
+    let mut shares: Vec<_> = brokers.iter().map(share).collect();
     shares.sort_by(f64::total_cmp);
     shares
         .get(shares.len().saturating_sub(1) / 2)
@@ -225,31 +234,47 @@ impl Track {
         }
     }
 
-    /// Pairs the reported amounts with their levels. A bundle without an amount loses its level.
-    fn column(
-        &mut self,
-        report: &Report<'_>,
-        dimension: &Dimension,
-        index: usize,
-    ) -> Option<Column<'_>> {
-        let levels = self
-            .levels
-            .iter_mut()
-            .skip(index)
-            .step_by(self.series.len());
-        let mut samples = Vec::with_capacity(self.bundles.len());
-        for ((bundle, load), level) in report.load.bundles.iter().zip(levels) {
-            match dimension.amount(report, bundle, load.as_ref().map(|load| &load.short_term)) {
-                // With the precision of a level, constant load leaves no residual.
-                Some(amount) => samples.push(Sample {
-                    amount: Level::new(amount).value(),
-                    level,
-                }),
-                None => *level = Level::default(),
+    fn read(&self, report: &Report<'_>, dimensions: &[Dimension]) -> Reading {
+        let mut amounts = Vec::with_capacity(self.levels.len());
+        let mut totals = Vec::from_iter(self.series.iter().map(|series| Totals {
+            variance: series.noise.variance(),
+            ..Totals::default()
+        }));
+        let rows = self.levels.chunks_exact(dimensions.len());
+        for ((bundle, load), levels) in report.load.bundles.iter().zip(rows) {
+            let traffic = load.as_ref().map(|load| &load.short_term);
+            for ((dimension, level), totals) in dimensions.iter().zip(levels).zip(&mut totals) {
+                let amount = dimension.amount(report, bundle, traffic);
+                let amount = amount.map_or(f32::NAN, |amount| amount as f32);
+                amounts.push(amount);
+                if level.is_known() && !amount.is_nan() {
+                    totals.amounts += f64::from(amount);
+                    totals.levels += level.value();
+                }
             }
         }
-        let series = self.series.get_mut(index)?;
-        Some(Column { series, samples })
+        Reading { amounts, totals }
+    }
+
+    /// Updates the levels in each dimension. A bundle without an amount loses its level.
+    fn observe_bundles(&mut self, reading: &Reading, trends: &[Trend], smoothing: Smoothing) {
+        let dimensions = self.series.iter_mut().zip(trends).zip(&reading.totals);
+        for (index, ((series, trend), totals)) in dimensions.enumerate() {
+            let amounts = reading.amounts.iter().skip(index).step_by(trends.len());
+            let levels = self.levels.iter_mut().skip(index).step_by(trends.len());
+            let mut samples = Vec::with_capacity(self.bundles.len());
+            for (&amount, level) in amounts.zip(levels) {
+                if amount.is_nan() {
+                    *level = Level::default();
+                } else {
+                    level.scale(trend.growth);
+                    let amount = amount.into();
+                    samples.push(Sample { amount, level });
+                }
+            }
+            series.noise.floor = trend.variance_per_unit * totals.levels;
+            series.observe_bundles(&mut samples, smoothing);
+        }
     }
 
     fn node<'a>(&'a self, report: &Report<'a>, dimensions: &[Dimension]) -> Node<'a> {

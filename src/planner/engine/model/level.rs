@@ -43,6 +43,12 @@ impl Smoothing {
             background_rounds: 0,
         }
     }
+
+    /// Whether the previous round was so long ago that this one dominates the average. The time
+    /// between them was not observed, so it must not make the estimate seem reliable.
+    pub(super) const fn follows_pause(&self) -> bool {
+        self.elapsed > MEMORY.as_secs_f64() / 2.0
+    }
 }
 
 /// The lasting part of an amount. Small, because each bundle has one in each dimension.
@@ -112,8 +118,28 @@ impl Level {
                 .max(smoothing.elapsed / (age + smoothing.elapsed)),
         };
         self.value = (self.value() + (sample - self.value()) * weight) as f32;
-        self.age = age as f32;
+        self.age = if smoothing.follows_pause() {
+            0.0
+        } else {
+            age as f32
+        };
         self.held_rounds = 0;
+    }
+
+    /// Adds a jump that does not stand out from the noise, as when bursts recur. A configured ratio
+    /// may be too low to filter bursts, so they are averaged over at least [`MEMORY`].
+    pub(super) fn average_jump(&mut self, sample: f64, mut smoothing: Smoothing) {
+        let held_rounds = self.held_rounds;
+        if smoothing.history_ratio.is_none() || smoothing.burst_rounds == 0 {
+            self.average(sample, smoothing);
+        } else if held_rounds < smoothing.burst_rounds {
+            let long_memory = 1.0 - smoothing.weight;
+            smoothing.history_ratio = smoothing.history_ratio.map(|ratio| ratio.max(long_memory));
+            self.average(sample, smoothing);
+            self.held_rounds = held_rounds + 1;
+        } else {
+            *self = Self::new(sample);
+        }
     }
 
     /// Restarts the average at a sample, once the change has outlasted a burst.

@@ -123,6 +123,9 @@ impl Noise {
         if self.averaged_for > MEMORY.as_secs_f64() / 2.0 {
             self.recent_step = None;
         }
+        if smoothing.follows_pause() {
+            self.averaged_for = 0.0;
+        }
         self.outlier *= 1.0 - smoothing.weight;
         self.remainder = remainder;
     }

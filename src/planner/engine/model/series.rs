@@ -11,6 +11,10 @@ use std::time::Duration;
 /// A bundle takes along at most this many times its inferred amount.
 pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 
+/// An estimate is forgotten if it stays this many times above the reports. After absurd reports, or
+/// when noisy load ends, the fall does not stand out from the noise, and averaging would take hours.
+const OUTDATED_FACTOR: f64 = 100.0;
+
 /// The reported amount of a bundle, with its estimate.
 pub(super) struct Sample<'a> {
     pub(super) amount: f64,
@@ -25,6 +29,8 @@ pub(super) struct Series {
     background: Background,
     /// For how many seconds it has had bundles.
     observed_for: f64,
+    /// For how many seconds the estimate has exceeded the reports by [`OUTDATED_FACTOR`].
+    outdated_for: f64,
     sums: Sums,
 }
 
@@ -77,11 +83,19 @@ impl Series {
     /// Steps are detected in the sum. A single bundle often changes severalfold by chance, and a
     /// step that is spread over many bundles stands out in none of them.
     pub(super) fn observe_bundles(&mut self, samples: &mut [Sample<'_>], smoothing: Smoothing) {
+        if self.outdated_for >= MEMORY.as_secs_f64() / 2.0 {
+            *self = Self::default();
+            for sample in &mut *samples {
+                *sample.level = Level::default();
+            }
+        }
         let residuals = Residuals::of(samples);
         // Until the noise has been measured, every change would look like a step.
         if !samples.is_empty() && self.observed_for < MEMORY.as_secs_f64() / 2.0 {
             self.noise.assume_at_least(residuals.scatter());
-            self.observed_for += smoothing.elapsed;
+            if !smoothing.follows_pause() {
+                self.observed_for += smoothing.elapsed;
+            }
         }
         let is_step = self.noise.is_outlier(residuals.total);
         // Bundles that have not jumped keep their history, unless they make much of the step.
@@ -100,6 +114,8 @@ impl Series {
                 **level = Level::new(amount);
             } else if level.is_jump(amount) && is_step {
                 level.step(amount, smoothing.burst_rounds, smoothing);
+            } else if level.is_jump(amount) {
+                level.average_jump(amount, smoothing);
             } else if is_broad_step {
                 level.step(amount, 0, smoothing);
             } else {
@@ -132,9 +148,17 @@ impl Series {
                 .map_or(0.0, |all| all - self.sums.samples);
             self.background
                 .observe(rest, dimension.slope(report), smoothing);
-            self.background
-                .noise
-                .limit_to(self.sums.levels + self.background.value().abs());
+            let estimate = self.sums.levels + self.background.value().abs();
+            self.background.noise.limit_to(estimate);
+
+            let reported = self.sums.samples + rest.abs();
+            let is_outdated = estimate > OUTDATED_FACTOR * reported;
+            // Settings decide how long a configured memory or a burst lasts.
+            if is_outdated && smoothing.history_ratio.is_none() && self.sums.burst == 0.0 {
+                self.outdated_for += smoothing.elapsed;
+            } else {
+                self.outdated_for = 0.0;
+            }
         }
     }
 
