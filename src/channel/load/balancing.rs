@@ -228,6 +228,7 @@ impl BalancerHandle {
         let mut input = self.is_due(core, now).then(|| self.input(core));
         if let Some(input) = &mut input {
             self.report_check.lock().observe(input.reports.get_mut());
+            imbalance.observe(input.reports.get_mut(), &input.profiles);
         }
         let mut balancer = self.balancer.lock();
         let prepared = input.and_then(|input| balancer.prepare(now, &input));

@@ -1,9 +1,10 @@
 //! Notices an imbalance that the leader's strategy does not reduce.
 
-use crate::balance::{LeaderBalancer, Round};
+use crate::balance::{LeaderBalancer, Reported, Round};
 use crate::channel::observe::health::Health;
 use crate::ids::{BrokerId, Epoch};
-use crate::planner::{BrokerVerdict, KeepReason, Plan, StopReason};
+use crate::planner::{BrokerVerdict, KeepReason, Plan, Profile, Profiles, StopReason, Traffic};
+use std::collections::BTreeMap;
 
 /// An imbalance is a problem after this many rounds without a move.
 const ROUNDS_TOLERATED: u32 = 10;
@@ -12,6 +13,12 @@ const ROUNDS_TOLERATED: u32 = 10;
 /// is an event in the broker's log, so it must not follow the noise.
 const CHANGE_POINTS: f64 = 5.0;
 
+/// With fewer busy bundles for each broker, a single one can exceed the default thresholds.
+const BUSY_BUNDLES_MIN: usize = 4;
+
+/// From this share of its capacity on, a broker needs relief however few bundles there are.
+const BUSY_POINTS: f64 = 50.0;
+
 /// Follows the plans of one leader.
 #[derive(Debug, Default)]
 pub(super) struct ImbalanceCheck {
@@ -19,6 +26,18 @@ pub(super) struct ImbalanceCheck {
     /// Consecutive rounds with an imbalance and without a move.
     rounds: u32,
     listed: Option<Imbalance>,
+    /// From the reports of the current round.
+    workloads: BTreeMap<BrokerId, Workload>,
+}
+
+/// What a broker's score does not tell about its report.
+#[derive(Clone, Copy, Debug, Default)]
+struct Workload {
+    /// How many of its bundles have any load.
+    busy_bundles: usize,
+    /// Without a limit, a metric is scored against the average broker. A single connection can
+    /// then make 100 points.
+    has_metric_limit: bool,
 }
 
 #[derive(Debug)]
@@ -35,11 +54,41 @@ struct Scored<'a> {
     points: f64,
 }
 
+impl Workload {
+    fn of(report: &Reported, profile: Option<&Profile>) -> Self {
+        let metrics = || profile.iter().flat_map(|profile| profile.metrics.values());
+        let loads = report.load.bundles.values().flatten();
+        let with_traffic = loads.filter(|load| load.short_term != Traffic::default());
+        let busy_bundles = metrics()
+            .map(|metric| {
+                metric
+                    .bundles
+                    .values()
+                    .filter(|amount| **amount > 0.0)
+                    .count()
+            })
+            .fold(with_traffic.count(), usize::max);
+        Self {
+            busy_bundles,
+            has_metric_limit: metrics().any(|metric| metric.limit.is_some()),
+        }
+    }
+}
+
 impl ImbalanceCheck {
+    /// Records the reports of the round that is about to be planned.
+    pub(super) fn observe(&mut self, reports: &[Reported], profiles: &Profiles) {
+        let workload = |report: &Reported| {
+            let profile = profiles.get(&report.broker).map(|profile| &**profile);
+            (report.broker.clone(), Workload::of(report, profile))
+        };
+        self.workloads = reports.iter().map(workload).collect();
+    }
+
     /// Records the round that has just been planned, and returns the problem to list.
     pub(super) fn problem(&mut self, balancer: &LeaderBalancer) -> Option<String> {
         let Round { epoch, plan, .. } = balancer.last()?;
-        let found = Imbalance::find(plan, balancer.shedder().spread_tolerated());
+        let found = Imbalance::find(plan, balancer.shedder().spread_tolerated(), &self.workloads);
         let is_moving = plan.departures().next().is_some();
         if found.is_none() || is_moving || self.epoch != Some(*epoch) {
             *self = Self {
@@ -64,7 +113,11 @@ impl ImbalanceCheck {
 
 impl Imbalance {
     /// Without a tolerated spread, there is an imbalance if the hottest broker should shed.
-    fn find(plan: &Plan, spread_tolerated: Option<f64>) -> Option<Self> {
+    fn find(
+        plan: &Plan,
+        spread_tolerated: Option<f64>,
+        workloads: &BTreeMap<BrokerId, Workload>,
+    ) -> Option<Self> {
         let scored = || {
             plan.brokers
                 .iter()
@@ -72,6 +125,9 @@ impl Imbalance {
         };
         let hot = scored().max_by(|a, b| a.points.total_cmp(&b.points))?;
         let cold = scored().min_by(|a, b| a.points.total_cmp(&b.points))?;
+        if is_too_small_to_balance(&hot, &cold, workloads) {
+            return None;
+        }
         let difference = hot.points - cold.points;
         let is_uneven = match spread_tolerated {
             Some(tolerated) => difference > tolerated,
@@ -134,6 +190,24 @@ impl<'a> Scored<'a> {
             points,
         })
     }
+}
+
+/// Whether a cluster has too few busy bundles to be even, and no broker is known to suffer from
+/// that. This is the normal state of a new or idle service, so it must not raise an alert.
+fn is_too_small_to_balance(
+    hot: &Scored<'_>,
+    cold: &Scored<'_>,
+    workloads: &BTreeMap<BrokerId, Workload>,
+) -> bool {
+    let workload = |one: &Scored<'_>| workloads.get(one.broker).copied().unwrap_or_default();
+    let busy_bundles: usize = workloads.values().map(|one| one.busy_bundles).sum();
+    let has_few = busy_bundles < BUSY_BUNDLES_MIN * workloads.len();
+    let are_spread = workload(hot).busy_bundles <= workload(cold).busy_bundles + 1;
+
+    let resource = hot.verdict.score.as_ref().and_then(|score| score.resource);
+    let has_capacity = resource.is_some() || workload(hot).has_metric_limit;
+    let needs_relief = has_capacity && hot.points >= BUSY_POINTS;
+    has_few && are_spread && !needs_relief
 }
 
 /// Counts the bundles that may not move at all, which a broker's own reason does not mention.

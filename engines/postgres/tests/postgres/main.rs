@@ -16,6 +16,7 @@ mod figures;
 mod footprint;
 mod guard;
 mod hints;
+mod imbalance;
 mod inspection;
 mod message_broker;
 mod outbox;

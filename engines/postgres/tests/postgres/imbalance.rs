@@ -1,0 +1,95 @@
+//! What the command says about a running cluster whose load is uneven.
+
+use crate::command::{run, succeeds};
+use crate::server::{PATIENCE, Postgres, eventually, options, until};
+use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule};
+use deedbook::channel::Ignore;
+use deedbook::planner::{LoadReport, Mode};
+use deedbook::{Channel, Cuts, KeyRange, Strategy};
+use deedbook_cli::Status;
+use serde_json::Value;
+use std::time::Duration;
+
+/// Starts a broker with short rounds. Each of its bundles has a load of 1.
+fn start(server: &Postgres, name: &str, strategy: Strategy) -> Channel {
+    let mut schedule = Schedule::default();
+    schedule.interval = Duration::from_millis(50);
+    let shedder = strategy.settings(Mode::Safe).build().unwrap();
+    let balancer = Balancer::new(shedder, balance::Config::default());
+    let broker = Channel::join(server.connect(options()), name.parse().unwrap())
+        .handler(Ignore)
+        .balance(LeaderBalancer::new(balancer, schedule))
+        .balance_by(|_| 1.0)
+        .start()
+        .unwrap();
+    assert!(broker.wait_ready(PATIENCE));
+    broker
+}
+
+fn fill(broker: &Channel, bundles: u32) {
+    let namespace = "t/n".parse().unwrap();
+    let created = broker.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, bundles));
+    created.wait_result().unwrap();
+    broker.place_namespace(&namespace).wait().unwrap();
+}
+
+/// Waits until the command lists an imbalance with this text, and checks its exit status.
+fn until_imbalance(url: &str, text: &str) {
+    let status = eventually("the imbalance is listed", || {
+        let (status, output) = run(&["--json", "cluster", url]);
+        let overview: Value = serde_json::from_str(&output).unwrap();
+        let mut problems = overview["problems"].as_array()?.iter();
+        let problem = problems.find(|problem| problem["rule"] == "imbalance")?;
+        problem["text"].as_str()?.contains(text).then_some(status)
+    });
+    assert_eq!(status, Status::False);
+}
+
+#[test]
+fn status_and_plan_show_that_cool_downs_keep_the_load_uneven() {
+    let server = Postgres::start();
+    let url = server.url();
+    let a = start(&server, "a", Strategy::Avg);
+    fill(&a, 24);
+    let b = start(&server, "b", Strategy::Avg);
+    until("b has its half", || b.served().len() == 12);
+
+    // All bundles of b have just moved, so only a can share with c.
+    let c = start(&server, "c", Strategy::Avg);
+    until("a shares with c", || c.served().len() >= 5);
+    until_imbalance(&url, "bundles in their cool-down: 12 of 12");
+    until("the plan promises no move", || {
+        succeeds(&["plan", &url]).contains("nothing moves while bundles are in their cool-down")
+    });
+
+    succeeds(&["cluster", &url, "balance", "off"]);
+    assert!(succeeds(&["plan", &url]).contains("Balancing is off"));
+    until("the problem ends", || {
+        run(&["cluster", &url]).0 == Status::Good
+    });
+}
+
+#[test]
+fn single_bundle_is_a_problem_only_if_its_broker_is_busy() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let server = Postgres::start();
+        let url = server.url();
+        let a = start(&server, "a", strategy);
+        fill(&a, 1);
+        let b = start(&server, "b", strategy);
+        // The score of a is 20 with this limit, and 100 without any.
+        for harmless in [LoadReport::new().limit("load", 5.0), LoadReport::new()] {
+            for broker in [&a, &b] {
+                broker.report(LoadReport::new().limit("load", 1.25));
+            }
+            until_imbalance(&url, "a is at 80 points and b at 0");
+
+            for broker in [&a, &b] {
+                broker.report(harmless.clone());
+            }
+            until("the problem ends", || {
+                run(&["cluster", &url]).0 == Status::Good
+            });
+        }
+    }
+}
