@@ -244,7 +244,7 @@ impl Attempt {
         let mut written = None;
         let rows = table.stored().rows_after(last.as_ref());
         for (bundle, row) in rows.take(self.config.step_items.max(1)) {
-            writer.write_row_with_crashes(bundle, row, table.crashes(bundle))?;
+            writer.write_row(bundle, row)?;
             written = Some(bundle.clone());
         }
         if written.is_some() {

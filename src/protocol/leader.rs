@@ -2,7 +2,6 @@
 
 pub(super) mod cleanup;
 pub(super) mod election;
-mod slow_start;
 mod upkeep;
 
 use crate::clock::Tick;

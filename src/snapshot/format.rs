@@ -32,10 +32,6 @@ pub const BLOCK_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 /// Stored; keep stable.
 pub(super) const MAGIC: [u8; 8] = *b"deedsnap";
 
-/// A broker name of the form `PREFIX` `ROW-COUNT` holds the crash count of a row. No part refers to
-/// it, so earlier releases skip it, whereas a new part would stop them. Stored; keep stable.
-pub(super) const CRASHES_PREFIX: &str = "deedbook-signals:crashes-";
-
 /// The most bytes that a stored number takes: a tag and eight bytes.
 pub(super) const NUMBER_BYTES_MAX: usize = 9;
 

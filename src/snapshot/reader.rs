@@ -1,12 +1,10 @@
 //! Reads a snapshot block by block, and checks everything before using it.
 
 use super::error::Error;
-use super::format::{
-    CRASHES_PREFIX, FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum,
-};
+use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
 use crate::ids::{BundleId, Epoch, Position, SessionToken};
+use crate::log::SnapshotSource;
 use crate::log::codec::{self, Dictionary};
-use crate::log::{SnapshotSource, StoredName};
 use crate::state::{Facts, Offer, Row};
 use std::collections::BTreeMap;
 use std::vec;
@@ -71,8 +69,6 @@ pub struct Rows {
     buffered: vec::IntoIter<StoredRow>,
     last: Option<BundleId>,
     offers: BTreeMap<BundleId, Offer>,
-    /// The crash counts of the rows that were read.
-    pub(crate) crashes: Vec<(BundleId, u32)>,
     count: u64,
     ended: bool,
 }
@@ -84,7 +80,6 @@ impl Rows {
             buffered: Vec::new().into_iter(),
             last: None,
             offers: BTreeMap::new(),
-            crashes: Vec::new(),
             count: 0,
             ended: false,
         };
@@ -142,9 +137,6 @@ impl Rows {
             return Err(self.blocks.not_in_order());
         }
         self.last = Some(bundle.clone());
-        if let Some(crashes) = self.blocks.crashes.remove(&self.count) {
-            self.crashes.push((bundle.clone(), crashes));
-        }
         self.count += 1;
         Ok((bundle, row))
     }
@@ -168,8 +160,6 @@ impl Iterator for Rows {
 struct BlockReader {
     source: Box<dyn SnapshotSource>,
     dictionary: Dictionary,
-    /// The crash counts of rows that are still to be read, by row number.
-    crashes: BTreeMap<u64, u32>,
     chain: u32,
     /// The number of the next block.
     next: u64,
@@ -181,7 +171,6 @@ impl BlockReader {
         let mut blocks = Self {
             source,
             dictionary: Dictionary::default(),
-            crashes: BTreeMap::new(),
             chain: 0,
             next: 0,
         };
@@ -220,8 +209,6 @@ impl BlockReader {
             codec::from_bytes(body).map_err(|source| self.codec_error(source))?;
         let defined = self.dictionary.define_names(&stored.introduced);
         defined.map_err(|source| self.codec_error(source))?;
-        self.crashes
-            .extend(stored.introduced.iter().filter_map(parse_crashes));
         Ok(stored.part)
     }
 
@@ -293,13 +280,4 @@ impl BlockReader {
             block: self.last_index(),
         }
     }
-}
-
-/// Returns the row number and the crash count that a name holds, if it is of that kind.
-fn parse_crashes(name: &StoredName) -> Option<(u64, u32)> {
-    let StoredName::Broker(name) = name else {
-        return None;
-    };
-    let (row, count) = name.strip_prefix(CRASHES_PREFIX)?.split_once('-')?;
-    Some((row.parse().ok()?, count.parse().ok()?))
 }

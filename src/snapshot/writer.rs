@@ -2,10 +2,10 @@
 
 use super::error::Error;
 use super::format::{
-    BLOCK_BYTES_MAX, CRASHES_PREFIX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers,
-    StoredOffer, StoredPart, StoredRow, chain_checksum, version_for,
+    BLOCK_BYTES_MAX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers, StoredOffer,
+    StoredPart, StoredRow, chain_checksum, version_for,
 };
-use crate::ids::{BrokerId, BundleId, Position};
+use crate::ids::{BundleId, Position};
 use crate::log::codec::{self, Dictionary};
 use crate::log::{SnapshotError, SnapshotSink};
 use crate::state::{Facts, Offer, Row};
@@ -74,22 +74,6 @@ impl Writer {
             self.write_rows()?;
         }
         Ok(())
-    }
-
-    /// Adds the next row, and how many brokers in a row have died while opening its bundle.
-    pub(crate) fn write_row_with_crashes(
-        &mut self,
-        bundle: &BundleId,
-        row: &Row,
-        crashes: u32,
-    ) -> Result<(), Error> {
-        if crashes > 0 {
-            let name = format!("{CRASHES_PREFIX}{}-{crashes}", self.row_count);
-            self.buffered_bytes += name.len() + NUMBER_BYTES_MAX;
-            let name = BrokerId::new(name).expect("reserved names are valid");
-            self.blocks.dictionary.broker_number(&name);
-        }
-        self.write_row(bundle, row)
     }
 
     /// Adds the [offers](crate::table::Table::offers) of the table, in order, after the last row.

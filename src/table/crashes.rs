@@ -2,7 +2,7 @@
 //!
 //! A row shows the count only while the bundle waits for its next attempt. The table remembers it
 //! during that attempt, because the reader that needs it next is often a process that has just
-//! restarted. Snapshots include it. Digests do not, so that they agree between releases.
+//! restarted. It is a hint: snapshots, digests and verdicts do not depend on it.
 
 use super::destination::Destination;
 use crate::ids::{BrokerId, BundleId, IdMap};
@@ -19,10 +19,6 @@ impl CrashCounts {
 
     pub(super) fn bundles(&self) -> impl Iterator<Item = &BundleId> {
         self.0.keys()
-    }
-
-    pub(super) fn extend(&mut self, counts: Vec<(BundleId, u32)>) {
-        self.0.extend(counts);
     }
 
     /// Whether a change to this record may affect a count.

@@ -12,23 +12,6 @@ use std::hash::{Hash, Hasher};
 pub struct Digest(u128);
 
 impl Digest {
-    /// Like [`Table::digest`](super::Table::digest), but also covers the crash counts.
-    #[cfg(feature = "sim")]
-    pub(crate) fn with_crashes(table: &super::Table) -> Self {
-        let hash = |bundle: &BundleId| {
-            DigestHasher::new(4)
-                .write_str(&bundle.to_string())
-                .write_u64(table.crashes(bundle).into())
-                .finish()
-        };
-        Self(
-            table
-                .crashed()
-                .map(hash)
-                .fold(table.digest().0, u128::wrapping_add),
-        )
-    }
-
     /// The digest of the facts, rows and offers together.
     pub(super) fn compute<'a>(
         facts: &Facts,

@@ -39,9 +39,7 @@ impl Table {
         let table = Self::from_snapshot(horizon, facts, valid_rows);
         match failure {
             Some(error) => Err(error.into()),
-            None => table?
-                .with_crashes(std::mem::take(&mut rows.crashes))
-                .with_offers(rows.into_offers()),
+            None => table?.with_offers(rows.into_offers()),
         }
     }
 
@@ -55,7 +53,7 @@ impl Table {
     ) -> Result<(), snapshot::Error> {
         let mut writer = Writer::begin(sink, horizon, self.facts(), BLOCK_BYTES)?;
         for (bundle, row) in self.stored().rows_after(None) {
-            writer.write_row_with_crashes(bundle, row, self.crashes(bundle))?;
+            writer.write_row(bundle, row)?;
         }
         writer.write_offers(self.stored().offers())?;
         Ok(writer.seal()?.commit()?)

@@ -159,12 +159,6 @@ impl Table {
         Ok(table)
     }
 
-    /// Adds the crash counts of a snapshot to its rows.
-    pub(super) fn with_crashes(mut self, counts: Vec<(BundleId, u32)>) -> Self {
-        self.crashes.extend(counts);
-        self
-    }
-
     /// Adds the offers of a snapshot to its rows.
     pub(super) fn with_offers(mut self, offers: BTreeMap<BundleId, Offer>) -> Result<Self, Error> {
         let has_offers = self.facts.rules_version >= OFFERS_SINCE;

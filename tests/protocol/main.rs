@@ -78,7 +78,6 @@ mod scene;
 mod sessions;
 mod signals;
 mod slow_hooks;
-mod slow_start;
 mod split;
 mod splitting;
 mod stale_members;

@@ -5,7 +5,6 @@
 //! Each change names the version that the leader saw. If another
 //! change came first, the leader reads what won and decides again.
 
-use super::slow_start::early_retries;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace};
 use crate::protocol::appends::Appends;
@@ -184,7 +183,6 @@ impl<'a> Cleanup<'a> {
         if room == 0 {
             return Vec::new();
         }
-        let early = early_retries(self.view, self.leadership);
         let in_flight = self.view.table.in_flight();
         let without_holder: Vec<_> = in_flight
             .filter(|(bundle, row)| row.record.holder().is_none() && self.may_change(bundle))
@@ -195,9 +193,7 @@ impl<'a> Cleanup<'a> {
                 break;
             }
             let next = match &row.record {
-                Record::Assigning { destination } => {
-                    self.replacement_for(bundle, row, destination, early.contains(bundle))
-                }
+                Record::Assigning { destination } => self.replacement_for(bundle, row, destination),
                 Record::Splitting { cuts, .. } => {
                     let source = self.new_source(bundle, None);
                     source.map(|source| Record::Splitting {
@@ -220,7 +216,6 @@ impl<'a> Cleanup<'a> {
         bundle: &BundleId,
         row: &Row,
         destination: &BrokerId,
-        skips_backoff: bool,
     ) -> Option<Record> {
         let view = self.view;
         let config = &view.config;
@@ -230,17 +225,7 @@ impl<'a> Cleanup<'a> {
         let is_live = view.is_live(bundle.namespace());
         let wait = match Destination::from_name(destination) {
             _ if is_alive => config.in_flight_limit,
-            Destination::Unassigned { crashes: 0 } if is_live => {
-                match view.awaits_brokers_until(row) {
-                    // Each arrival extends the wait, but not beyond one lease.
-                    Some(until) => {
-                        self.output.set(until, Timer::Cleanup);
-                        config.session_ttl
-                    }
-                    None => Duration::ZERO,
-                }
-            }
-            Destination::Unassigned { crashes } if is_live && !skips_backoff => {
+            Destination::Unassigned { crashes } if is_live => {
                 with_jitter(config.crash_backoff(crashes), bundle, crashes)
             }
             // It may have joined since the member list.

@@ -107,12 +107,7 @@ impl Machine {
                 }
             }
             Some(Fact::RulesRaised(_)) => self.on_rules(),
-            // Requests to the leader are repeated for the new one.
-            Some(Fact::LeaderStarted(_)) => {
-                self.lookups.touch_all();
-                self.operations.touch_all();
-            }
-            None => {}
+            Some(Fact::LeaderStarted(_)) | None => {}
         }
         if let Some(
             Fact::NamespaceCreated(namespace)

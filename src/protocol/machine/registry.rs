@@ -90,7 +90,8 @@ impl Machine {
         self.check_log();
         self.check_peers();
         self.show_progress();
-        self.preparations.arrivals.forget_idle(&self.view);
+        let view = &self.view;
+        (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
         if update.has_arrival {
             self.retry_with_arrivals();
         }
@@ -134,11 +135,7 @@ impl Machine {
         }
         // Constraints, load and avoidance change without an event.
         let unassigned = Destination::UNASSIGNED.name();
-        let table = &self.view.table;
-        let has_waiting = table.destined_to(&unassigned).next().is_some()
-            || table
-                .crashed()
-                .any(|bundle| table.destination(bundle).is_some());
+        let has_waiting = self.view.table.destined_to(&unassigned).next().is_some();
         if has_waiting || self.view.startup.is_guest || self.view.rules_to_raise().is_some() {
             self.schedule_cleanup(Duration::ZERO);
         }

@@ -87,27 +87,10 @@ impl Requests<'_> {
                 };
                 match server_of(view, self.holdings, (bundle, row), || view.now) {
                     Some(Answer::Nobody { .. }) => self.assign_for_lookup(bundle, row),
-                    None => {
-                        self.request_assignment(bundle, row);
-                        self.check_available(bundle).err().map(Answer::Refused)
-                    }
+                    None => self.check_available(bundle).err().map(Answer::Refused),
                     answer => answer,
                 }
             }
-        }
-    }
-
-    /// A client needs the bundle now, so asks the leader not to wait for more brokers.
-    pub(super) fn request_assignment(&mut self, bundle: &BundleId, row: &Row) {
-        let view = self.view;
-        if view.awaits_brokers_until(row).is_some()
-            && view.is_ready()
-            && !self.appends.has_step(bundle, row)
-            && !self.appends.overrides(bundle)
-            && let Some(destination) = self.destinations.choose(view, bundle, None, Rank::Standby)
-        {
-            self.appends
-                .append_step(bundle, row, Record::Assigning { destination });
         }
     }
 

@@ -73,10 +73,6 @@ impl Operations {
         }
     }
 
-    pub(crate) fn touch_all(&mut self) {
-        self.touched.extend(self.by_bundle.keys().cloned());
-    }
-
     pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
         self.touched.pop_first()
     }

@@ -178,12 +178,6 @@ impl Requests<'_> {
             (Record::Assigning { .. }, Some(Destination::Suspended)) => {
                 Step::Append(assigning(Some(Destination::UNASSIGNED.name())))
             }
-            // A single `place` is a client's request. Many at once are a broker's start-up code, which
-            // must not pull a whole namespace to the first broker.
-            _ if view.awaits_brokers_until(row).is_some() && self.operations.waiting() == 1 => {
-                self.request_assignment(bundle, row);
-                Step::Wait
-            }
             (Record::Releasing { .. }, None | Some(Destination::Suspended)) => Step::Wait,
             _ => Step::Follow,
         }

@@ -29,8 +29,6 @@ pub(crate) struct MemberList {
     pub(crate) last_departure: Option<Tick>,
     /// The longest time between two departures since a broker joined between two of them.
     pub(crate) restart_gap: Option<Duration>,
-    /// When a list last showed a new broker.
-    pub(crate) last_arrival: Tick,
     /// Whether a broker has joined since the last departure.
     has_arrival: bool,
     /// Whether the log has shown a session of this broker.
@@ -218,9 +216,6 @@ impl MemberList {
         if update.has_departure || is_leaving {
             self.last_departure = Some(now);
         }
-        if update.has_arrival {
-            self.has_arrival = true;
-            self.last_arrival = now;
-        }
+        self.has_arrival |= update.has_arrival;
     }
 }

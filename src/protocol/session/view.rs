@@ -249,33 +249,6 @@ impl BrokerView {
         (self.needs_owner(bundle)).then(|| Destination::Unassigned { crashes }.name())
     }
 
-    /// Until when a wanted bundle waits for more brokers, if the whole cluster is starting again.
-    /// Otherwise the first broker would get every bundle.
-    pub(crate) fn awaits_brokers_until(&self, row: &Row) -> Option<Tick> {
-        let until = self
-            .members
-            .last_arrival
-            .after(self.config.retry_interval.saturating_mul(2));
-        let list = self.members.list().filter(|_| self.now < until)?;
-        let is_unassigned = row.record.holder().is_none()
-            && row.record.destination().map(Destination::from_name)
-                == Some(Destination::UNASSIGNED);
-        let are_all_new = || {
-            list.sessions()
-                .iter()
-                .all(|(session, info)| info.draining || *session > SessionToken::at(row.version))
-        };
-        // The table knows the brokers that have written to the log.
-        let are_some_missing = || {
-            self.table
-                .facts()
-                .sessions
-                .keys()
-                .any(|broker| list.session_of(broker).is_none())
-        };
-        (is_unassigned && are_all_new() && are_some_missing()).then_some(until)
-    }
-
     /// Whether the log shows that the owner of a bundle is still opening it.
     pub(crate) fn is_opening(&self, bundle: &BundleId) -> bool {
         let offered = self.table.offer(bundle).and_then(Offer::destination);

@@ -25,13 +25,12 @@ impl OneFold {
         if self.digests.len() >= KEPT {
             self.digests.pop_first();
         }
-        self.digests
-            .insert(whole.next(), Digest::with_crashes(whole));
+        self.digests.insert(whole.next(), whole.digest());
     }
 
     /// Compares the table of a snapshot.
     pub(in crate::sim) fn check_snapshot(&self, table: &Table) -> Result<(), Violation> {
-        let found = Digest::with_crashes(table);
+        let found = table.digest();
         match self.digests.get(&table.next()) {
             Some(&expected) if expected != found => Err(Violation::WrongSnapshot {
                 horizon: table.next(),
@@ -47,7 +46,7 @@ impl OneFold {
         let Some(&expected) = self.digests.get(&table.next()) else {
             return Ok(());
         };
-        let found = Digest::with_crashes(table);
+        let found = table.digest();
         if found == expected {
             return Ok(());
         }
