@@ -60,7 +60,8 @@ impl Channel {
     /// each guest a name that no other member uses.
     ///
     /// A guest leads only while no broker runs, and only to carry out its own `suspend`, `resume` or
-    /// `force_unload`.
+    /// `force_unload`. Give it the brokers' session TTL, because a leader uses its own TTL to decide
+    /// when a former owner has certainly stopped serving.
     ///
     /// # Examples
     ///

@@ -7,10 +7,10 @@ use deedbook::log::file::FileLogBuilder;
 use deedbook::protocol::Config;
 use deedbook::storage::MemoryStorage;
 use deedbook::{
-    AsyncHandler, BrokerId, BundleId, Channel, Cluster, Completion, Fence, HookError,
+    AsyncHandler, BrokerId, BundleId, Channel, Cluster, Completion, Fence, HookError, KeyRange,
     OwnershipHandler, Served,
 };
-use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering::SeqCst};
 use std::sync::{Arc, mpsc};
 use std::task::{Context, Waker};
 use std::time::Duration;
@@ -52,6 +52,7 @@ impl Pair {
         };
         let mut config = Config::default();
         config.hook_limit = 2 * TTL;
+        config.hooks_max = 1;
         let builder = Channel::join(cluster.clone(), name("a")).config(config);
         let a = start(builder.handler(SlowFlush(sender)).health_check(check));
         a.place(&whole()).wait_result().unwrap();
@@ -171,4 +172,55 @@ fn full_disk_is_a_problem_until_the_log_accepts_entries_again() {
     disk.set_capacity(None);
     until(|| create(refused).is_ok());
     assert_eq!(a.status().problems, [""; 0]);
+}
+
+#[test]
+fn close_lists_a_failed_release_that_had_to_wait_for_a_slot() {
+    let pair = Pair::start();
+    let other = BundleId::new("acme/users".parse().unwrap(), KeyRange::FULL);
+    let created = pair.a.create_namespace(other.namespace(), None);
+    created.wait_result().unwrap();
+    pair.a.on(&other).assign(name("a")).wait_result().unwrap();
+
+    let first = pair.fail_until_release();
+    pair.advance_until(|| {
+        first.progress();
+        pair.b.served().len() == 2
+    });
+    first.fail("stale fencing token");
+    let second = pair.releases.recv_timeout(LIMIT).unwrap();
+    second.fail("stale fencing token");
+    assert_eq!(pair.a.close(LIMIT).wait().unwrap().left, [whole(), other]);
+}
+
+#[test]
+fn overdue_release_of_an_unhealthy_broker_is_not_cancelled() {
+    let (cluster, clock) = manual_cluster_with(TTL);
+    let (spawned, hooks) = mpsc::channel();
+    let spawn = move |hook: HookTask| spawned.send(hook).unwrap();
+    let is_broken = Arc::new(AtomicBool::new(false));
+    let fails = Arc::clone(&is_broken);
+    let check = move || match fails.load(SeqCst) {
+        true => Err("out of memory".into()),
+        false => Ok(()),
+    };
+    let mut config = Config::default();
+    config.hook_limit = TTL / 4;
+    let builder = Channel::join(cluster, name("a")).config(config);
+    let a = start(
+        builder
+            .async_handler(EndlessFlush, spawn)
+            .health_check(check),
+    );
+    let placed = a.place(&whole());
+    run_now(hooks.recv_timeout(LIMIT).unwrap());
+    placed.wait_result().unwrap();
+
+    is_broken.store(true, SeqCst);
+    advance_until(&clock, &[&a], || a.served().is_empty());
+    let mut release = hooks.recv_timeout(LIMIT).unwrap();
+    advance_until(&clock, &[&a], || a.status().session.is_none());
+    catch_up(&a);
+    let mut context = Context::from_waker(Waker::noop());
+    assert!(release.as_mut().poll(&mut context).is_pending());
 }

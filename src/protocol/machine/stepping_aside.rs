@@ -57,7 +57,7 @@ impl Machine {
                 self.close();
             }
         } else if is_late || !self.bundles.may_flush() {
-            self.bundles.runs.abandon_all();
+            self.bundles.abandon_all();
             self.end_session();
             self.reconcile();
         }

@@ -28,6 +28,8 @@ pub(crate) struct Bundles {
     pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
     /// The bundles that went on without waiting for a `release`, which then failed or was cancelled.
     pub(crate) cut_short: BTreeSet<BundleId>,
+    /// The bundles whose `release` had not ended, or not even started, when the broker left.
+    abandoned: BTreeSet<BundleId>,
     touched: Touched,
     /// For a bundle whose hook runs, the bundles that wait for its end.
     awaited: IdMap<BundleId, Vec<BundleId>>,
@@ -255,6 +257,15 @@ impl Bundles {
         })
     }
 
+    /// Records which bundles are not released yet, because the session ends without waiting for them.
+    pub(crate) fn abandon_all(&mut self) {
+        for (bundle, stage) in &self.stages {
+            if !matches!(stage, Stage::Acquiring { .. }) {
+                self.abandoned.insert(bundle.clone());
+            }
+        }
+    }
+
     /// Starts a hook. The bundle is in `stage` until the hook ends.
     pub(crate) fn run_hook(
         &mut self,
@@ -340,8 +351,11 @@ impl Bundles {
         let Some((run, was_overdue)) = self.runs.end(id) else {
             return;
         };
-        if run.is_release() && end.is_err() && (was_overdue || run.is_abandoned) {
-            self.cut_short.insert(run.bundle.clone());
+        if run.is_release() {
+            let was_abandoned = self.abandoned.remove(&run.bundle);
+            if end.is_err() && (was_overdue || was_abandoned) {
+                self.cut_short.insert(run.bundle.clone());
+            }
         }
         let bundle = run.bundle;
         output

@@ -38,8 +38,6 @@ pub(crate) struct Run {
     alive_at: Tick,
     /// Whether the broker has ended a session because of it.
     has_ended_session: bool,
-    /// Whether the broker has stepped aside without waiting for its end.
-    pub(crate) is_abandoned: bool,
     /// Since when the next hook of its bundle has been waiting for this overdue `release`.
     awaited_since: Option<Tick>,
 }
@@ -78,7 +76,6 @@ impl HookRuns {
             since: now,
             alive_at: now,
             has_ended_session: false,
-            is_abandoned: false,
             awaited_since: None,
         };
         self.running.insert(id, run);
@@ -206,7 +203,7 @@ impl HookRuns {
     }
 
     /// The bundle is needed here again. If its overdue hook is a `release`, has that cancelled, and
-    /// returns whether the driver may still be doing so.
+    /// returns whether the caller should still wait for its end.
     pub(crate) fn cancel_release(
         &mut self,
         view: &BrokerView,
@@ -220,6 +217,10 @@ impl HookRuns {
         let Some(run) = run.filter(|run| run.is_release()) else {
             return false;
         };
+        // The rows still name a broker that steps aside, but it acquires nothing in this session.
+        if view.leaving.stops_serving() {
+            return true;
+        }
         let until = run
             .awaited_since
             .get_or_insert(view.now)
@@ -228,13 +229,6 @@ impl HookRuns {
             output.set(until, Timer::Reconcile(bundle.clone()));
         }
         view.now < until
-    }
-
-    /// The session ends although these hooks are still running.
-    pub(crate) fn abandon_all(&mut self) {
-        for run in self.running.values_mut() {
-            run.is_abandoned = true;
-        }
     }
 
     /// When a driver that can cancel the bundle's overdue hook has certainly done so.
