@@ -20,3 +20,4 @@ s/contains("rounds count from 1")/contains("must be at least 1")/
 s/contains("one thing that happens")/contains("exactly one action")/
 s/earns in 300 s/repays in 300 s/
 s/"the broker a twice"/"duplicate broker a"/
+s/the health check failed, so no heartbeats are sent:/the health check failed:/
