@@ -41,8 +41,8 @@ fn broker_exits_although_no_other_is_ready() {
     world.settings.open = HOUR;
     world.start_again(1);
     world.start_again(2);
-    // It hands over unprepared.
-    assert_eq!(world.processes[0].terminate().code(), Some(0));
+    // It hands over unprepared, and reports that no successor has opened the bundles.
+    assert_eq!(world.processes[0].terminate().code(), Some(1));
 }
 
 #[test]

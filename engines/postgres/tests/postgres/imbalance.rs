@@ -71,18 +71,20 @@ fn status_and_plan_show_that_cool_downs_keep_the_load_uneven() {
 
 #[test]
 fn single_bundle_is_a_problem_only_if_its_broker_is_busy() {
+    // The score of a is 20 with this limit, and 100 without any.
+    let harmless_reports = [LoadReport::new().limit("load", 5.0), LoadReport::new()];
     for strategy in [Strategy::Avg, Strategy::Payback] {
-        let server = Postgres::start();
-        let url = server.url();
-        let a = start(&server, "a", strategy);
-        fill(&a, 1);
-        let b = start(&server, "b", strategy);
-        // The score of a is 20 with this limit, and 100 without any.
-        for harmless in [LoadReport::new().limit("load", 5.0), LoadReport::new()] {
-            for broker in [&a, &b] {
-                broker.report(LoadReport::new().limit("load", 1.25));
-            }
-            until_imbalance(&url, "a is at 80 points and b at 0");
+        for harmless in &harmless_reports {
+            // Each case has a cluster of its own, because the leader remembers earlier load.
+            let server = Postgres::start();
+            let url = server.url();
+            let a = start(&server, "a", strategy);
+            a.report(LoadReport::new().limit("load", 1.25));
+            fill(&a, 1);
+            let b = start(&server, "b", strategy);
+            b.report(LoadReport::new().limit("load", 1.25));
+            // The listed score of a is an average over time, so it is not always exactly 80.
+            until_imbalance(&url, "and b at 0, but a sheds nothing");
 
             for broker in [&a, &b] {
                 broker.report(harmless.clone());

@@ -113,4 +113,5 @@ pub(super) fn payload() -> impl Strategy<Value = Payload> {
         4 => entry.prop_map(|entry| Payload::Entry(Arc::new(entry))),
         1 => member.prop_map(Payload::Member),
     ]
+    .boxed()
 }
