@@ -55,13 +55,9 @@ impl Channel {
         Builder::new(broker).cluster(cluster).rules(RULES_VERSION)
     }
 
-    /// Returns a builder for a guest: a proxy or a tool that never owns a bundle.
+    /// Returns a builder for a guest: a proxy or a tool that never owns a bundle and never leads.
     /// It can [find owners](Self::find_owner), have bundles assigned, and issue every command. Give
     /// each guest a name that no other member uses.
-    ///
-    /// A guest leads only while no broker runs, and only to carry out its own `suspend`, `resume` or
-    /// `force_unload`. Give it the brokers' session TTL, because a leader uses its own TTL to decide
-    /// when a former owner has certainly stopped serving.
     ///
     /// # Examples
     ///

@@ -34,6 +34,7 @@ use crate::ids::BrokerId;
 use crate::log::Metadata;
 use crate::planner::Strategy;
 use crate::protocol::{Config, Placement, Protocol, Startup};
+use crate::registry::GuestRegistry;
 use crate::state::RULES_VERSION;
 use crate::sync::mpsc;
 use crate::sync::thread::JoinHandle;
@@ -199,11 +200,12 @@ impl Settings {
 
     /// Completes and checks the settings. Returns the cluster to join.
     fn check(&mut self) -> Result<Cluster, StartError> {
-        let cluster = self
+        let mut cluster = self
             .cluster
             .take()
             .unwrap_or_else(|| standalone(&self.broker));
         if self.metadata.is_guest {
+            cluster.registry = Arc::new(GuestRegistry::new(cluster.registry));
             self.measure = None;
             self.measures_traffic = false;
         }

@@ -170,9 +170,6 @@ impl Machine {
             }
             if !self.view.leaving.is_closed() {
                 self.reconcile();
-                if self.leadership.is_some() && !self.election().may_lead() {
-                    self.resign();
-                }
                 self.leave_if_released();
                 self.close_if_empty();
                 self.rejoin_if_reading();
@@ -346,11 +343,9 @@ impl Machine {
     }
 
     fn on_request(&mut self, ticket: Ticket, request: Ask, deadline: Option<Tick>) {
-        let may_need_leader =
-            self.view.startup.is_guest && matches!(request, Ask::Intervene { .. });
         if self.view.leaving.is_closed() {
             self.requests().refuse(ticket, &request, Answer::Closed);
-        } else if self.requests().begin(ticket, request, deadline) || may_need_leader {
+        } else if self.requests().begin(ticket, request, deadline) {
             self.membership().list_members_now();
         }
     }
@@ -366,7 +361,6 @@ impl Machine {
         if let Some(leadership) = &mut self.leadership {
             let mut cleanup = Cleanup {
                 view: &self.view,
-                operations: &self.operations,
                 leadership,
                 destinations: &mut self.destinations,
                 appends: &mut self.appends,
@@ -393,7 +387,6 @@ impl Machine {
     const fn election(&mut self) -> Election<'_> {
         Election {
             view: &self.view,
-            operations: &self.operations,
             leadership: &mut self.leadership,
             appends: &mut self.appends,
             output: &mut self.output,

@@ -1,7 +1,7 @@
 //! What operators and programs see of drains, of stopped clusters, and of bundles without a broker.
 
 use crate::setup::*;
-use deedbook::protocol::{Config, Refused, signals};
+use deedbook::protocol::{Config, signals};
 use deedbook::state::{Record, View};
 use deedbook::{BundleId, Channel, Cluster, KeyRange};
 use std::sync::mpsc;
@@ -36,38 +36,6 @@ fn end_drain_removes_the_mark_from_the_registry() {
     let members = cluster.registry().members().unwrap();
     assert!(members.sessions().values().all(|member| !member.draining));
     b.on(&whole()).assign(name("b")).wait_result().unwrap();
-}
-
-#[test]
-fn guest_suspends_and_unloads_while_no_broker_runs() {
-    for (suspends, crashes) in [(true, false), (true, true), (false, false), (false, true)] {
-        let (cluster, clock) = manual_cluster_with(LIMIT);
-        let a = start(Channel::join(cluster.clone(), name("a")));
-        a.place(&whole()).wait_result().unwrap();
-        if !crashes {
-            a.close(LIMIT).wait().unwrap();
-        }
-        drop(a);
-
-        let guest = start(Channel::guest(cluster.clone(), name("operator")));
-        let command = guest.on(&whole()).within(4 * LIMIT);
-        let result = if suspends {
-            command.suspend()
-        } else {
-            command.force_unload()
-        };
-        advance_until(&clock, &[&guest], || result.get().is_some());
-        result.wait_result().unwrap();
-
-        let a = start(Channel::join(cluster, name("a")));
-        until(|| a.status().epoch.is_some());
-        if suspends {
-            let refused = Refused::Suspended { bundle: whole() };
-            assert_eq!(a.place(&whole()).wait_result(), Err(refused.into()));
-        } else {
-            assert_eq!(a.row(&whole()).unwrap().record, Record::Free);
-        }
-    }
 }
 
 #[test]

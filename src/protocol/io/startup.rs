@@ -35,11 +35,6 @@ impl Default for Startup {
 
 impl Startup {
     pub(crate) const fn registration(&self) -> Registration {
-        let registration = Registration::knowing(self.rules);
-        if self.is_guest {
-            registration.as_guest()
-        } else {
-            registration
-        }
+        Registration::knowing(self.rules)
     }
 }

@@ -14,7 +14,6 @@ use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
 use crate::protocol::ownership::{assigning, releasing};
-use crate::protocol::requests::operations::Operations;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Body, Change, Phase, Record, Row, State, View};
 use crate::table::Destination;
@@ -27,7 +26,6 @@ const TOMBSTONE_SCAN_PAUSE: Duration = Duration::from_secs(1);
 /// One cleanup round: appends what the leader changes.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
-    pub(crate) operations: &'a Operations,
     pub(crate) leadership: &'a mut Leadership,
     pub(crate) destinations: &'a mut Destinations,
     pub(crate) appends: &'a mut Appends,
@@ -79,13 +77,6 @@ impl<'a> Cleanup<'a> {
         }
     }
 
-    /// A guest changes only what its operator asked for. Brokers reclaim the rest when they return.
-    fn may_change(&self, bundle: &BundleId) -> bool {
-        let is_responsible =
-            !self.view.startup.is_guest || !self.operations.steered(bundle).is_empty();
-        is_responsible && !self.appends.overrides(bundle)
-    }
-
     fn append(&mut self, change: Override<'_>) {
         let Override { bundle, row, next } = change;
         let change = Change {
@@ -120,7 +111,7 @@ impl<'a> Cleanup<'a> {
                 let wait = delay.saturating_add(grace);
                 if view.now.since(*since) < wait {
                     self.output.set(since.after(wait), Timer::Cleanup);
-                } else if self.may_change(bundle) {
+                } else if !self.appends.overrides(bundle) {
                     due.push((bundle, row));
                 }
             }
@@ -185,7 +176,9 @@ impl<'a> Cleanup<'a> {
         }
         let in_flight = self.view.table.in_flight();
         let without_holder: Vec<_> = in_flight
-            .filter(|(bundle, row)| row.record.holder().is_none() && self.may_change(bundle))
+            .filter(|(bundle, row)| {
+                row.record.holder().is_none() && !self.appends.overrides(bundle)
+            })
             .collect();
         let mut overrides = Vec::new();
         for (bundle, row) in without_holder {

@@ -7,14 +7,12 @@ use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
-use crate::protocol::requests::operations::Operations;
 use crate::protocol::session::view::BrokerView;
 use crate::state::Body;
 
 /// Follows elections: changes the leadership, and appends the leader's first entry.
 pub(crate) struct Election<'a> {
     pub(crate) view: &'a BrokerView,
-    pub(crate) operations: &'a Operations,
     pub(crate) leadership: &'a mut Option<Leadership>,
     pub(crate) appends: &'a mut Appends,
     pub(crate) output: &'a mut Output,
@@ -45,20 +43,11 @@ impl Election<'_> {
             return;
         }
         match leader {
-            None if !self.may_lead() => {}
             None => self.output.call(RegistryCall::Campaign(token)),
             // It was elected, and the answer or its first entry was lost.
             Some(leader) if leader.session == token => self.begin(leader.epoch),
             Some(_) => {}
         }
-    }
-
-    /// Only a leader can change a bundle that no live broker has. So while no broker runs, a guest
-    /// leads for as long as its operator's intervention takes.
-    pub(crate) fn may_lead(&self) -> bool {
-        let view = self.view;
-        !view.startup.is_guest
-            || self.operations.has_intervention() && view.members.destinations().is_empty()
     }
 
     /// Leads in `epoch`, unless this broker leads in that one or a later one.

@@ -124,9 +124,8 @@ impl Protocol {
     pub fn acting_epoch(&self) -> Option<Epoch> {
         let leadership = self.machine.leadership.as_ref();
         let acts = leadership.is_some_and(|leadership| leadership.acts);
-        self.epoch().filter(|_| {
-            acts && !self.machine.view.leaving.is_closing() && !self.machine.view.startup.is_guest
-        })
+        self.epoch()
+            .filter(|_| acts && !self.machine.view.leaving.is_closing())
     }
 
     /// The dead sessions whose takeover this broker, as leader, is waiting to start.

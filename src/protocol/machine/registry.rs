@@ -136,7 +136,7 @@ impl Machine {
         // Constraints, load and avoidance change without an event.
         let unassigned = Destination::UNASSIGNED.name();
         let has_waiting = self.view.table.destined_to(&unassigned).next().is_some();
-        if has_waiting || self.view.startup.is_guest || self.view.rules_to_raise().is_some() {
+        if has_waiting || self.view.rules_to_raise().is_some() {
             self.schedule_cleanup(Duration::ZERO);
         }
         self.requests().begin_waiting();

@@ -7,7 +7,7 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::Touched;
-use crate::protocol::requests::goal::{Goal, Progress, Reach, Steering, Subject};
+use crate::protocol::requests::goal::{Goal, Progress, Steering, Subject};
 use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Phase, State};
@@ -151,13 +151,6 @@ impl Operations {
         };
         self.all.insert(id, operation);
         id
-    }
-
-    /// Whether an operator's intervention is in progress.
-    pub(crate) fn has_intervention(&self) -> bool {
-        self.steered
-            .values()
-            .any(|steering| steering.reach != Reach::Idle)
     }
 
     /// The steered operations of a bundle.

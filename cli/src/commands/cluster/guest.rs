@@ -34,10 +34,10 @@ impl Guest {
     pub(super) fn join(address: &Path) -> Result<Self, Error> {
         let cluster = connection::join(address)?;
         let name = free_name(&cluster.registry().members()?)?;
-        let registry = Arc::clone(cluster.registry());
+        let registry = GuestRegistry::new(Arc::clone(cluster.registry()));
         let log = Arc::clone(cluster.log());
-        let as_guest = Cluster::on(log, registry, Arc::new(BootClock));
-        let channel = Channel::guest(as_guest, name.clone()).start()?;
+        let as_guest = Cluster::on(log, Arc::new(registry), Arc::new(BootClock));
+        let channel = Channel::join(as_guest, name.clone()).start()?;
         let guest = Self { channel, cluster };
         if guest.channel.wait_ready(TIMEOUT) {
             return Ok(guest);
