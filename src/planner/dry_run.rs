@@ -6,7 +6,6 @@ use super::{
 };
 use std::collections::BTreeMap;
 use std::fmt;
-use std::time::Duration;
 
 /// Shows a strategy the same load round after round, until a bundle moves or the strategy waits for
 /// nothing more.
@@ -109,8 +108,6 @@ impl DryRun {
     /// again: the reason that stopped a broker in its turn tells more.
     pub fn round(&mut self, load: &ClusterLoad, constraints: &Constraints) -> bool {
         self.rounds += 1;
-        // Decide like a leader that has seen this load for a long time.
-        self.context.observed.get_or_insert(Duration::MAX);
         let (plan, findings) = plan_round(&mut *self.shedder, load, constraints, &self.context);
         self.findings = findings;
         let earlier = std::mem::replace(&mut self.told, plan);

@@ -1,10 +1,11 @@
 //! `plan --generate`: the time and memory that strategies need for a generated cluster.
 
 use super::memory;
+use super::profiles::dry_run_as_leader;
 use crate::Error;
 use crate::text::{Grid, bytes, or_dash, percent, points, rate};
 use deedbook::clock::{BootClock, Clock};
-use deedbook::planner::{ClusterLoad, Constraints, DryRun, Mode, Settings, Strategy};
+use deedbook::planner::{ClusterLoad, Constraints, Context, Mode, Settings, Strategy};
 use deedbook::sim::RandomLoad;
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
@@ -108,7 +109,7 @@ impl Measurement {
     ) -> Result<Self, Error> {
         let clock = BootClock;
         let (strategy, mode) = (settings.strategy(), settings.mode());
-        let mut dry_run = DryRun::new(settings)?;
+        let mut dry_run = dry_run_as_leader(settings, Context::default())?;
         memory::reset_peak();
         let mut times = Vec::new();
         let mut continues = true;

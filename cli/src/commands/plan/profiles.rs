@@ -66,7 +66,7 @@ impl<'a> Input<'a> {
                 results.push(result);
                 continue;
             }
-            let mut run = DryRun::new(settings)?.with_context(self.context.clone());
+            let mut run = dry_run_as_leader(settings, self.context.clone())?;
             while run.round(self.load, self.constraints) {}
             findings = findings.or_else(|| run.findings().cloned());
             results.push(run.finish(self.load));
@@ -117,4 +117,13 @@ pub(super) fn measure(
         (result, forecast.misplaced(&staying))
     });
     measured.collect()
+}
+
+/// Prepares a dry run that decides like a leader that has seen this load for a long time.
+pub(super) fn dry_run_as_leader(
+    settings: Settings,
+    mut context: Context,
+) -> Result<DryRun, deedbook::planner::Error> {
+    context.observed.get_or_insert(std::time::Duration::MAX);
+    Ok(DryRun::new(settings)?.with_context(context))
 }
