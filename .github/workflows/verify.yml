@@ -32,4 +32,4 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: scripts/verify
       - if: github.event_name == 'schedule'
-        run: scripts/verify slow shuttle etcd-faults released upgrade mutants platforms install advisories
+        run: scripts/verify counts slow shuttle etcd-faults released upgrade mutants platforms install advisories
