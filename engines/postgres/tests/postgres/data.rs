@@ -24,7 +24,14 @@ pub(crate) struct Owner {
 
 impl Owner {
     pub(crate) fn start(url: &str, options: Options) -> Self {
-        let (runtime, (_broker, served)) = (Runtime::new().unwrap(), serve("a/b"));
+        Self::start_in("a/b", url, options)
+    }
+
+    /// Each owner has a cluster of its own, so their fences are not ordered. Owners that share a
+    /// database need different namespaces, or the later one may be stale.
+    pub(crate) fn start_in(namespace: &str, url: &str, options: Options) -> Self {
+        let runtime = Runtime::new().unwrap();
+        let (_broker, served) = serve(namespace);
         let store = eventually("the bundle is claimed", || {
             let store = runtime.block_on(FencedStore::connect(url, options.clone()));
             let store = store.ok()?;

@@ -166,13 +166,14 @@ fn abandoned_statements_are_cancelled_and_never_exceed_the_pool() {
     self_sign(&server, "own", "db.test");
     serve(&server, "own", "");
     let _migration = server.hold("lock data");
-    for url in [format!("{}?sslmode=require", server.url()), pooled] {
+    let encrypted = format!("{}?sslmode=require", server.url());
+    for (namespace, url) in [("a/direct", encrypted), ("a/pooled", pooled)] {
         let Owner {
             runtime,
             store,
             served,
             ..
-        } = &Owner::start(&url, options().connections(1));
+        } = &Owner::start_in(namespace, &url, options().connections(1));
         for round in 0..2 {
             let transaction = runtime.block_on(store.begin(served)).unwrap();
             assert_eq!(server.connections(WAITS), 0, "round {round}");

@@ -124,8 +124,8 @@ fn nothing_is_jit_compiled_for_a_role_without_sequential_scans() {
          jit_optimize_above_cost = -1",
     );
     let (_pooler, pooled) = server.pooler();
-    for url in [server.url(), pooled] {
-        let owner = Owner::start(&url, options().connections(1));
+    for (namespace, url) in [("a/direct", server.url()), ("a/pooled", pooled)] {
+        let owner = Owner::start_in(namespace, &url, options().connections(1));
         // From its sixth run on, a statement has a cached plan.
         for _ in 0..7 {
             owner
