@@ -2,23 +2,22 @@
 
 use super::api::failure::Failure;
 use super::broker::network::{Delays, Engine, Guards};
-use super::checkers::{
-    Answers, Availability, Handovers, History, Hooks, Horizon, Increments, Orphans, Outcomes,
-    Overload, Reads, RegistryRate, Retries, Violation,
-};
-use super::data::counter_storage::CounterStorage;
-use super::data::register_storage::RegisterStorage;
-use super::faults::broken_hooks::BrokenHooks;
+use super::checkers::{Checkers, History, Violation};
+use super::data::counters::Counters;
+use super::data::registers::Registers;
+use super::faults::active::ActiveFaults;
 use super::faults::disk::FaultyDisk;
 use super::faults::kinds::Faults;
-use super::faults::permanent_state::PermanentFaults;
 use super::hooks::application;
 use super::hooks::handlers::{Configure, Handlers, MakeHandler};
 use super::runtime::event::{Event, SWEEP_INTERVAL};
 use super::runtime::trace::Trace;
-use super::state::{Balancing, LoadReports, SimulatedCluster, Upgrade};
-use super::workload::client_request::Clients;
+use super::state::SimulatedCluster;
+use super::workload::balancing::Balancing;
+use super::workload::clients::Clients;
+use super::workload::compaction::Compaction;
 use super::workload::config::Workload;
+use super::world::{Upgrade, World};
 use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, inline_handler};
 use crate::clock::{Clock, ManualClock, Tick};
 use crate::ids::{BrokerId, LogId};
@@ -57,7 +56,8 @@ pub struct Builder {
     on_disk: bool,
     rules: Option<u32>,
     is_supervised: bool,
-    balancing: Balancing,
+    placement: Option<Shared>,
+    opens_in_prepare: bool,
 }
 
 impl SimulatedCluster {
@@ -82,12 +82,13 @@ impl SimulatedCluster {
             on_disk: false,
             rules: None,
             is_supervised: false,
-            balancing: Balancing::default(),
+            placement: None,
+            opens_in_prepare: false,
         }
     }
 
     fn schedule_first_events(&mut self) {
-        self.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
+        self.world.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
         for event in [
             Event::Operate,
             Event::NewRequest,
@@ -96,7 +97,7 @@ impl SimulatedCluster {
             Event::Fault,
             Event::Compact,
         ] {
-            self.queue.schedule(Duration::ZERO, event);
+            self.world.queue.schedule(Duration::ZERO, event);
         }
     }
 }
@@ -282,13 +283,13 @@ impl Builder {
 
     /// Gives all brokers one shared placement. Default: random placement.
     pub(in crate::sim) fn placement(mut self, placement: Option<Shared>) -> Self {
-        self.balancing.placement = placement;
+        self.placement = placement;
         self
     }
 
     /// Lets brokers open a bundle in `prepare`, so that `acquire` then takes no time.
     pub(in crate::sim) fn opening_in_prepare(mut self) -> Self {
-        self.balancing.opened.get_or_insert_default();
+        self.opens_in_prepare = true;
         self.rules(RULES_VERSION)
     }
 
@@ -330,54 +331,42 @@ impl Builder {
         let history = history.map_err(|violation| self.failure(violation))?;
         let ttl = self.config.session_ttl;
         let registry = LogRegistry::new(Arc::clone(&log), Arc::new(clock.clone()), ttl);
-        let mut cluster = SimulatedCluster {
+        let world = World {
             seed: self.seed,
             config: self.config,
             delays: self.delays,
             guards: self.guards,
             engine: self.engine,
-            overload: Overload::default(),
-            repeat: self.repeat,
             queue: EventQueue::new(clock),
             rng: Rng::new(self.seed),
+            trace: Trace::default(),
             log,
             registry: Arc::new(registry),
             disk,
+            history,
             nodes: Vec::new(),
             brokers: BTreeMap::new(),
             async_brokers: self.async_brokers,
-            permanent: PermanentFaults::default(),
-            history,
-            trace: Trace::default(),
-            answers: Answers::default(),
-            outcomes: Outcomes::default(),
-            hooks: Hooks::default(),
-            handovers: Handovers::default(),
-            increments: Increments::default(),
-            availability: Availability::default(),
-            retries: Retries::default(),
-            orphans: Orphans::default(),
-            horizon: Horizon::default(),
-            registry_rate: RegistryRate::default(),
-            register_storage: RegisterStorage::default(),
-            counter_storage: CounterStorage::default(),
-            clients: Clients::default(),
-            reads: Reads::default(),
-            balancing: self.balancing,
-            reports: LoadReports::default(),
+            handlers: Handlers::new(self.handlers, self.configurations),
             upgrade,
             is_supervised: self.is_supervised,
-            requests: BTreeMap::new(),
             ticket_count: 0,
-            handlers: Handlers::new(self.handlers, self.configurations),
-            clocks_unreliable_until: Tick::ZERO,
-            fault_counts: BTreeMap::new(),
-            hook_plans: BTreeMap::new(),
-            broken_hooks: BrokenHooks::default(),
+            placement: self.placement,
+        };
+        let mut cluster = SimulatedCluster {
+            world,
+            checkers: Checkers::default(),
+            faults: ActiveFaults::new(self.faults),
+            clients: Clients::default(),
+            balancing: Balancing::default(),
+            compaction: Compaction::new(self.compactions),
+            registers: Registers::default(),
+            counters: Counters::default(),
             workload: self.workload,
-            faults: self.faults,
-            compactions: self.compactions,
-            violation: None,
+            opened: self.opens_in_prepare.then(BTreeSet::new),
+            places_at_startup: false,
+            requests: BTreeMap::new(),
+            repeat: self.repeat,
             event_count: 0,
         };
         for broker in self.brokers {

@@ -7,7 +7,8 @@
 //!
 //! | module | contents |
 //! | --- | --- |
-//! | `state`, `builder` | the cluster's fields, and its construction |
+//! | `state`, `builder` | the cluster's parts, and its construction |
+//! | `world` | time, the log, the registry and the processes, which the other parts borrow |
 //! | `api` | the methods that a test calls |
 //! | `runtime` | the event loop and the trace |
 //! | `broker` | broker processes, their clocks and connections |
@@ -28,6 +29,7 @@ mod hooks;
 mod runtime;
 mod state;
 mod workload;
+mod world;
 
 pub use api::failure::Failure;
 pub use api::outcome::Outcome;

@@ -1,16 +1,16 @@
 //! Methods that start and stop brokers, and inject faults.
 
+use crate::compactor::{Error, Report};
 use crate::ids::BrokerId;
 use crate::log::{Append, AppendResult, Guard};
 use crate::planner::Constraints;
 use crate::protocol;
 use crate::sim::cluster::broker::node::ProcessState;
-use crate::sim::cluster::broker::node_id::NodeId;
-use crate::sim::cluster::faults::broken_hooks::NEVER;
-use crate::sim::cluster::faults::permanent_state::PermanentFaults;
+use crate::sim::cluster::faults::hook_fault::HookFault;
+use crate::sim::cluster::faults::injection::Injector;
 use crate::sim::cluster::hooks::handlers::HookPlan;
-use crate::sim::cluster::runtime::event::SWEEP_INTERVAL;
 use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::cluster::workload::compaction::begin_attempt;
 use crate::state::Entry;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,15 +18,15 @@ use std::time::Duration;
 impl SimulatedCluster {
     /// Starts or restarts a broker, unless it is running.
     pub fn add_broker(&mut self, broker: &BrokerId) {
-        let process = self.brokers.get(broker);
-        if process.is_none_or(|id| self.node(*id).state == ProcessState::Ended) {
+        let process = self.world.brokers.get(broker);
+        if process.is_none_or(|id| self.world.node(*id).state == ProcessState::Ended) {
             self.start_node(broker);
         }
     }
 
     /// Kills a broker. Messages that it had not sent are lost.
     pub fn crash(&mut self, broker: &BrokerId) {
-        if let Some(&id) = self.brokers.get(broker) {
+        if let Some(&id) = self.world.brokers.get(broker) {
             self.end_node(id, "crashes");
         }
     }
@@ -39,8 +39,8 @@ impl SimulatedCluster {
 
     /// Pauses a broker for a while, without it noticing.
     pub fn pause(&mut self, broker: &BrokerId, time: Duration) {
-        if let Some(id) = self.running(broker) {
-            self.pause_node(id, time);
+        if let Some(id) = self.world.running(broker) {
+            self.world.pause_node(id, time);
         }
     }
 
@@ -53,24 +53,24 @@ impl SimulatedCluster {
 
     /// Shuts a broker down gracefully, with the timeout `limit`.
     pub fn close(&mut self, broker: &BrokerId, limit: Duration) {
-        if let Some(id) = self.running(broker) {
-            let deadline = self.node(id).clock.local(self.now()).after(limit);
-            self.node_mut(id).is_closing = true;
-            self.availability.disturb(self.now());
+        if let Some(id) = self.world.running(broker) {
+            let deadline = self.world.node(id).clock.local(self.now()).after(limit);
+            self.world.node_mut(id).is_closing = true;
+            self.checkers.on_operator_action(self.now());
             self.deliver(id, protocol::Event::Close { deadline });
         }
     }
 
     /// Ends a drain of a broker, as [`end_drain`](crate::Channel::end_drain) does.
     pub fn end_drain(&mut self, broker: &BrokerId) {
-        if let Some(id) = self.running(broker) {
+        if let Some(id) = self.world.running(broker) {
             self.deliver(id, protocol::Event::EndDrain);
         }
     }
 
     /// Replaces a broker's constraints.
     pub fn constrain(&mut self, broker: &BrokerId, constraints: Constraints) {
-        if let Some(id) = self.running(broker) {
+        if let Some(id) = self.world.running(broker) {
             self.deliver(id, protocol::Event::Constrain(Box::new(constraints)));
         }
     }
@@ -78,8 +78,8 @@ impl SimulatedCluster {
     /// Cuts a broker off from the registry for a while.
     pub fn cut_registry(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
-        if let Some(id) = self.running(broker) {
-            self.node_mut(id).link.registry_cut = until;
+        if let Some(id) = self.world.running(broker) {
+            self.world.node_mut(id).link.registry_cut = until;
         }
     }
 
@@ -87,53 +87,50 @@ impl SimulatedCluster {
     /// Messages in flight still arrive.
     pub fn cut_log(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
-        if let Some(id) = self.running(broker) {
-            let link = &mut self.node_mut(id).link;
-            (link.tail_cut, link.appends_cut) = (until, until);
+        if let Some(id) = self.world.running(broker) {
+            let link = &mut self.world.node_mut(id).link;
+            link.tail_cut = until;
+            link.appends_cut = until;
         }
     }
 
     /// Moves a broker's clock forward, as if its machine had been suspended. Exclusive ownership
     /// depends on clocks, so it is not checked until all earlier leases have expired.
     pub fn jump_clock(&mut self, broker: &BrokerId, by: Duration) {
-        if let Some(id) = self.running(broker) {
-            self.trace_node(id, format_args!("its clock jumps by {by:?}"));
-            self.orphans.disturb(self.now());
-            let leases_end = self
-                .config
-                .session_ttl
-                .mul_f64(1.0 + 2.0 * self.config.drift);
-            self.clocks_unreliable_until = self.now().after(leases_end + SWEEP_INTERVAL);
-            let node = self.node_mut(id);
+        if let Some(id) = self.world.running(broker) {
+            self.world
+                .trace_node(id, format_args!("its clock jumps by {by:?}"));
+            self.checkers.on_clock_jump(&self.world);
+            let node = self.world.node_mut(id);
             node.clock.jump(by);
             node.clock_has_jumped = true;
             // Its wake-up was scheduled by the clock before the jump.
             node.wakes_at = None;
-            self.schedule_wake(id);
+            self.world.schedule_wake(id);
         }
     }
 
     /// Loses most of a broker's appends, or their answers, for a while.
     pub fn lose_appends(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
-        if let Some(id) = self.running(broker) {
-            self.node_mut(id).link.appends_lost = until;
+        if let Some(id) = self.world.running(broker) {
+            self.world.node_mut(id).link.appends_lost = until;
         }
     }
 
     /// Delays the delivery of log entries to a broker for a while.
     pub fn slow_tail(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
-        if let Some(id) = self.running(broker) {
-            self.node_mut(id).link.tail_slow = until;
+        if let Some(id) = self.world.running(broker) {
+            self.world.node_mut(id).link.tail_slow = until;
         }
     }
 
     /// Delivers duplicate log entries to a broker for a while, immediately or out of order.
     pub fn repeat_tail(&mut self, broker: &BrokerId, time: Duration) {
         let until = self.now().after(time);
-        if let Some(id) = self.running(broker) {
-            self.node_mut(id).link.tail_repeats = until;
+        if let Some(id) = self.world.running(broker) {
+            self.world.node_mut(id).link.tail_repeats = until;
         }
     }
 
@@ -141,19 +138,14 @@ impl SimulatedCluster {
     pub fn end_session(&mut self, broker: &BrokerId) {
         if let Some(session) = self.members().session_of(broker) {
             // If this write fails, the session expires later.
-            let _ = self.registry.leave(session);
+            let _ = self.world.registry.leave(session);
             self.process_new_entries();
         }
     }
 
-    /// Whether a clock has jumped, and earlier leases may not have expired yet.
-    pub(in crate::sim) fn clocks_are_unreliable(&self) -> bool {
-        self.now() < self.clocks_unreliable_until
-    }
-
     /// Sets how a broker's hooks behave from now on, in all its processes.
     pub fn set_hooks(&mut self, broker: &BrokerId, plan: HookPlan) {
-        self.hook_plans.insert(broker.clone(), plan);
+        self.faults.set_hook_plan(broker, plan);
     }
 
     /// Appends an entry from an author that is not a broker of this cluster.
@@ -162,7 +154,7 @@ impl SimulatedCluster {
             entry: Arc::new(entry),
             guard: Guard::None,
         };
-        let result = self.append_now(append);
+        let result = self.world.append_now(append);
         self.process_new_entries();
         result
     }
@@ -170,38 +162,37 @@ impl SimulatedCluster {
     /// Ends all faults and injects no new ones. Crashed brokers restart as scheduled, and paused
     /// ones resume.
     pub fn end_faults(&mut self) {
-        self.end_cluster_faults();
-        self.repair_hooks();
-    }
-
-    /// Ends all faults but the [hook faults](Self::break_hooks).
-    pub(in crate::sim) fn end_cluster_faults(&mut self) {
-        self.faults = None;
-        self.permanent = PermanentFaults::default();
-        for index in 0..self.nodes.len() {
-            let id = NodeId(index);
-            let link = std::mem::take(&mut self.node_mut(id).link);
-            if link.tail_cut == NEVER {
-                self.schedule_read(id);
-            }
-            if link.hooks_stuck {
-                self.end_node(id, "is killed");
-                let broker = self.node(id).broker.clone();
-                self.add_broker(&broker);
-                continue;
-            }
-            if self.node(id).state == ProcessState::Paused {
-                self.resume(id);
-            }
-        }
-        self.free_disk_space();
-        self.reports.faults.clear();
-        self.hook_plans.clear();
-        self.orphans.disturb(self.now());
+        Injector::new(self).end_cluster_faults();
+        self.faults.repair_hooks(&mut self.world);
     }
 
     /// Ends the workload: no more commands, client requests or balancing.
     pub fn end_workload(&mut self) {
         self.workload = None;
+    }
+
+    /// Makes hooks fail, panic, crash, hang, retry or run slowly from now on. If several faults
+    /// apply to a hook, the newest one wins.
+    pub fn break_hooks(&mut self, fault: HookFault) {
+        self.faults.add_hook_fault(&mut self.world, fault);
+    }
+
+    /// Makes the application's storage unreachable for a while: all hooks of all brokers fail, and
+    /// so do the writes of simulated counters.
+    pub fn cut_storage(&mut self, time: Duration) {
+        self.faults.add_storage_outage(&mut self.world, time);
+    }
+
+    /// Compacts the log on behalf of the leader, without advancing time. Returns `None` if there is
+    /// no leader.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`] if the compaction fails.
+    pub fn compact_now(&mut self) -> Option<Result<Report, Error>> {
+        let attempt = begin_attempt(&self.world, self.world.leader()?)?;
+        let result = attempt.run();
+        self.checkers.check_horizon(&self.world);
+        Some(result)
     }
 }

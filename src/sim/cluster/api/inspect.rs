@@ -3,73 +3,81 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, Position};
 use crate::log::{MemberLog, Members};
-use crate::protocol::{CloseReport, Protocol};
+use crate::protocol::{CloseReport, Mine, Protocol};
 use crate::sim::cluster::broker::node::ProcessState;
+use crate::sim::cluster::faults::kinds::FaultKind;
 use crate::sim::cluster::runtime::trace::Trace;
 use crate::sim::cluster::state::SimulatedCluster;
+use crate::state::Record;
 use crate::table::Table;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl SimulatedCluster {
     /// The ownership table according to the whole log.
     #[must_use]
     pub fn table(&self) -> &Table {
-        &self.history.table
+        self.world.table()
     }
 
     /// The members according to the whole log.
     #[must_use]
     pub fn members(&self) -> &Members {
-        &self.history.members
+        self.world.members()
     }
 
     /// The log that all brokers share.
     #[must_use]
     pub fn log(&self) -> &Arc<dyn MemberLog> {
-        &self.log
+        &self.world.log
     }
 
     /// The next position that will be written.
     #[must_use]
     pub fn end(&self) -> Position {
-        self.history.table.next()
+        self.world.history.table.next()
     }
 
     /// The protocol state of a broker, if it is running.
     #[must_use]
     pub fn protocol(&self, broker: &BrokerId) -> Option<&Protocol> {
-        self.running(broker).map(|id| &self.node(id).protocol)
+        self.world
+            .running(broker)
+            .map(|id| &self.world.node(id).protocol)
     }
 
     /// The time on the clock of a running broker.
     #[must_use]
     pub fn clock_of(&self, broker: &BrokerId) -> Option<Tick> {
-        Some(self.node(self.running(broker)?).clock.local(self.now()))
+        Some(
+            self.world
+                .node(self.world.running(broker)?)
+                .clock
+                .local(self.now()),
+        )
     }
 
     /// The running brokers, in order.
     pub fn running_brokers(&self) -> impl Iterator<Item = &BrokerId> {
-        self.brokers
-            .iter()
-            .filter(|(_, id)| self.node(**id).state == ProcessState::Running)
-            .map(|(broker, _)| broker)
+        self.world.running_brokers()
     }
 
     /// The fencing token with which a broker currently serves a bundle, or `None` if it does not.
     #[must_use]
     pub fn is_mine(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Fence> {
-        let id = self.running(broker)?;
-        self.node(id).is_mine(self.now(), bundle)
+        let id = self.world.running(broker)?;
+        self.world.node(id).is_mine(self.now(), bundle)
     }
 
     /// How many bundles have an owner, or are being assigned.
     pub(in crate::sim) const fn assigned_count(&self) -> usize {
-        self.history.assigned
+        self.world.history.assigned
     }
 
     /// How many bundles the running brokers serve.
     pub(in crate::sim) fn served_count(&self) -> usize {
         let running = self
+            .world
             .nodes
             .iter()
             .filter(|node| node.state == ProcessState::Running);
@@ -80,14 +88,14 @@ impl SimulatedCluster {
     /// close gracefully.
     #[must_use]
     pub fn close_report(&self, broker: &BrokerId) -> Option<&CloseReport> {
-        let id = self.brokers.get(broker)?;
-        self.node(*id).closed.as_ref()
+        let id = self.world.brokers.get(broker)?;
+        self.world.node(*id).closed.as_ref()
     }
 
     /// What happened, line by line.
     #[must_use]
     pub fn trace(&self) -> &Trace {
-        &self.trace
+        &self.world.trace
     }
 
     /// How many events were processed.
@@ -100,6 +108,38 @@ impl SimulatedCluster {
     /// rejected.
     #[must_use]
     pub fn writes(&self) -> (u64, u64) {
-        (self.register_storage.written, self.register_storage.refused)
+        (self.registers.written, self.registers.refused)
+    }
+
+    /// Whether a broker accepts commands.
+    #[must_use]
+    pub fn is_ready(&self, broker: &BrokerId) -> bool {
+        self.world.running(broker).is_some_and(|id| {
+            let node = self.world.node(id);
+            node.protocol.is_ready(node.clock.local(self.now()))
+        })
+    }
+
+    /// The owner of a bundle according to the whole log.
+    #[must_use]
+    pub fn owner(&self, bundle: &BundleId) -> Option<&BrokerId> {
+        match &self.table().get(bundle)?.record {
+            Record::Owned { owner } => Some(&owner.broker),
+            _ => None,
+        }
+    }
+
+    /// The current result of a broker's [`is_mine`](crate::channel::Channel::is_mine), or `None` if
+    /// the broker is not running.
+    #[must_use]
+    pub fn mine(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Mine> {
+        let node = self.world.node(self.world.running(broker)?);
+        Some(node.protocol.is_mine(node.clock.local(self.now()), bundle))
+    }
+
+    /// How often each kind of fault has been injected.
+    #[must_use]
+    pub fn fault_counts(&self) -> &BTreeMap<FaultKind, u64> {
+        self.faults.counts()
     }
 }

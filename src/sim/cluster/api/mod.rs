@@ -1,6 +1,5 @@
 //! The methods that a test calls on a cluster, and their results.
 
-pub(super) mod commands;
 pub(super) mod control;
 pub(super) mod failure;
 pub(super) mod inspect;

@@ -1,6 +1,10 @@
 //! Requests to brokers, and how they ended.
 
+use super::failure::Failure;
 use super::outcome::Outcome;
+use crate::channel::{
+    CommandError, CommandResult, LookUpError, LookUpResult, command_result, lookup_result,
+};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::{Ask, Intervention, Merge, Request, Ticket};
@@ -20,7 +24,7 @@ impl SimulatedCluster {
         request: Request,
         limit: Option<Duration>,
     ) -> Ticket {
-        let ticket = self.next_ticket();
+        let ticket = self.world.next_ticket();
         self.requests.insert(ticket, RequestState::default());
         self.submit(broker, ticket, request, limit);
         ticket
@@ -28,7 +32,7 @@ impl SimulatedCluster {
 
     /// Sends a merge request to a broker, with the configured timeout.
     pub fn ask_merge(&mut self, broker: &BrokerId, merge: Merge) -> Ticket {
-        let ticket = self.next_ticket();
+        let ticket = self.world.next_ticket();
         self.requests.insert(ticket, RequestState::default());
         self.submit_ask(broker, ticket, Ask::Merge(merge));
         ticket
@@ -37,15 +41,9 @@ impl SimulatedCluster {
     /// Sends a forced command to a broker, or one that suspends or resumes a bundle.
     #[doc(hidden)]
     pub fn intervene(&mut self, broker: &BrokerId, bundle: &BundleId, how: Intervention) -> Ticket {
-        let ticket = self.next_ticket();
+        let ticket = self.world.next_ticket();
         self.requests.insert(ticket, RequestState::default());
-        self.retries.reset(bundle);
-        if matches!(how, Intervention::Transfer(_) | Intervention::Unload) {
-            self.handovers.force(bundle);
-        }
-        if how == Intervention::Unload {
-            self.availability.force_unload(bundle);
-        }
+        self.checkers.on_intervention(bundle, &how);
         let request = Ask::Intervene {
             bundle: bundle.clone(),
             expected: None,
@@ -57,19 +55,16 @@ impl SimulatedCluster {
 
     /// Sends a request whose outcome is not kept.
     pub(in crate::sim) fn ask_and_forget(&mut self, broker: &BrokerId, request: Request) {
-        let ticket = self.next_ticket();
+        let ticket = self.world.next_ticket();
         self.submit(broker, ticket, request, None);
-    }
-
-    pub(in crate::sim) fn next_ticket(&mut self) -> Ticket {
-        self.ticket_count += 1;
-        Ticket(self.ticket_count)
     }
 
     pub(in crate::sim) fn finish_request(&mut self, ticket: Ticket, outcome: Outcome) {
         let now = self.now();
-        self.on_lookup_ended(ticket, &outcome);
-        self.on_balance_request_ended(ticket, &outcome);
+        self.clients
+            .on_lookup_ended(&mut self.world, &mut self.checkers, ticket, &outcome);
+        self.balancing
+            .on_balance_request_ended(&self.world, ticket, &outcome);
         if let Some(asked) = self.requests.get_mut(&ticket) {
             asked.outcome = Some(outcome);
             asked.ended_at = Some(now);
@@ -91,6 +86,62 @@ impl SimulatedCluster {
     /// How many requests wait for an answer.
     #[must_use]
     pub fn waiting_count(&self) -> usize {
-        self.answers.open_count()
+        self.checkers.unanswered_count()
+    }
+
+    /// Sends a command to a broker, and advances time until it completes. The result is the same as
+    /// from a [`channel`](crate::channel).
+    ///
+    /// # Errors
+    ///
+    /// As [`SimulatedCluster::advance`].
+    pub fn command(
+        &mut self,
+        broker: &BrokerId,
+        request: Request,
+    ) -> Result<CommandResult, Box<Failure>> {
+        let outcome = self.wait_for(broker, request)?;
+        Ok(match outcome {
+            Some(Outcome::Answered(answer)) => command_result(answer),
+            Some(Outcome::Lost) => Err(CommandError::Closed),
+            None => Err(CommandError::TimedOut { last_seen: None }),
+        })
+    }
+
+    /// Looks up the owner of a bundle or key at a broker, and advances time until it answers. The
+    /// result is the same as from a [`channel`](crate::channel).
+    ///
+    /// # Errors
+    ///
+    /// As [`SimulatedCluster::advance`].
+    #[doc(alias = "lookup")]
+    pub fn look_up(
+        &mut self,
+        broker: &BrokerId,
+        request: Request,
+    ) -> Result<LookUpResult, Box<Failure>> {
+        let outcome = self.wait_for(broker, request)?;
+        Ok(match outcome {
+            Some(Outcome::Answered(answer)) => lookup_result(answer),
+            Some(Outcome::Lost) => Err(LookUpError::Closed),
+            None => Err(LookUpError::TimedOut { last_seen: None }),
+        })
+    }
+
+    /// Waits for the outcome of a request, with a limit: a paused broker does not answer.
+    fn wait_for(
+        &mut self,
+        broker: &BrokerId,
+        request: Request,
+    ) -> Result<Option<Outcome>, Box<Failure>> {
+        let limit = self
+            .world
+            .config
+            .command_limit
+            .max(self.world.config.lookup_limit)
+            * 2;
+        let ticket = self.ask(broker, request);
+        self.advance_until(limit, |cluster| cluster.outcome(ticket).is_some())?;
+        Ok(self.outcome(ticket).cloned())
     }
 }

@@ -2,6 +2,7 @@
 
 use super::failure::Failure;
 use crate::clock::Tick;
+use crate::ids::BrokerId;
 use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
@@ -13,7 +14,7 @@ impl SimulatedCluster {
     /// The true time, which no broker's clock shows exactly.
     #[must_use]
     pub fn now(&self) -> Tick {
-        self.queue.now()
+        self.world.now()
     }
 
     /// Advances time, and processes every event that becomes due.
@@ -46,24 +47,27 @@ impl SimulatedCluster {
         until: Tick,
         mut done: impl FnMut(&Self) -> bool,
     ) -> Result<bool, Box<Failure>> {
-        let (mut moment, mut at_once) = (self.now(), 0);
+        let mut moment = self.now();
+        let mut at_once = 0;
         loop {
             self.process_hook_results();
-            self.schedule_woken_applications();
+            self.world.schedule_woken_applications();
             self.run_result()?;
             if done(self) {
                 return Ok(true);
             }
-            let Some(event) = self.queue.next(until) else {
-                self.queue.advance_to(until);
+            let Some(event) = self.world.queue.next(until) else {
+                self.world.queue.advance_to(until);
                 return Ok(false);
             };
             if moment != self.now() {
-                (moment, at_once) = (self.now(), 0);
+                moment = self.now();
+                at_once = 0;
             }
             at_once += 1;
             if at_once > EVENTS_AT_ONCE_MAX {
-                self.record_violation(Err(Violation::TimeStandsStill { events: at_once }));
+                self.checkers
+                    .record_violation(Err(Violation::TimeStandsStill { events: at_once }));
             }
             self.event_count += 1;
             self.process(event);
@@ -71,7 +75,7 @@ impl SimulatedCluster {
     }
 
     pub(in crate::sim) fn run_result(&self) -> Result<(), Box<Failure>> {
-        match &self.violation {
+        match self.checkers.violation() {
             None => Ok(()),
             Some(violation) => Err(Box::new(self.failure(violation.clone()))),
         }
@@ -79,19 +83,44 @@ impl SimulatedCluster {
 
     pub(in crate::sim) fn failure(&self, violation: Violation) -> Failure {
         Failure {
-            seed: self.seed,
+            seed: self.world.seed,
             step: self.event_count,
             at: self.now(),
             violation,
             repeat: self.repeat.clone(),
-            trace: self.trace.lines().map(str::to_owned).collect(),
+            trace: self.world.trace.lines().map(str::to_owned).collect(),
         }
     }
 
-    /// Keeps the first violation.
-    pub(in crate::sim) fn record_violation(&mut self, result: Result<(), Violation>) {
-        if let Err(violation) = result {
-            self.violation.get_or_insert(violation);
-        }
+    /// Advances time until every running broker accepts commands and knows all others. Returns
+    /// `false` if the timeout `limit` elapses first.
+    ///
+    /// # Errors
+    ///
+    /// As [`SimulatedCluster::advance`].
+    pub fn advance_until_ready(&mut self, limit: Duration) -> Result<bool, Box<Failure>> {
+        self.advance_until(limit, |cluster| {
+            let count = cluster.running_brokers().count();
+            let knows_all = |broker: &BrokerId| {
+                let members = cluster
+                    .protocol(broker)
+                    .and_then(|protocol| protocol.members());
+                members.is_some_and(|members| members.sessions().len() >= count)
+            };
+            let mut brokers = cluster.running_brokers();
+            brokers.all(|broker| cluster.is_ready(broker) && knows_all(broker))
+        })
+    }
+
+    pub(in crate::sim) fn advance_observed(
+        &mut self,
+        time: Duration,
+        observe: &mut dyn FnMut(&Self),
+    ) -> Result<(), Box<Failure>> {
+        self.advance_until(time, |cluster| {
+            observe(cluster);
+            false
+        })?;
+        Ok(())
     }
 }

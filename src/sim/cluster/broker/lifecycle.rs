@@ -9,74 +9,58 @@ use crate::planner::Placement;
 use crate::protocol::{self, AtRandom, Protocol, Startup};
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::data::counter_cache::Cache;
-use crate::sim::cluster::runtime::event::Event;
+use crate::sim::cluster::data::counters::drop_counters;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::table::Feed;
 use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
 
 impl SimulatedCluster {
-    pub(in crate::sim) fn node(&self, id: NodeId) -> &Node {
-        self.nodes.get(id.0).expect("nodes are never removed")
-    }
-
-    pub(in crate::sim) fn node_mut(&mut self, id: NodeId) -> &mut Node {
-        self.nodes.get_mut(id.0).expect("nodes are never removed")
-    }
-
-    /// The process of a broker, if it runs.
-    pub(in crate::sim) fn running(&self, broker: &BrokerId) -> Option<NodeId> {
-        let id = *self.brokers.get(broker)?;
-        (self.node(id).state == ProcessState::Running).then_some(id)
-    }
-
-    /// Writes a line about a process to the trace.
-    pub(in crate::sim) fn trace_node(&mut self, id: NodeId, what: std::fmt::Arguments<'_>) {
-        if let Some(node) = self.nodes.get(id.0) {
-            let (broker, number) = (&node.broker, id.0);
-            let now = self.queue.now();
-            self.trace
-                .line(now, format_args!("{broker}.{number}"), what);
-        }
-    }
-
     /// Starts a process, with a clock of its own.
     pub(in crate::sim) fn start_node(&mut self, broker: &BrokerId) {
-        let id = NodeId(self.nodes.len());
+        let id = NodeId(self.world.nodes.len());
         // A clock may differ from the registry's by up to the maximum drift. Half of them do so by
         // exactly that.
-        let off = (self.config.drift * 1_000_000.0) as u64;
-        let offset = self.rng.below(1_000_000_000_000_000);
-        let above_slowest = self.rng.below(4 * off + 1).saturating_sub(off).min(2 * off);
+        let off = (self.world.config.drift * 1_000_000.0) as u64;
+        let offset = self.world.rng.below(1_000_000_000_000_000);
+        let above_slowest = self
+            .world
+            .rng
+            .below(4 * off + 1)
+            .saturating_sub(off)
+            .min(2 * off);
         let rate_ppm = (1_000_000 + above_slowest).saturating_sub(off).max(1);
         let clock = LocalClock { offset, rate_ppm };
-        let now = clock.local(self.queue.now());
-        let config = self.config.clone();
-        let placement: Box<dyn Placement> = match self.balancing.placement.clone() {
+        let now = clock.local(self.now());
+        let config = self.world.config.clone();
+        let placement: Box<dyn Placement> = match self.world.placement.clone() {
             Some(shared) => Box::new(shared),
-            None => Box::new(AtRandom::new(self.seed)),
+            None => Box::new(AtRandom::new(self.world.seed)),
         };
-        let is_old_version = self.upgrade.older.contains(broker);
+        let is_old_version = self.world.upgrade.older.contains(broker);
         let mut startup = Startup::default();
         if is_old_version {
             startup.rules_read = startup.rules;
         } else {
-            startup.rules = self.upgrade.rules.unwrap_or(1);
-            startup.is_legacy = self.upgrade.rules.is_none();
+            startup.rules = self.world.upgrade.rules.unwrap_or(1);
+            startup.is_legacy = self.world.upgrade.rules.is_none();
         }
-        let mut earlier = self.nodes.iter().filter(|node| node.broker == *broker);
+        let mut earlier = self
+            .world
+            .nodes
+            .iter()
+            .filter(|node| node.broker == *broker);
         startup.replaces_predecessor =
-            self.is_supervised && earlier.all(|node| node.state == ProcessState::Ended);
+            self.world.is_supervised && earlier.all(|node| node.state == ProcessState::Ended);
         let mut protocol = Protocol::new(broker.clone(), config, startup, placement, now);
         let effects = protocol.machine.step(now, protocol::Event::Flush).collect();
-        self.handlers.start(id, &protocol, &self.config);
-        let log = self.log.clone();
+        self.world.handlers.start(id, &protocol, &self.world.config);
+        let log = self.world.log.clone();
         // A channel gathers the existing log into one table; other drivers read entry by entry.
         let feed = match id.0 % 2 {
             0 => Feed::new(log.clone(), Position::ZERO.next()),
             _ => Feed::gathered(log.clone()),
         };
-        self.nodes.push(Node {
+        self.world.nodes.push(Node {
             broker: broker.clone(),
             state: ProcessState::Running,
             clock,
@@ -85,13 +69,13 @@ impl SimulatedCluster {
             feed,
             log,
             is_old_version,
-            link: self.permanent.link(broker),
+            link: self.faults.permanent_link(broker),
             is_read_scheduled: false,
             recent: VecDeque::new(),
             wakes_at: None,
             was_ready: false,
             is_closing: false,
-            is_async: self.async_brokers.contains(broker),
+            is_async: self.world.async_brokers.contains(broker),
             closed: None,
             mailbox: Vec::new(),
             memory: BTreeMap::new(),
@@ -99,83 +83,51 @@ impl SimulatedCluster {
             hooks: BTreeMap::new(),
             serves: BTreeMap::new(),
         });
-        self.brokers.insert(broker.clone(), id);
-        self.on_process_change();
-        self.trace_node(id, format_args!("starts"));
+        self.world.brokers.insert(broker.clone(), id);
+        self.checkers.on_process_change(&self.world);
+        self.world.trace_node(id, format_args!("starts"));
         self.run_effects(id, effects);
-        self.schedule_read(id);
-        self.schedule_wake(id);
+        self.world.schedule_read(id);
+        self.world.schedule_wake(id);
     }
 
     /// Ends a process. The requests that wait for its answer end as well.
     pub(in crate::sim) fn end_node(&mut self, id: NodeId, how: &str) {
-        if self.node(id).state == ProcessState::Ended {
+        if self.world.node(id).state == ProcessState::Ended {
             return;
         }
-        self.drop_counters(id);
-        let node = self.node_mut(id);
+        drop_counters(&mut self.world, &mut self.checkers, id);
+        let node = self.world.node_mut(id);
         node.state = ProcessState::Ended;
         node.hooks.clear();
         node.serves.clear();
         node.mailbox.clear();
         node.memory.clear();
-        self.trace_node(id, format_args!("{how}"));
-        self.hooks.on_exit(id);
-        self.handovers.on_exit(id);
-        self.handlers.on_exit(id);
-        for ticket in self.answers.on_exit(id) {
+        self.world.trace_node(id, format_args!("{how}"));
+
+        self.world.handlers.on_exit(id);
+        for ticket in self.checkers.on_exit(id) {
             self.finish_request(ticket, Outcome::Lost);
         }
-        self.on_process_change();
-    }
-
-    /// A process has started or ended, so the bounds on recovery count from now.
-    fn on_process_change(&mut self) {
-        self.orphans.disturb(self.queue.now());
-        self.availability.disturb(self.queue.now());
-    }
-
-    pub(in crate::sim) fn pause_node(&mut self, id: NodeId, time: Duration) {
-        self.node_mut(id).state = ProcessState::Paused;
-        self.trace_node(id, format_args!("is paused for {time:?}"));
-        self.queue.schedule(time, Event::Resume(id));
+        self.checkers.on_process_change(&self.world);
     }
 
     pub(in crate::sim) fn resume(&mut self, id: NodeId) {
-        if self.node(id).state != ProcessState::Paused {
+        if self.world.node(id).state != ProcessState::Paused {
             return;
         }
-        self.node_mut(id).state = ProcessState::Running;
-        self.trace_node(id, format_args!("resumes"));
-        self.orphans.disturb(self.queue.now());
-        self.answers.on_resume(id, self.queue.now());
-        // A client may ask it before it has learned anything new.
-        let serves = self.node(id).serves.clone().into_iter().collect();
-        self.check_owners(id, serves);
-        for event in std::mem::take(&mut self.node_mut(id).mailbox) {
+        self.world.node_mut(id).state = ProcessState::Running;
+        self.world.trace_node(id, format_args!("resumes"));
+        self.checkers.on_resume(&self.world, id);
+        for event in std::mem::take(&mut self.world.node_mut(id).mailbox) {
             self.process(event);
         }
         self.deliver(id, protocol::Event::Wake);
-        self.schedule_read(id);
-    }
-
-    pub(in crate::sim) fn schedule_wake(&mut self, id: NodeId) {
-        let node = self.node_mut(id);
-        if node.state == ProcessState::Ended {
-            return;
-        }
-        let Some(local) = node.protocol.next_wake() else {
-            return;
-        };
-        let at = node.clock.true_time(local);
-        if node.wakes_at.is_none_or(|wakes_at| at < wakes_at) {
-            node.wakes_at = Some(at);
-            self.queue.schedule_at(at, Event::Wake(id, at));
-        }
+        self.world.schedule_read(id);
     }
 
     pub(in crate::sim) fn wake(&mut self, id: NodeId, at: Tick) {
-        let node = self.node_mut(id);
+        let node = self.world.node_mut(id);
         if node.wakes_at != Some(at) {
             return;
         }
@@ -185,7 +137,7 @@ impl SimulatedCluster {
         if node.state == ProcessState::Running
             && node.protocol.next_wake().is_none_or(|due| due > now)
         {
-            return self.schedule_wake(id);
+            return self.world.schedule_wake(id);
         }
         self.deliver(id, protocol::Event::Wake);
     }

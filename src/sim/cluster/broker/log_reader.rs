@@ -7,6 +7,7 @@ use crate::protocol;
 use crate::sim::cluster::faults::broken_hooks::NEVER;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::cluster::world::World;
 use crate::table::FeedItem;
 
 /// The maximum number of items that a process reads at once.
@@ -16,9 +17,59 @@ const BURST_MAX: u64 = 64;
 const REPEATED_MAX: usize = 16;
 
 impl SimulatedCluster {
+    pub(in crate::sim) fn read(&mut self, id: NodeId) {
+        self.world.node_mut(id).is_read_scheduled = false;
+        if self.world.node(id).link.tail_cut > self.now() {
+            return self.world.schedule_read(id);
+        }
+        let burst = 1 + self.world.rng.below(BURST_MAX);
+        for _ in 0..burst {
+            if self.world.node(id).state != ProcessState::Running {
+                return;
+            }
+            match self.world.node_mut(id).feed.poll() {
+                Ok(Some(FeedItem::Tail(item))) => self.deliver_item(id, item),
+                Ok(Some(FeedItem::Jump(table))) => self.step(id, protocol::Event::Jumped(table)),
+                Ok(None) => return,
+                Err(_) if !self.world.disk_is_healthy() => return self.world.schedule_read(id),
+                Err(error) => return self.checkers.record_violation(Err(error.into())),
+            }
+        }
+        self.world.schedule_read(id);
+    }
+
+    /// Delivers an item of the tail. During a `RepeatedTail` fault it may be delivered again, alone
+    /// or with earlier items.
+    fn deliver_item(&mut self, id: NodeId, item: TailItem) {
+        let now = self.now();
+        if self.world.node(id).link.tail_repeats <= now {
+            return self.step(id, protocol::Event::Tail(item));
+        }
+        let recent = &mut self.world.node_mut(id).recent;
+        recent.push_back(item.clone());
+        if recent.len() > REPEATED_MAX {
+            recent.pop_front();
+        }
+        self.step(id, protocol::Event::Tail(item));
+        let repeats = match self.world.rng.below(8) {
+            0 => self.world.node(id).recent.len(),
+            1..4 => 1,
+            _ => 0,
+        };
+        let recent = &self.world.node(id).recent;
+        let repeats: Vec<_> = recent.iter().rev().take(repeats).rev().cloned().collect();
+        for item in repeats {
+            if self.world.node(id).state == ProcessState::Running {
+                self.step(id, protocol::Event::Tail(item));
+            }
+        }
+    }
+}
+
+impl World {
     /// Schedules the next read of a process.
     pub(in crate::sim) fn schedule_read(&mut self, id: NodeId) {
-        let now = self.queue.now();
+        let now = self.now();
         let node = self.node(id);
         if node.is_read_scheduled
             || node.state != ProcessState::Running
@@ -35,53 +86,5 @@ impl SimulatedCluster {
         delay += cut_for;
         self.node_mut(id).is_read_scheduled = true;
         self.queue.schedule(delay, Event::Read(id));
-    }
-
-    pub(in crate::sim) fn read(&mut self, id: NodeId) {
-        self.node_mut(id).is_read_scheduled = false;
-        if self.node(id).link.tail_cut > self.queue.now() {
-            return self.schedule_read(id);
-        }
-        let burst = 1 + self.rng.below(BURST_MAX);
-        for _ in 0..burst {
-            if self.node(id).state != ProcessState::Running {
-                return;
-            }
-            match self.node_mut(id).feed.poll() {
-                Ok(Some(FeedItem::Tail(item))) => self.deliver_item(id, item),
-                Ok(Some(FeedItem::Jump(table))) => self.step(id, protocol::Event::Jumped(table)),
-                Ok(None) => return,
-                Err(_) if !self.disk_is_healthy() => return self.schedule_read(id),
-                Err(error) => return self.record_violation(Err(error.into())),
-            }
-        }
-        self.schedule_read(id);
-    }
-
-    /// Delivers an item of the tail. During a `RepeatedTail` fault it may be delivered again, alone
-    /// or with earlier items.
-    fn deliver_item(&mut self, id: NodeId, item: TailItem) {
-        let now = self.queue.now();
-        if self.node(id).link.tail_repeats <= now {
-            return self.step(id, protocol::Event::Tail(item));
-        }
-        let recent = &mut self.node_mut(id).recent;
-        recent.push_back(item.clone());
-        if recent.len() > REPEATED_MAX {
-            recent.pop_front();
-        }
-        self.step(id, protocol::Event::Tail(item));
-        let repeats = match self.rng.below(8) {
-            0 => self.node(id).recent.len(),
-            1..4 => 1,
-            _ => 0,
-        };
-        let recent = &self.node(id).recent;
-        let repeats: Vec<_> = recent.iter().rev().take(repeats).rev().cloned().collect();
-        for item in repeats {
-            if self.node(id).state == ProcessState::Running {
-                self.step(id, protocol::Event::Tail(item));
-            }
-        }
     }
 }

@@ -10,6 +10,7 @@ use crate::registry;
 use crate::sim::cluster::runtime::describe::EntryText;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::cluster::world::World;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -21,8 +22,124 @@ fn unavailable() -> AppendError {
 }
 
 impl SimulatedCluster {
+    pub(in crate::sim) fn on_append_arrived(
+        &mut self,
+        id: NodeId,
+        mut append: Append,
+        delivery: Delivery,
+    ) {
+        if self.world.has_exited_with_log_host(id) {
+            return;
+        }
+        if self.world.guards == Guards::Ignored {
+            append.guard = Guard::None;
+        }
+        let entry = append.entry.id();
+        let result = if delivery == Delivery::Refused {
+            Err(unavailable())
+        } else {
+            self.world.append_now(append)
+        };
+        self.process_new_entries();
+        let (delay, result) = if delivery != Delivery::AnswerLost {
+            (self.world.rng.between(self.world.delays.log), result)
+        } else {
+            (
+                self.world.delays.time_out,
+                Err(AppendError::Unknown(Indeterminate::NoAnswer)),
+            )
+        };
+        let answer = protocol::Event::Appended { id: entry, result };
+        self.world.queue.schedule(delay, Event::Deliver(id, answer));
+    }
+
+    /// Checks the new entries of the log, and schedules a read for each process.
+    pub(in crate::sim) fn process_new_entries(&mut self) {
+        let items = match self.world.history.read() {
+            Ok(items) => items,
+            // The disk has a fault. Reading resumes later.
+            Err(_) if !self.world.disk_is_healthy() => return,
+            Err(violation) => return self.checkers.record_violation(Err(violation)),
+        };
+        if items.is_empty() {
+            return;
+        }
+        let now = self.now();
+        for item in items {
+            let who = format_args!("log");
+            let position = item.position;
+            if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
+                self.checkers.on_entry_applied(&self.world, entry, applied);
+            }
+            match (&item.payload, item.applied.map(|applied| applied.outcome)) {
+                (Payload::Member(member), _) => {
+                    self.world
+                        .trace
+                        .line(now, who, format_args!("{position} {member:?}"));
+                    self.checkers.on_member_change(now);
+                }
+                (Payload::Entry(entry), Some(Err(rejection))) => {
+                    let what =
+                        format_args!("{position} {} REJECTED: {rejection}", EntryText(entry));
+                    self.world.trace.line(now, who, what);
+                }
+                (Payload::Entry(entry), _) => {
+                    self.world.trace.line(
+                        now,
+                        who,
+                        format_args!("{position} {}", EntryText(entry)),
+                    );
+                }
+            }
+        }
+        for index in 0..self.world.nodes.len() {
+            self.world.schedule_read(NodeId(index));
+        }
+    }
+
+    pub(in crate::sim) fn send_request(&mut self, id: NodeId, request: RegistryCall) {
+        let now = self.now();
+        self.checkers.on_registry_request(id);
+        let node = self.world.node(id);
+        let sent_at = node.clock.local(now);
+        let link = node.link.clone();
+        let delivery = link.registry(now, &mut self.world.rng);
+        if delivery == Delivery::Lost {
+            return self.world.time_out_request(id, request, sent_at);
+        }
+        let delay =
+            self.world.engine.backlog(now) + self.world.rng.between(self.world.delays.registry);
+        self.world
+            .queue
+            .schedule(delay, Event::Registry(id, request, sent_at, delivery));
+    }
+
+    pub(in crate::sim) fn on_request_arrived(
+        &mut self,
+        id: NodeId,
+        request: RegistryCall,
+        sent_at: Tick,
+        delivery: Delivery,
+    ) {
+        if self.world.has_exited_with_log_host(id) {
+            return;
+        }
+        let answer = self.world.answer_request(id, request, sent_at);
+        self.process_new_entries();
+        if delivery == Delivery::AnswerLost {
+            return self.world.time_out_request(id, request, sent_at);
+        }
+        if let Some(answer) = answer {
+            let delay = self.world.rng.between(self.world.delays.registry);
+            let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
+            self.world.queue.schedule(delay, arrive);
+        }
+    }
+}
+
+impl World {
     pub(in crate::sim) fn send_append(&mut self, id: NodeId, append: Append) {
-        let now = self.queue.now();
+        let now = self.now();
         let link = self.node(id).link.clone();
         let delivery = link.append(now, &mut self.rng);
         if delivery == Delivery::Lost {
@@ -46,104 +163,10 @@ impl SimulatedCluster {
             .schedule(delay, Event::Append(id, append, delivery));
     }
 
-    pub(in crate::sim) fn on_append_arrived(
-        &mut self,
-        id: NodeId,
-        mut append: Append,
-        delivery: Delivery,
-    ) {
-        if self.has_exited_with_log_host(id) {
-            return;
-        }
-        if self.guards == Guards::Ignored {
-            append.guard = Guard::None;
-        }
-        let entry = append.entry.id();
-        let result = if delivery == Delivery::Refused {
-            Err(unavailable())
-        } else {
-            self.append_now(append)
-        };
-        self.process_new_entries();
-        let (delay, result) = if delivery != Delivery::AnswerLost {
-            (self.rng.between(self.delays.log), result)
-        } else {
-            (
-                self.delays.time_out,
-                Err(AppendError::Unknown(Indeterminate::NoAnswer)),
-            )
-        };
-        let answer = protocol::Event::Appended { id: entry, result };
-        self.queue.schedule(delay, Event::Deliver(id, answer));
-    }
-
-    /// Whether a process has ended together with the log: its requests in flight are then lost.
-    fn has_exited_with_log_host(&self, id: NodeId) -> bool {
-        self.disk.is_some() && self.node(id).state == ProcessState::Ended
-    }
-
     /// Appends to the log. A log with a thread of its own answers in no virtual time.
     pub(in crate::sim) fn append_now(&mut self, append: Append) -> AppendResult {
         let answer = self.log.append(append).wait();
         answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)))
-    }
-
-    /// Checks the new entries of the log, and schedules a read for each process.
-    pub(in crate::sim) fn process_new_entries(&mut self) {
-        let items = match self.history.read() {
-            Ok(items) => items,
-            // The disk has a fault. Reading resumes later.
-            Err(_) if !self.disk_is_healthy() => return,
-            Err(violation) => return self.record_violation(Err(violation)),
-        };
-        if items.is_empty() {
-            return;
-        }
-        let now = self.queue.now();
-        for item in items {
-            let who = format_args!("log");
-            let position = item.position;
-            if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
-                let judged = self.outcomes.check_entry(entry, applied);
-                self.record_violation(judged);
-                self.on_entry_applied(entry, applied);
-            }
-            match (&item.payload, item.applied.map(|applied| applied.outcome)) {
-                (Payload::Member(member), _) => {
-                    self.trace
-                        .line(now, who, format_args!("{position} {member:?}"));
-                    self.orphans.disturb(now);
-                    self.registry_rate.on_member_change();
-                }
-                (Payload::Entry(entry), Some(Err(rejection))) => {
-                    let what =
-                        format_args!("{position} {} REJECTED: {rejection}", EntryText(entry));
-                    self.trace.line(now, who, what);
-                }
-                (Payload::Entry(entry), _) => {
-                    self.trace
-                        .line(now, who, format_args!("{position} {}", EntryText(entry)));
-                }
-            }
-        }
-        for index in 0..self.nodes.len() {
-            self.schedule_read(NodeId(index));
-        }
-    }
-
-    pub(in crate::sim) fn send_request(&mut self, id: NodeId, request: RegistryCall) {
-        let now = self.queue.now();
-        self.registry_rate.on_request(id);
-        let node = self.node(id);
-        let sent_at = node.clock.local(now);
-        let link = node.link.clone();
-        let delivery = link.registry(now, &mut self.rng);
-        if delivery == Delivery::Lost {
-            return self.time_out_request(id, request, sent_at);
-        }
-        let delay = self.engine.backlog(now) + self.rng.between(self.delays.registry);
-        self.queue
-            .schedule(delay, Event::Registry(id, request, sent_at, delivery));
     }
 
     /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing.
@@ -151,28 +174,6 @@ impl SimulatedCluster {
         if let Some(answer) = no_answer(request, sent_at).filter(|_| self.rng.per_mille(700)) {
             let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
             self.queue.schedule(self.delays.time_out, arrive);
-        }
-    }
-
-    pub(in crate::sim) fn on_request_arrived(
-        &mut self,
-        id: NodeId,
-        request: RegistryCall,
-        sent_at: Tick,
-        delivery: Delivery,
-    ) {
-        if self.has_exited_with_log_host(id) {
-            return;
-        }
-        let answer = self.answer_request(id, request, sent_at);
-        self.process_new_entries();
-        if delivery == Delivery::AnswerLost {
-            return self.time_out_request(id, request, sent_at);
-        }
-        if let Some(answer) = answer {
-            let delay = self.rng.between(self.delays.registry);
-            let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
-            self.queue.schedule(delay, arrive);
         }
     }
 
@@ -187,7 +188,8 @@ impl SimulatedCluster {
         let unanswered = |_: Result<(), registry::Error>| None;
         match request {
             RegistryCall::Register(registration) => {
-                let (broker, metadata) = (&self.node(id).broker, self.handlers.metadata(id));
+                let broker = &self.node(id).broker;
+                let metadata = self.handlers.metadata(id);
                 let result = registry.register_with_metadata(broker, registration, &metadata);
                 Some(RegistryAnswer::Registered { sent_at, result })
             }
@@ -208,6 +210,11 @@ impl SimulatedCluster {
             RegistryCall::Resign(epoch) => unanswered(registry.resign(epoch)),
             RegistryCall::Leave(session) => unanswered(registry.close_session(session)),
         }
+    }
+
+    /// Whether a process has ended together with the log: its requests in flight are then lost.
+    fn has_exited_with_log_host(&self, id: NodeId) -> bool {
+        self.disk.is_some() && self.node(id).state == ProcessState::Ended
     }
 }
 

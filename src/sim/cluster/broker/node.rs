@@ -6,6 +6,7 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::log::{EventLog, TailItem};
 use crate::protocol::{CloseReport, HookId, Mine, Protocol};
+use crate::sim::cluster::checkers::Key;
 use crate::sim::cluster::data::counter_cache::Cache;
 use crate::sim::cluster::hooks::running_hook::RunningHook;
 use crate::sim::cluster::runtime::event::Event;
@@ -71,6 +72,19 @@ impl Node {
             Mine::Yes { fence } => Some(fence),
             _ => None,
         }
+    }
+
+    /// The bundle in which it serves a key, and its fence.
+    pub(in crate::sim) fn serving(
+        &self,
+        true_time: Tick,
+        (namespace, key): &Key,
+    ) -> Option<(BundleId, Fence)> {
+        if self.state != ProcessState::Running {
+            return None;
+        }
+        let (bundle, _) = self.protocol.table().at_key(namespace, *key)?;
+        Some((bundle.clone(), self.is_mine(true_time, bundle)?))
     }
 
     /// Recomputes the bundles that it serves.

@@ -5,6 +5,8 @@
 //! some a log that checks no guards. Mixing everything would make all seeds alike, and would never
 //! reach the states that need one fault to repeat.
 
+use super::liveness::Liveness;
+use super::recovery::Recovery;
 use crate::ids::BrokerId;
 use crate::protocol::Config;
 use crate::sim::cluster::api::failure::Failure;
@@ -116,7 +118,8 @@ impl Chaos {
     /// The command that reproduces this run.
     #[must_use]
     pub fn command(&self) -> String {
-        let (seed, steps) = (self.seed, self.steps);
+        let seed = self.seed;
+        let steps = self.steps;
         let mut command = format!("deedbook simulate --chaos --seed {seed} --steps {steps}");
         if let Some(kinds) = &self.faults {
             let names: Vec<&str> = kinds.iter().map(|kind| kind.name()).collect();
@@ -138,7 +141,8 @@ impl Chaos {
     /// [`Failure`] with the first guarantee that was violated.
     pub fn run(&self, mut on_line: impl FnMut(&str)) -> Result<ChaosReport, Box<Failure>> {
         let mut cluster = self.builder().build()?;
-        let (steps, mut emitted) = (self.steps, 0);
+        let steps = self.steps;
+        let mut emitted = 0;
         let mut emit_trace = |cluster: &SimulatedCluster| {
             cluster.trace().lines_from(emitted).for_each(&mut on_line);
             emitted = cluster.trace().count();
@@ -148,11 +152,11 @@ impl Chaos {
             emit_trace(cluster);
             cluster.event_count() >= steps
         });
-        let brokers = cluster.brokers.len();
+        let brokers = cluster.world.brokers.len();
         let trouble = Duration::from_nanos(cluster.now().nanos());
         let result = result
-            .and_then(|_| cluster.check_liveness(&mut emit_trace))
-            .and_then(|()| cluster.heal(&mut emit_trace));
+            .and_then(|_| Liveness::new(&mut cluster, &mut emit_trace).check_liveness())
+            .and_then(|()| Recovery::new(&mut cluster, &mut emit_trace).heal());
         emit_trace(&cluster);
         let rest = result?;
         let (written, refused) = cluster.writes();
@@ -167,9 +171,9 @@ impl Chaos {
             faults: cluster.fault_counts().clone(),
             written,
             refused,
-            reads: cluster.reads.checked,
-            increments: cluster.increments.acknowledged,
-            increments_lost: cluster.increments.lost,
+            reads: cluster.checkers.reads.checked,
+            increments: cluster.checkers.increments.acknowledged,
+            increments_lost: cluster.checkers.increments.lost,
             hash: cluster.trace().hash(),
         })
     }
@@ -195,7 +199,8 @@ impl Chaos {
             let Some(found) = found.flatten() else {
                 return false;
             };
-            (*best, *failure) = (shorter, found);
+            *best = shorter;
+            *failure = found;
             true
         };
         for kind in self.faults() {
@@ -273,7 +278,8 @@ impl Chaos {
         if upgrades {
             builder = builder.upgrade(span(ttl / 20, ttl));
         }
-        let (brokers, is_async) = (1 + rng.below(9), rng.per_mille(500));
+        let brokers = 1 + rng.below(9);
+        let is_async = rng.per_mille(500);
         for number in 1..=brokers {
             if let Ok(name) = BrokerId::new(format!("b{number}")) {
                 if is_async {

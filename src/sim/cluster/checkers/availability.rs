@@ -112,7 +112,8 @@ impl Availability {
                 allowed,
             });
             outage.allowed = outage.allowed.max(allowed);
-            let (waited, allowed) = (now.since(stable_since.max(outage.since)), outage.allowed);
+            let waited = now.since(stable_since.max(outage.since));
+            let allowed = outage.allowed;
             if waited > allowed {
                 return Err(Violation::Unavailable {
                     bundle: bundle.clone(),
@@ -158,7 +159,8 @@ mod tests {
     }
 
     fn waiting(availability: &mut Availability, now: u64, stable_since: u64) -> Option<usize> {
-        let (now, stable_since) = (Tick::from_nanos(now), Tick::from_nanos(stable_since));
+        let now = Tick::from_nanos(now);
+        let stable_since = Tick::from_nanos(stable_since);
         availability.check(now, stable_since, |_| Some(BOUND)).ok()
     }
 

@@ -50,7 +50,8 @@ mod tests {
         };
         let (mut rng, mut map, mut model) = (Rng::new(1), BTreeMap::new(), [[None; 20]; 2]);
         for value in 0..200 {
-            let (namespace, lower) = (rng.below(2) as usize, rng.below(20) as usize);
+            let namespace = rng.below(2) as usize;
+            let lower = rng.below(20) as usize;
             let upper = lower + 1 + rng.below(20 - lower as u64) as usize;
             overwrite(&mut map, &bundle(namespace, lower, upper), value);
             model[namespace][lower..upper].fill(Some(value));

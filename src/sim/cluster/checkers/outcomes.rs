@@ -63,7 +63,8 @@ impl TrackedCommand {
             Ask::Request(request) => request,
             Ask::Intervene { .. } => return None,
             Ask::Merge(Merge { bundle, .. }) | Ask::MoveAway { bundle, .. } => {
-                let (ticket, target) = (*ticket, CommandTarget::Bundle(bundle.clone()));
+                let ticket = *ticket;
+                let target = CommandTarget::Bundle(bundle.clone());
                 return Some(Self { ticket, target });
             }
         };

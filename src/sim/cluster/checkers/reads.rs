@@ -244,7 +244,8 @@ mod tests {
 
     #[test]
     fn reads_concurrent_with_a_write_see_values_in_order() {
-        let (namespace, key) = (&namespace(), KEY);
+        let namespace = &namespace();
+        let key = KEY;
         let mut reads = written([1]);
         reads.begin_write(namespace, key, 2);
         reads.begin_read(namespace, key, 10);
@@ -256,7 +257,8 @@ mod tests {
 
     #[test]
     fn refused_write_is_never_read() {
-        let (namespace, key) = (&namespace(), KEY);
+        let namespace = &namespace();
+        let key = KEY;
         let mut reads = written([1]);
         reads.begin_write(namespace, key, 2);
         assert_eq!(reads.refused(namespace, key, 2), Ok(()));

@@ -67,7 +67,9 @@ impl Retries {
         };
         let bucket = self.0.entry((bundle.clone(), work)).or_default();
         if bucket.empty_at <= now || bucket.since <= conditions.stable_since {
-            (bucket.since, bucket.count, bucket.empty_at) = (now, 0, now);
+            bucket.since = now;
+            bucket.count = 0;
+            bucket.empty_at = now;
         }
         bucket.count += 1;
         bucket.empty_at = bucket.empty_at.after(cost);

@@ -10,7 +10,8 @@ pub(in crate::sim) fn check_routes(node: &Node, now: Tick, only: Option<&[Bundle
     if node.closed.is_some() {
         return;
     }
-    let (protocol, holdings) = (&node.protocol, node.protocol.holdings());
+    let protocol = &node.protocol;
+    let holdings = node.protocol.holdings();
     let check = |bundle: &BundleId| {
         for key in [bundle.range().lower(), bundle.range().last()] {
             let found = protocol.table().at_key(bundle.namespace(), key);

@@ -1,115 +1,37 @@
-//! Feeds the availability and retry checkers with what users would observe.
+//! Which bundles could be served despite the faults, and how soon.
 
-use super::{Conditions, Orphans, Violation, Work};
-use crate::clock::Tick;
+use super::Orphans;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace};
 use crate::planner::Constraints;
-use crate::protocol::{Action, Config, Request};
-use crate::sim::cluster::broker::node::{Node, ProcessState};
-use crate::sim::cluster::broker::node_id::NodeId;
+use crate::protocol::Config;
+use crate::sim::cluster::broker::node::Node;
+use crate::sim::cluster::faults::active::ActiveFaults;
 use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
-use crate::sim::cluster::state::SimulatedCluster;
-use crate::state::{Entry, OFFERS_SINCE, Phase, Record, View};
-use crate::table::Applied;
+use crate::sim::cluster::world::World;
+use crate::state::{OFFERS_SINCE, Phase, Record, View};
 use std::time::Duration;
 
 /// The longest backoff, in retry intervals.
 const BACKOFF_INTERVALS: u32 = 20;
 
-impl SimulatedCluster {
-    /// Records what a request allows: work on its bundle, and perhaps that the bundle stays free.
-    pub(in crate::sim) fn on_request_submitted(&mut self, id: NodeId, request: &Request) {
-        let Request::Bundle { bundle, action, .. } = request else {
-            return;
-        };
-        self.retries.reset(bundle);
-        let row = self.node(id).protocol.table().get(bundle);
-        if let (Action::Unload, Some(row)) = (action, row) {
-            self.availability.may_free(bundle, row.version);
-        }
-    }
+/// A read-only view of the processes and their faults.
+pub(in crate::sim) struct Service<'a> {
+    world: &'a World,
+    faults: &'a ActiveFaults,
+}
 
-    /// Processes an entry of the history.
-    pub(in crate::sim) fn on_entry_applied(&mut self, entry: &Entry, applied: &Applied) {
-        // Legacy brokers do not promise to keep a bundle wanted.
-        if self.upgrade.rules.is_none() {
-            for change in applied.outcome.iter().flatten() {
-                if let Some(row) = &change.before {
-                    self.availability.may_free(&change.bundle, row.version);
-                }
-            }
-        }
-        self.availability.on_entry(applied);
-        for change in entry.changes() {
-            self.count_work(&change.bundle, Work::Change);
-        }
-    }
-
-    /// Counts a failed hook. A hook of a future child or merged bundle counts for the current
-    /// bundle.
-    pub(in crate::sim) fn count_failed_hook(&mut self, bundle: &BundleId) {
-        let present = self
-            .table()
-            .at_key(bundle.namespace(), bundle.range().lower());
-        if let Some(present) = present.map(|(present, _)| present.clone()) {
-            self.count_work(&present, Work::FailedHook);
-        }
-    }
-
-    fn count_work(&mut self, bundle: &BundleId, work: Work) {
-        let conditions = Conditions {
-            now: self.now(),
-            stable_since: self.orphans.stable_since(),
-            brokers: u32::try_from(self.brokers.len()).unwrap_or(u32::MAX),
-            retry_interval: self.config.retry_interval,
-        };
-        let result = self.retries.count(bundle, work, conditions);
-        self.record_violation(result);
-    }
-
-    /// Checks the availability of all bundles, if that is due.
-    pub(in crate::sim) fn sweep_service(&mut self) {
-        let now = self.now();
-        self.broken_hooks.expire(now);
-        if self.availability.due <= now {
-            self.availability.due = now.after(self.config.in_flight_limit);
-            let result = self.check_availability(self.orphans.stable_since());
-            self.record_violation(result.map(drop));
-        }
-    }
-
-    /// Returns how many bundles wait for an owner although a healthy broker could serve them.
-    pub(in crate::sim) fn check_availability(
-        &mut self,
-        stable_since: Tick,
-    ) -> Result<usize, Violation> {
-        let stable_since = stable_since.max(self.broken_hooks.changed_at());
-        let mut availability = std::mem::take(&mut self.availability);
-        let running = self.running_nodes();
-        let result = availability.check(self.now(), stable_since, |bundle| {
-            let waits =
-                self.server_of(&running, bundle).is_none() && self.can_be_served(&running, bundle);
-            waits.then(|| self.availability_bound(&running, bundle))
-        });
-        self.availability = availability;
-        result
-    }
-
-    pub(in crate::sim) fn running_nodes(&self) -> Vec<&Node> {
-        let running = self
-            .nodes
-            .iter()
-            .filter(|node| node.state == ProcessState::Running);
-        running.collect()
+impl<'a> Service<'a> {
+    pub(in crate::sim) fn new(world: &'a World, faults: &'a ActiveFaults) -> Self {
+        Self { world, faults }
     }
 
     /// The process that serves a bundle now.
-    pub(in crate::sim) fn server_of<'a>(
+    pub(in crate::sim) fn server_of<'n>(
         &self,
-        running: &[&'a Node],
+        running: &[&'n Node],
         bundle: &BundleId,
-    ) -> Option<&'a Node> {
-        let serves = |node: &&Node| node.is_mine(self.now(), bundle).is_some();
+    ) -> Option<&'n Node> {
+        let serves = |node: &&Node| node.is_mine(self.world.now(), bundle).is_some();
         running.iter().copied().find(serves)
     }
 
@@ -119,32 +41,39 @@ impl SimulatedCluster {
             let mut constraints = running.iter().map(|node| node.protocol.constraints());
             constraints.all(|constraints| allows(constraints, broker, bundle.namespace()))
         };
-        self.table().namespace(bundle.namespace()) == Some(Phase::Live)
+        self.world.table().namespace(bundle.namespace()) == Some(Phase::Live)
             && !self.is_pinned_by_split(bundle)
-            && (self.servers_of(bundle.namespace()).map(|id| self.node(id)))
-                .filter(|node| running.iter().any(|other| other.broker == node.broker))
-                .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
+            && (self
+                .world
+                .servers_of(bundle.namespace())
+                .map(|id| self.world.node(id)))
+            .filter(|node| running.iter().any(|other| other.broker == node.broker))
+            .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
     }
 
     /// Whether a process would acquire a bundle. One that is draining counts, as the last resort.
     pub(in crate::sim) fn is_healthy(&self, node: &Node, bundle: &BundleId) -> bool {
-        let mut faults = self.broken_hooks.affecting(&node.broker, Some(bundle));
+        let mut faults = self
+            .faults
+            .broken_hooks()
+            .affecting(&node.broker, Some(bundle));
         let mut stalled = node.hooks.values().filter(|hook| hook.stall.is_some());
         self.is_connected(node)
             && !node.is_closing
-            && (self.upgrade.rules.is_some() || node.protocol.is_destination(&node.broker))
+            && (self.world.upgrade.rules.is_some() || node.protocol.is_destination(&node.broker))
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
             && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
     }
 
     /// Whether a process can use the log and the registry.
-    pub(in crate::sim) fn is_connected(&self, node: &Node) -> bool {
-        node.link.is_healthy(self.now()) && !(node.is_old_version && self.rules_are_raised())
+    fn is_connected(&self, node: &Node) -> bool {
+        node.link.is_healthy(self.world.now())
+            && !(node.is_old_version && self.world.rules_are_raised())
     }
 
     /// Whether protocol version 1, which cannot cancel a split, pins a bundle to a broken broker.
     fn is_pinned_by_split(&self, bundle: &BundleId) -> bool {
-        let record = self.table().get(bundle).map(|row| &row.record);
+        let record = self.world.table().get(bundle).map(|row| &row.record);
         let Some(Record::Splitting {
             source: Some(source),
             ..
@@ -152,27 +81,33 @@ impl SimulatedCluster {
         else {
             return false;
         };
-        let is_broken = |id| !self.is_healthy(self.node(id), bundle);
-        self.table().facts().rules_version < OFFERS_SINCE
-            && self.running(&source.broker).is_some_and(is_broken)
+        let is_broken = |id| !self.is_healthy(self.world.node(id), bundle);
+        self.world.table().facts().rules_version < OFFERS_SINCE
+            && self.world.running(&source.broker).is_some_and(is_broken)
     }
 
     /// How long a bundle may be unserved: the time of a failover, and a visit to each broker with a
     /// fault and to a healthy one. A visit is a backoff, a `release` and an `acquire`. A broker
     /// without log or registry costs another failover, because it may also be the leader. Each
     /// failover may restart the backoff of a bundle whose `acquire` has crashed brokers.
-    fn availability_bound(&self, running: &[&Node], bundle: &BundleId) -> Duration {
-        let config = &self.config;
+    pub(in crate::sim) fn availability_bound(
+        &self,
+        running: &[&Node],
+        bundle: &BundleId,
+    ) -> Duration {
+        let config = &self.world.config;
         // With a limit on concurrent hooks, those of all other bundles may come first.
-        let is_limited = config.hooks_max < 2 * self.table().row_count();
-        let turns = (2 * self.table().row_count()).div_ceil(config.hooks_max);
+        let is_limited = config.hooks_max < 2 * self.world.table().row_count();
+        let turns = (2 * self.world.table().row_count()).div_ceil(config.hooks_max);
         let hooks = 2 * u32::try_from(turns).unwrap_or(u32::MAX / 2);
         let visit = |wasted: Duration| {
-            config.retry_interval * BACKOFF_INTERVALS + (wasted + self.delays.hook.max) * hooks
+            config.retry_interval * BACKOFF_INTERVALS
+                + (wasted + self.world.delays.hook.max) * hooks
         };
         let broken = running.iter().filter_map(|node| {
             let faults = self
-                .broken_hooks
+                .faults
+                .broken_hooks()
                 .affecting(&node.broker, (!is_limited).then_some(bundle));
             let stalled = (node.hooks.values())
                 .filter(|hook| is_limited || hook.bundle.overlaps(bundle))
@@ -183,13 +118,13 @@ impl SimulatedCluster {
         let visits: Duration = broken.chain([Duration::ZERO]).map(visit).sum();
         let cut_off = running.iter().filter(|node| !self.is_connected(node));
         let failovers = cut_off.fold(1, |count, _| count + 1);
-        let backoff = config.crash_backoff(self.table().crashes(bundle)) / 2 * 3;
+        let backoff = config.crash_backoff(self.world.table().crashes(bundle)) / 2 * 3;
         let failover = Orphans::bound(config) + backoff.mul_f64(1.0 + config.drift);
         // A holder that cannot read has to notice that, and to wait for another leader.
         let is_cut_off = |holder: &Holder| {
             (running.iter()).any(|node| node.broker == holder.broker && !self.is_connected(node))
         };
-        let row = self.table().get(bundle);
+        let row = self.world.table().get(bundle);
         let isolation = match row
             .and_then(|row| row.record.holder())
             .is_some_and(is_cut_off)

@@ -1,10 +1,13 @@
 //! The counters that a process keeps in memory, and its writes to storage.
 
-use super::counter_storage::Count;
 use crate::ids::{BundleId, Fence};
 use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Key;
 use std::collections::BTreeMap;
+
+/// The value of a counter, as the numbers of its increments, so that the checker can name a lost
+/// one.
+pub(in crate::sim) type Count = Vec<u64>;
 
 /// The counters in the memory of one process.
 #[derive(Debug, Default)]

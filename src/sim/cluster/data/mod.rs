@@ -1,6 +1,5 @@
 //! The simulated application's data: a counter and a register for each key.
 
 pub(super) mod counter_cache;
-pub(super) mod counter_storage;
 pub(super) mod counters;
-pub(super) mod register_storage;
+pub(super) mod registers;

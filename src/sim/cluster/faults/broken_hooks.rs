@@ -47,7 +47,8 @@ impl BrokenHooks {
             injected.until = NEVER;
             keep(&injected.fault)
         });
-        (self.changed_at, self.storage_cut) = (now, now);
+        self.changed_at = now;
+        self.storage_cut = now;
     }
 
     /// Drops the faults that have no effect any more.

@@ -1,12 +1,11 @@
 //! Faults of the log's disk, and the restart after them.
 
+use super::injection::Injector;
 use crate::ids::Position;
 use crate::log::{MemberLog, Payload, TailItem};
 use crate::registry::LogRegistry;
-use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::checkers::Violation;
 use crate::sim::cluster::runtime::event::{Event, HostFailure};
-use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::rng::Span;
 use crate::table::{Feed, FeedItem, Table};
 use std::sync::Arc;
@@ -15,17 +14,11 @@ use std::time::Duration;
 /// The maximum number of disk operations before the power fails.
 const OPERATIONS_MAX: u64 = 12;
 
-impl SimulatedCluster {
-    /// Whether the disk has no fault.
-    pub(in crate::sim) fn disk_is_healthy(&self) -> bool {
-        let disk = self.disk.as_ref();
-        disk.is_none_or(|disk| disk.faulty_until <= self.now())
-    }
-
+impl Injector<'_> {
     /// Stops the disk after a few operations, and the machine a little later.
     pub(in crate::sim) fn cut_power(&mut self) {
-        let operations = 1 + self.rng.below(OPERATIONS_MAX);
-        if let Some(disk) = &mut self.disk {
+        let operations = 1 + self.cluster.world.rng.below(OPERATIONS_MAX);
+        if let Some(disk) = &mut self.cluster.world.disk {
             let last = disk.storage.operation_count() + operations;
             disk.storage.halt_at(last);
             self.fail_host_soon(HostFailure::PowerCut);
@@ -34,8 +27,8 @@ impl SimulatedCluster {
 
     /// Makes the next sync fail. The process is killed and started again a little later.
     pub(in crate::sim) fn fail_sync(&mut self) {
-        let drops = self.rng.per_mille(500);
-        if let Some(disk) = &mut self.disk {
+        let drops = self.cluster.world.rng.per_mille(500);
+        if let Some(disk) = &mut self.cluster.world.disk {
             disk.storage.drop_pages_of_failed_syncs(drops);
             disk.storage.fail_next_sync();
             self.fail_host_soon(HostFailure::Killed);
@@ -44,80 +37,98 @@ impl SimulatedCluster {
 
     /// Fills the disk for a while: no file can grow.
     pub(in crate::sim) fn fill_disk(&mut self, time: Duration) {
-        let until = self.now().after(time);
-        if let Some(disk) = &mut self.disk {
+        let until = self.cluster.now().after(time);
+        if let Some(disk) = &mut self.cluster.world.disk {
             disk.storage.set_capacity(Some(0));
             disk.faulty_until = disk.faulty_until.max(until);
-            self.queue.schedule(time, Event::FreeDiskSpace);
-        }
-    }
-
-    /// Frees the disk's space again.
-    pub(in crate::sim) fn free_disk_space(&mut self) {
-        if let Some(disk) = &mut self.disk {
-            disk.storage.set_capacity(None);
+            self.cluster
+                .world
+                .queue
+                .schedule(time, Event::FreeDiskSpace);
         }
     }
 
     fn fail_host_soon(&mut self, failure: HostFailure) {
         let after = self.draw_within_session();
-        let until = self.now().after(after);
-        if let Some(disk) = &mut self.disk {
+        let until = self.cluster.now().after(after);
+        if let Some(disk) = &mut self.cluster.world.disk {
             disk.faulty_until = disk.faulty_until.max(until);
         }
-        self.queue.schedule(after, Event::HostFails(failure));
+        self.cluster
+            .world
+            .queue
+            .schedule(after, Event::HostFails(failure));
     }
 
     /// A random duration of at most the session TTL.
     fn draw_within_session(&mut self) -> Duration {
-        self.rng.between(Span {
+        self.cluster.world.rng.between(Span {
             min: Duration::ZERO,
-            max: self.config.session_ttl,
+            max: self.cluster.world.config.session_ttl,
         })
     }
 
     /// Ends the process or the machine with all brokers. The log is back at once; the brokers start
     /// again one after the other.
     pub(in crate::sim) fn fail_host(&mut self, failure: HostFailure) {
-        if self.disk.is_none() {
+        if self.cluster.world.disk.is_none() {
             return;
         }
-        for id in (0..self.nodes.len()).map(NodeId) {
-            self.end_node(id, "goes down with its host");
+        for id in self.cluster.world.node_ids() {
+            self.cluster.end_node(id, "goes down with its host");
         }
-        let Some(disk) = &mut self.disk else { return };
-        let rng = &mut self.rng;
+        let Some(disk) = &mut self.cluster.world.disk else {
+            return;
+        };
+        let rng = &mut self.cluster.world.rng;
         disk.storage = match failure {
             HostFailure::Killed => disk.storage.restart(),
             HostFailure::PowerCut => disk.storage.crash(|_| rng.per_mille(500)),
         };
         let result = self.reopen_log();
-        self.record_violation(result);
-        for broker in self.brokers.keys().cloned().collect::<Vec<_>>() {
+        self.cluster.checkers.record_violation(result);
+        for broker in self
+            .cluster
+            .world
+            .brokers
+            .keys()
+            .cloned()
+            .collect::<Vec<_>>()
+        {
             let after = self.draw_within_session();
-            self.queue.schedule(after, Event::Start(broker));
+            self.cluster
+                .world
+                .queue
+                .schedule(after, Event::Start(broker));
         }
     }
 
     /// Opens the log again. It must hold everything that was acknowledged, and nothing that was
     /// never written.
     fn reopen_log(&mut self) -> Result<(), Violation> {
-        let Some(disk) = &mut self.disk else {
+        let Some(disk) = &mut self.cluster.world.disk else {
             return Ok(());
         };
         disk.open()?;
         let end = disk.end();
-        let known = self.history.table.next();
+        let known = self.cluster.world.history.table.next();
         if end < known {
             return Err(Violation::Forgotten { known, end });
         }
-        self.history.reopen_log(&*self.log)?;
+        self.cluster
+            .world
+            .history
+            .reopen_log(&*self.cluster.world.log)?;
         let clock = disk.clock.clone();
-        let registry = LogRegistry::new(self.log.clone(), clock, self.config.session_ttl);
-        self.registry = Arc::new(registry);
-        self.process_new_entries();
-        let whole = replay_log(self.log.clone())?;
-        self.history.fold.check_snapshot(&whole)
+        let registry = LogRegistry::new(
+            self.cluster.world.log.clone(),
+            clock,
+            self.cluster.world.config.session_ttl,
+        );
+        self.cluster.world.registry = Arc::new(registry);
+        self.cluster.process_new_entries();
+        let whole = replay_log(self.cluster.world.log.clone())?;
+        self.cluster.world.history.fold.check_snapshot(&whole)
     }
 }
 

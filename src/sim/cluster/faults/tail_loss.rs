@@ -4,11 +4,11 @@
 //! and a snapshot of what survived is published above all lost positions. The checkers remember the
 //! lost history, so its owners and fences still count.
 
+use super::injection::Injector;
 use crate::ids::{BrokerId, Epoch, SessionToken};
 use crate::log::{AppendError, Indeterminate, Members};
 use crate::registry::{self, Registry};
 use crate::sim::cluster::api::failure::Failure;
-use crate::sim::cluster::checkers::{Availability, Overload};
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::table::Table;
 use std::error::Error;
@@ -29,39 +29,47 @@ impl SimulatedCluster {
     pub fn lose_tail(&mut self, surviving: Table, hold: Duration) -> Result<(), Box<Failure>> {
         let first_lost = surviving.next();
         let what = format_args!("the log loses everything from {first_lost} on");
-        self.trace
-            .line(self.queue.now(), format_args!("fault"), what);
-        let unreachable = Arc::new(Unreachable(self.registry.ttl()));
-        let registry = std::mem::replace(&mut self.registry, unreachable);
-        for session in self.history.members.sessions().keys() {
+        self.world.trace_fault(what);
+        let unreachable = Arc::new(Unreachable(self.world.registry.ttl()));
+        let registry = std::mem::replace(&mut self.world.registry, unreachable);
+        for session in self.world.history.members.sessions().keys() {
             let _ = registry.leave(*session);
         }
         self.process_new_entries();
         let held = self.advance(hold);
-        self.registry = registry;
+        self.world.registry = registry;
         held?;
-        let published = self.publish_surviving(surviving);
+        let published = Injector::new(self).publish_surviving(surviving);
         published.expect("a sound log takes the snapshot");
         self.advance(Duration::ZERO)
     }
+}
 
+impl Injector<'_> {
     fn publish_surviving(&mut self, mut table: Table) -> Result<(), Box<dyn Error>> {
-        let session = self.registry.register(&"recovery:0".parse()?)?;
+        let session = self
+            .cluster
+            .world
+            .registry
+            .register(&"recovery:0".parse()?)?;
         let epoch = self
+            .cluster
+            .world
             .registry
             .campaign(session)?
             .ok_or("there is a leader")?;
-        self.process_new_entries();
-        let horizon = self.history.table.next();
+        self.cluster.process_new_entries();
+        let horizon = self.cluster.world.history.table.next();
         table.skip(horizon.previous());
-        table.save(self.log.put_snapshot(horizon, epoch)?, horizon)?;
-        self.log.trim(horizon)?;
-        self.history.continue_from(table);
-        // What clients asked for may have been assigned in the lost part. They ask again.
-        self.overload = Overload::default();
-        self.availability = Availability::default();
-        self.registry.leave(session)?;
-        self.process_new_entries();
+        table.save(
+            self.cluster.world.log.put_snapshot(horizon, epoch)?,
+            horizon,
+        )?;
+        self.cluster.world.log.trim(horizon)?;
+        self.cluster.world.history.continue_from(table);
+        self.cluster.checkers.on_tail_lost();
+        self.cluster.world.registry.leave(session)?;
+        self.cluster.process_new_entries();
         Ok(())
     }
 }

@@ -98,7 +98,8 @@ impl Application {
     /// Adopts the tasks that the application has just spawned.
     pub(in crate::sim) fn adopt_spawned(&mut self) {
         for task in SPAWNED.take() {
-            let (host, is_woken) = (Arc::clone(&self.host), AtomicBool::new(false));
+            let host = Arc::clone(&self.host);
+            let is_woken = AtomicBool::new(false);
             let waker = Arc::new(TaskWaker { host, is_woken });
             waker.wake_by_ref();
             self.tasks.push((task, waker));
@@ -135,7 +136,9 @@ impl Application {
         if self.hooks.set_in_doubt(lease.is_none()) {
             self.hooks.notify_all();
         }
-        let (jobs, mut requests, mut next_check) = (&self.hooks.jobs, Vec::new(), None);
+        let jobs = &self.hooks.jobs;
+        let mut requests = Vec::new();
+        let mut next_check = None;
         if protocol.is_ready(now) {
             requests = self.keeper.check(jobs, protocol, now);
             next_check = self.keeper.next_check(jobs);

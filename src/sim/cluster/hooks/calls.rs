@@ -1,65 +1,41 @@
 //! The hooks of a process, from their call to their end.
 
-use super::running_hook::RunningHook;
+use super::running_hook::{HookStall, RunningHook};
 use crate::channel::HookCall;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, SessionToken};
+use crate::ids::BundleId;
 use crate::protocol::{self, Hook, HookEnd, HookId, Preparation};
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
-use crate::sim::cluster::checkers::GroundTruth;
-use crate::sim::cluster::faults::hook_fault::HookKind;
+use crate::sim::cluster::faults::broken_hooks::NEVER;
+use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use std::time::Duration;
 
-impl GroundTruth for SimulatedCluster {
-    fn broker(&self, node: NodeId) -> &BrokerId {
-        &self.node(node).broker
-    }
-
-    fn clock(&self, node: NodeId) -> Tick {
-        self.node(node).clock.local(self.now())
-    }
-
-    fn is_alive(&self, session: SessionToken) -> bool {
-        self.members().is_alive(session)
-    }
-}
-
 impl SimulatedCluster {
     /// A process calls `acquire`, `split` or `release`.
     pub(in crate::sim) fn run_hook(&mut self, id: NodeId, hook: HookId, what: &Hook) {
-        let broker = self.node(id).broker.clone();
-        let result = self.hooks.on_call(id, &broker, what);
-        self.record_violation(result);
-        if let Hook::Acquire { bundle, fence } = what {
-            let session = self.node(id).protocol.session();
-            let session = session.map(|holder| holder.session).unwrap_or_default();
-            let result = self.handovers.check_acquire(id, bundle, *fence, self);
-            self.record_violation(result);
-            self.handovers.on_acquire(id, bundle, *fence, session);
-        }
+        self.checkers.on_hook_called(&self.world, id, what);
         let running = RunningHook::new(hook, what);
-        self.node_mut(id).hooks.insert(hook, running);
-        self.renew_deadline(id, hook);
+        self.world.node_mut(id).hooks.insert(hook, running);
+        self.checkers.renew_deadline(&self.world, id, hook);
         self.call_unless_broken(id, hook);
     }
 
     /// A process calls `prepare` or `cancel`.
     pub(in crate::sim) fn run_preparation(&mut self, id: NodeId, preparation: Preparation) {
-        let broker = self.node(id).broker.clone();
-        let result = self.hooks.on_preparation(id, &broker, &preparation);
-        self.record_violation(result);
+        self.checkers.on_preparation(&self.world, id, &preparation);
         match preparation.clone() {
             Preparation::Begin {
                 id: hook, bundle, ..
             } => {
                 let running = RunningHook::prepare(bundle, preparation);
-                self.node_mut(id).hooks.insert(hook, running);
+                self.world.node_mut(id).hooks.insert(hook, running);
                 self.call_unless_broken(id, hook);
             }
             Preparation::Cancel { bundle } => {
-                let hooks = &mut self.node_mut(id).hooks;
+                let hooks = &mut self.world.node_mut(id).hooks;
                 hooks.retain(|_, hook| hook.kind != HookKind::Prepare || hook.bundle != bundle);
                 self.cancel_prepared(id, bundle);
             }
@@ -68,27 +44,37 @@ impl SimulatedCluster {
 
     /// Drops what was prepared, unless a fault prevented the call of `prepare`.
     fn cancel_prepared(&mut self, id: NodeId, bundle: BundleId) {
-        if let Some(opened) = &mut self.balancing.opened {
+        if let Some(opened) = &mut self.opened {
             opened.remove(&(id, bundle.clone()));
         }
-        if self.node_mut(id).cache.cancel(&bundle) {
+        if self.world.node_mut(id).cache.cancel(&bundle) {
             let cancel = HookCall::Preparation(Preparation::Cancel { bundle });
-            self.handlers.call(id, &cancel);
+            self.world.handlers.call(id, &cancel);
         }
     }
 
     /// Does the work of a hook, in the simulated application and in the embedder's handler.
-    pub(in crate::sim) fn call_hook(&mut self, id: NodeId, hook: HookId) {
-        let Some(running) = self.node(id).hooks.get(&hook).cloned() else {
+    fn call_hook(&mut self, id: NodeId, hook: HookId) {
+        let Some(running) = self.world.node(id).hooks.get(&hook).cloned() else {
             return;
         };
         let is_accepted = match &running.call {
             HookCall::Hook(_, what) => {
-                self.load_or_drop_registers(id, what) && self.begin_counter_work(id, hook)
+                self.registers
+                    .load_or_drop_registers(&mut self.world, &mut self.checkers, id, what)
+                    && self.counters.begin_counter_work(
+                        &mut self.world,
+                        &mut self.checkers,
+                        id,
+                        hook,
+                    )
             }
-            HookCall::Preparation(_) => self.begin_counter_work(id, hook),
+            HookCall::Preparation(_) => {
+                self.counters
+                    .begin_counter_work(&mut self.world, &mut self.checkers, id, hook)
+            }
         };
-        let is_open = self.balancing.opened.as_mut().is_some_and(|opened| {
+        let is_open = self.opened.as_mut().is_some_and(|opened| {
             let place = (id, running.bundle.clone());
             if running.kind == HookKind::Prepare {
                 opened.insert(place.clone());
@@ -97,10 +83,10 @@ impl SimulatedCluster {
         });
         if is_open && is_accepted {
             self.end_hook_after(id, hook, Ok(()), Duration::ZERO);
-        } else if !self.handlers.call(id, &running.call) {
-            let plan = self.hook_plans.get(&self.node(id).broker);
+        } else if !self.world.handlers.call(id, &running.call) {
+            let plan = self.faults.hook_plan(&self.world.node(id).broker);
             let failing = plan.map_or(0, |plan| plan.failing_per_mille);
-            let end = match (self.rng.per_mille(failing), is_accepted) {
+            let end = match (self.world.rng.per_mille(failing), is_accepted) {
                 (true, _) => Err("an injected fault".to_owned()),
                 (false, false) => Err("storage rejected the fencing token".to_owned()),
                 (false, true) => Ok(()),
@@ -110,7 +96,7 @@ impl SimulatedCluster {
     }
 
     /// Fails a hook because of an injected fault.
-    pub(in crate::sim) fn fail_hook(&mut self, id: NodeId, hook: HookId, error: &str) {
+    fn fail_hook(&mut self, id: NodeId, hook: HookId, error: &str) {
         self.skip_hook(id, hook);
         self.end_hook(id, hook, Err(error.to_owned()));
     }
@@ -118,62 +104,74 @@ impl SimulatedCluster {
     /// Drops the overdue hooks of a process and reports them as failed, if they are async. A
     /// channel does the same.
     pub(in crate::sim) fn drop_overdue_hooks(&mut self, id: NodeId) {
-        if !self.node(id).is_async {
+        if !self.world.node(id).is_async {
             return;
         }
-        for overdue in self.node(id).protocol.hooks_to_cancel() {
-            let Some((&hook, running)) = self.node_mut(id).hooks.iter_mut().find(|(_, running)| {
-                running.bundle == overdue
-                    && running.kind != HookKind::Prepare
-                    && !running.is_dropped
-            }) else {
+        for overdue in self.world.node(id).protocol.hooks_to_cancel() {
+            let Some((&hook, running)) =
+                self.world
+                    .node_mut(id)
+                    .hooks
+                    .iter_mut()
+                    .find(|(_, running)| {
+                        running.bundle == overdue
+                            && running.kind != HookKind::Prepare
+                            && !running.is_dropped
+                    })
+            else {
                 continue;
             };
             running.is_dropped = true;
             if running.stall.take().is_some() {
                 self.skip_hook(id, hook);
             }
-            self.handlers.cancel(id, hook);
-            self.trace_node(id, format_args!("drops overdue hook {}", hook.0));
+            self.world.handlers.cancel(id, hook);
+            self.world
+                .trace_node(id, format_args!("drops overdue hook {}", hook.0));
             self.end_hook_after(id, hook, Err("it was overdue".to_owned()), Duration::ZERO);
         }
     }
 
     /// Skips the work of a hook. The embedder's handler is still called to drop what it holds.
     fn skip_hook(&mut self, id: NodeId, hook: HookId) {
-        let Some(running) = self.node(id).hooks.get(&hook).cloned() else {
+        let Some(running) = self.world.node(id).hooks.get(&hook).cloned() else {
             return;
         };
         match &running.call {
             HookCall::Hook(_, what @ Hook::Release { .. }) => {
-                self.load_or_drop_registers(id, what);
-                self.handlers.call_and_ignore(id, &running.call);
+                self.registers.load_or_drop_registers(
+                    &mut self.world,
+                    &mut self.checkers,
+                    id,
+                    what,
+                );
+                self.world.handlers.call_and_ignore(id, &running.call);
             }
             HookCall::Hook(_, Hook::Acquire { .. }) => self.cancel_prepared(id, running.bundle),
             // The handler was not called, so it must get no `cancel`.
-            HookCall::Preparation(_) => _ = self.node_mut(id).cache.cancel(&running.bundle),
+            HookCall::Preparation(_) => _ = self.world.node_mut(id).cache.cancel(&running.bundle),
             HookCall::Hook(_, Hook::Split { .. }) => {}
         }
     }
 
     /// Ends a hook, after the time that hooks of this broker take.
     fn end_hook(&mut self, id: NodeId, hook: HookId, end: HookEnd) {
-        if self.node(id).link.hooks_stuck {
+        if self.world.node(id).link.hooks_stuck {
             return;
         }
-        let plan = self.hook_plans.get(&self.node(id).broker);
-        let takes = plan.map_or(self.delays.hook, |plan| plan.takes);
-        let takes = self.rng.between(takes);
-        if takes > self.config.in_flight_limit {
+        let plan = self.faults.hook_plan(&self.world.node(id).broker);
+        let takes = plan.map_or(self.world.delays.hook, |plan| plan.takes);
+        let takes = self.world.rng.between(takes);
+        if takes > self.world.config.in_flight_limit {
             // A broker cannot take a bundle back while its own release of that bundle still runs.
-            self.orphans.disturb(self.queue.now().after(takes));
+            self.checkers.disturb(self.now().after(takes));
         }
         self.end_hook_after(id, hook, end, takes);
     }
 
     fn end_hook_after(&mut self, id: NodeId, hook: HookId, end: HookEnd, time: Duration) {
         let done = protocol::Event::HookDone { id: hook, end };
-        self.queue.schedule(time, Event::Deliver(id, done));
+        self.world.queue.schedule(time, Event::Deliver(id, done));
     }
 
     /// A hook ends, and its protocol is about to learn of it. Returns the bundle whose service that
@@ -184,55 +182,150 @@ impl SimulatedCluster {
         hook: HookId,
         is_done: bool,
     ) -> Option<BundleId> {
-        let running = self.node_mut(id).hooks.remove(&hook)?;
-        self.end_counter_work(id, &running, is_done);
-        let (bundle, now) = (running.bundle, self.clock(id));
-        self.hooks.on_end(id, &bundle, is_done);
-        match (running.kind, is_done) {
-            (HookKind::Prepare, _) => {}
-            (HookKind::Release, _) | (HookKind::Acquire, false) => {
-                self.handovers.on_released(id, &bundle)
-            }
-            _ => self.handovers.set_deadline(id, &bundle, now, None),
-        }
-        if !is_done {
-            self.count_failed_hook(&bundle);
-        }
-        Some(bundle)
+        let running = self.world.node_mut(id).hooks.remove(&hook)?;
+        self.counters
+            .end_counter_work(&mut self.world, &mut self.checkers, id, &running, is_done);
+        self.checkers
+            .on_hook_ended(&self.world, id, &running, is_done);
+        Some(running.bundle)
     }
 
     /// A hook reports progress.
-    pub(in crate::sim) fn report_progress(&mut self, id: NodeId, hook: HookId) {
-        self.renew_deadline(id, hook);
+    fn report_progress(&mut self, id: NodeId, hook: HookId) {
+        self.checkers.renew_deadline(&self.world, id, hook);
         self.deliver(id, protocol::Event::HookProgress(hook));
     }
 
     /// The task of a hook is woken, and has made no progress.
-    pub(in crate::sim) fn wake_hook(&mut self, id: NodeId, hook: HookId) {
+    fn wake_hook(&mut self, id: NodeId, hook: HookId) {
         self.deliver(id, protocol::Event::HookWoken(hook));
-    }
-
-    fn renew_deadline(&mut self, id: NodeId, hook: HookId) {
-        let running = self.node(id).hooks.get(&hook);
-        let running = running.filter(|running| running.kind != HookKind::Prepare);
-        if let Some(bundle) = running.map(|running| running.bundle.clone()) {
-            let now = self.clock(id);
-            let deadline = Some(now.after(self.config.hook_limit));
-            self.handovers.set_deadline(id, &bundle, now, deadline);
-        }
     }
 
     /// Processes the heartbeats and results of embedders' hooks.
     pub(in crate::sim) fn process_hook_results(&mut self) {
-        while let Some((id, hook)) = self.handlers.next_heartbeat() {
+        while let Some((id, hook)) = self.world.handlers.next_heartbeat() {
             self.report_progress(id, hook);
         }
-        while let Some((id, hook, end)) = self.handlers.next_result() {
+        while let Some((id, hook, end)) = self.world.handlers.next_result() {
             if end.is_err() {
                 // The simulator cannot know which brokers are healthy if their own hooks fail.
-                self.orphans.disturb(self.now());
+                self.checkers.disturb(self.now());
             }
             self.end_hook(id, hook, end);
+        }
+    }
+
+    /// A paused process does not run. Its first step after the pause schedules it again.
+    pub(in crate::sim) fn run_application(&mut self, id: NodeId, at: Tick) {
+        let application = self.world.handlers.applications.get_mut(&id);
+        let Some((application, node)) = application.zip(self.world.nodes.get(id.0)) else {
+            return;
+        };
+        let is_due = application.runs_at.take_if(|runs_at| *runs_at == at);
+        if is_due.is_none() || node.state != ProcessState::Running {
+            return;
+        }
+        let clock = node.clock;
+        let broker = node.broker.clone();
+        let (requests, timer) = application.run(&node.protocol, clock.local(at));
+        for (bundle, fence) in Vec::from_iter(application.rejected_fences.try_iter()) {
+            self.deliver(id, protocol::Event::FenceRejected { bundle, fence });
+        }
+        // A zombie must not send its requests to the process that has taken its name.
+        if self.world.running(&broker) == Some(id) {
+            for request in requests {
+                let ticket = self.world.next_ticket();
+                self.submit_ask(&broker, ticket, request);
+            }
+        }
+        if let Some(timer) = timer {
+            self.world
+                .schedule_application(id, clock.true_time(timer).max(at));
+        }
+    }
+
+    /// Runs a hook that a process has just called, unless a fault applies to it.
+    fn call_unless_broken(&mut self, id: NodeId, hook: HookId) {
+        let now = self.now();
+        let node = self.world.node(id);
+        let fault = node.hooks.get(&hook).and_then(|running| {
+            let bundle = &running.bundle;
+            let kind = running.kind;
+            self.faults
+                .broken_hooks()
+                .find(now, &node.broker, bundle, kind)
+        });
+        let Some(stall) = fault else {
+            return self.call_hook(id, hook);
+        };
+        self.world
+            .trace_node(id, format_args!("hook {} {:?}", hook.0, stall.behavior));
+        match stall.behavior {
+            Behavior::Fails => self.fail_hook(id, hook, "an injected fault"),
+            Behavior::Panics => {
+                self.counters.do_counter_work_until_panic(
+                    &mut self.world,
+                    &mut self.checkers,
+                    id,
+                    hook,
+                );
+                self.fail_hook(id, hook, "it panicked: an injected fault");
+            }
+            Behavior::Crashes => {
+                let dies_after = self.world.rng.between(self.world.delays.hook);
+                self.world.queue.schedule(dies_after, Event::Kill(id));
+                let start = Event::Start(self.world.node(id).broker.clone());
+                self.world
+                    .queue
+                    .schedule(dies_after + self.world.config.session_ttl / 4, start);
+            }
+            Behavior::Hangs | Behavior::Retries | Behavior::Takes(_) => {
+                if let Some(running) = self.world.node_mut(id).hooks.get_mut(&hook) {
+                    running.stall = Some(stall);
+                }
+                self.schedule_stalled(id, hook, stall);
+            }
+        }
+    }
+
+    fn schedule_stalled(&mut self, id: NodeId, hook: HookId, stall: HookStall) {
+        let at = match stall.behavior {
+            Behavior::Hangs => stall.until,
+            _ => stall
+                .until
+                .min(self.now().after(self.world.config.hook_limit / 2)),
+        };
+        if at != NEVER {
+            self.world
+                .queue
+                .schedule_at(at, Event::StalledHook(id, hook));
+        }
+    }
+
+    /// A stalled hook continues, wakes up or reports progress.
+    pub(in crate::sim) fn on_stalled_hook(&mut self, id: NodeId, hook: HookId) {
+        let now = self.now();
+        let node = self.world.node_mut(id);
+        if node.state == ProcessState::Paused {
+            return node.mailbox.push(Event::StalledHook(id, hook));
+        }
+        let Some(running) = node.hooks.get_mut(&hook) else {
+            return;
+        };
+        match running.stall {
+            Some(stall) if stall.until <= now => {
+                running.stall = None;
+                self.call_hook(id, hook);
+            }
+            Some(stall) => {
+                match stall.behavior {
+                    Behavior::Retries => self.wake_hook(id, hook),
+                    Behavior::Takes(_) => self.report_progress(id, hook),
+                    _ => {}
+                }
+                self.schedule_stalled(id, hook, stall);
+            }
+            None => {}
         }
     }
 }

@@ -112,7 +112,8 @@ impl Handlers {
         call.make(&**handler, |run, _, _| {
             let (completer, cancelled) = pending::channel();
             self.open.insert((id, run), completer);
-            let (sender, heartbeats) = (self.sender.clone(), self.heartbeats.0.clone());
+            let sender = self.sender.clone();
+            let heartbeats = self.heartbeats.0.clone();
             Completion::new(Report {
                 run: (id, run),
                 sender,

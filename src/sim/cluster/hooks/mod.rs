@@ -4,4 +4,3 @@ pub(super) mod application;
 pub(super) mod calls;
 pub(super) mod handlers;
 pub(super) mod running_hook;
-pub(super) mod scheduling;

@@ -1,11 +1,18 @@
 //! Dispatches events, and periodically checks the invariants that have a time limit.
 
 use super::event::{Event, SWEEP_INTERVAL};
-use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::sim::cluster::broker::node::{Node, ProcessState};
+use crate::protocol::Ask;
+use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::checkers::Key;
+use crate::sim::cluster::data::counters::increment;
+use crate::sim::cluster::data::registers::{on_written, serve_register};
+use crate::sim::cluster::faults::injection::Injector;
 use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::cluster::workload::client_request::{ClientRequest, Operation, Submission};
+use crate::sim::cluster::workload::compaction::compact_step;
+use crate::sim::cluster::workload::operator::Operator;
 
 impl SimulatedCluster {
     /// Processes one event.
@@ -19,97 +26,160 @@ impl SimulatedCluster {
             Event::Registry(id, request, sent_at, delivery) => {
                 self.on_request_arrived(id, request, sent_at, delivery);
             }
-            Event::NewRequest => self.new_client_request(),
+            Event::NewRequest => {
+                if let Some(workload) = &self.workload {
+                    let lookup = self.clients.new_client_request(
+                        &mut self.world,
+                        &mut self.checkers,
+                        workload,
+                    );
+                    self.submit_all(lookup);
+                }
+            }
             Event::Serve(id, request) => self.serve(id, request),
-            Event::Write(write) => self.store_write(write),
-            Event::Written(write, stored) => self.on_written(write, stored),
-            Event::Reply(request, reply) => self.on_reply(request, reply),
-            Event::Put(put) => self.on_put(put),
+            Event::Write(write) => {
+                self.registers
+                    .store_write(&mut self.world, &mut self.checkers, write)
+            }
+            Event::Written(write, stored) => {
+                on_written(&mut self.world, &mut self.checkers, write, stored)
+            }
+            Event::Reply(request, reply) => {
+                self.clients.on_reply(&mut self.checkers, request, reply)
+            }
+            Event::Put(put) => {
+                let writer = put.node;
+                if let Some(rejection) =
+                    self.counters
+                        .on_put(&mut self.world, &self.faults, &mut self.checkers, put)
+                {
+                    self.deliver(writer, rejection);
+                }
+            }
             Event::StalledHook(id, hook) => self.on_stalled_hook(id, hook),
-            Event::HostFails(failure) => self.fail_host(failure),
-            Event::FreeDiskSpace => self.free_disk_space(),
+            Event::HostFails(failure) => Injector::new(self).fail_host(failure),
+            Event::FreeDiskSpace => self.world.free_disk_space(),
             Event::Resume(id) => self.resume(id),
             Event::Kill(id) => self.end_node(id, "is killed"),
             Event::Start(broker) => self.start_after_exit(broker),
-            Event::Place(id) => self.place_free_bundles(id),
-            Event::Operate => self.operate(),
+            Event::Place(id) => Operator::new(self).place_free_bundles(id),
+            Event::Operate => Operator::new(self).operate(),
             Event::Balance => self.balance(),
-            Event::Planned(id, round) => self.finish_round(id, *round),
-            Event::Upgrade => self.upgrade_next(),
-            Event::Fault => self.inject_fault(),
-            Event::Compact => self.compact(),
-            Event::CompactStep(id, attempt) => self.compact_step(id, attempt),
+            Event::Planned(id, round) => {
+                // A plan that outlasts the workload would disturb the final checks.
+                if self.workload.is_some() {
+                    let moves = self.balancing.finish_round(&mut self.world, id, *round);
+                    self.submit_all(moves);
+                }
+            }
+            Event::Upgrade => Operator::new(self).upgrade_next(),
+            Event::Fault => Injector::new(self).inject_fault(),
+            Event::Compact => self.compaction.compact(&mut self.world),
+            Event::CompactStep(id, attempt) => {
+                compact_step(&mut self.world, &mut self.checkers, id, attempt)
+            }
             Event::Sweep => self.sweep(),
         }
     }
 
     /// Starts a broker once its closing or paused process has exited.
     fn start_after_exit(&mut self, broker: BrokerId) {
-        if self.permanent.down.contains(&broker) {
+        if self.faults.stays_down(&broker) {
             return;
         }
-        let before = self.brokers.get(&broker).map(|id| self.node(*id));
+        let before = self
+            .world
+            .brokers
+            .get(&broker)
+            .map(|id| self.world.node(*id));
         let is_leaving = before.is_some_and(|node| match node.state {
             ProcessState::Running => node.is_closing,
             ProcessState::Paused => true,
             ProcessState::Ended => false,
         });
         if is_leaving {
-            return self.queue.schedule(SWEEP_INTERVAL, Event::Start(broker));
+            return self
+                .world
+                .queue
+                .schedule(SWEEP_INTERVAL, Event::Start(broker));
         }
         self.add_broker(&broker);
     }
 
-    /// Checks the guarantees that have a time limit.
+    /// Does the periodic checks and the background work.
     fn sweep(&mut self) {
-        let now = self.queue.now();
-        if !self.clocks_are_unreliable() && self.clocks_unreliable_until != Tick::ZERO {
-            self.clocks_unreliable_until = Tick::ZERO;
-            self.check_all_owners();
-        }
-        let nodes = &self.nodes;
-        let running = |id: NodeId| {
-            let node = nodes.get(id.0)?;
-            (node.state == ProcessState::Running).then_some(&node.broker)
-        };
-        let overdue = self.answers.check(now, running);
-        let checked = overdue.and(
-            self.registry_rate
-                .check(now, self.config.session_ttl, running),
-        );
-        self.record_violation(checked);
-        let sound = |node: &Node| match node.state {
-            ProcessState::Running => node.link.is_healthy(now),
-            ProcessState::Paused => false,
-            ProcessState::Ended => true,
-        };
-        if !self.nodes.iter().all(sound)
-            || !self.disk_is_healthy()
-            || self.hook_plans.values().any(|plan| plan.is_faulty())
-            || self.handlers.has_pending_calls()
-            || self.any_is_outdated()
-        {
-            self.orphans.disturb(now);
-        }
-        self.sweep_service();
+        self.faults.expire(self.now());
+        self.checkers.check_deadlines(&self.world, &self.faults);
         if self.workload.is_some() {
             self.work_in_background();
         }
-        let mut namespaces = self.table().facts().namespaces.keys();
-        let lacks_server = !self.handlers.configurations.is_empty()
-            && namespaces.any(|namespace| self.servers_of(namespace).next().is_none());
-        if lacks_server || !self.broken_hooks.is_empty() || !self.permanent.healthy.is_empty() {
-            self.orphans.suspend(now);
+        self.world.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
+    }
+
+    /// Work that no client asks for, such as expiry: each process increments one of its counters.
+    fn work_in_background(&mut self) {
+        for id in self.world.node_ids() {
+            let node = self.world.node(id);
+            let counters = node.cache.open.values().flat_map(|open| &open.counters);
+            let keys: Vec<Key> = counters.map(|(key, _)| key.clone()).collect();
+            if node.state == ProcessState::Running
+                && !keys.is_empty()
+                && let Some(key) = self.world.rng.pick(&keys)
+            {
+                self.serve_increment(id, key.clone());
+            }
         }
-        if self
-            .nodes
-            .iter()
-            .any(|node| node.state == ProcessState::Running)
+    }
+
+    fn serve_increment(&mut self, id: NodeId, key: Key) {
+        match self.world.node(id).serving(self.now(), &key) {
+            Some((bundle, fence)) => {
+                increment(&mut self.world, &mut self.checkers, id, bundle, fence, key)
+            }
+            None => self.clients.forget_owner(&key),
+        }
+    }
+
+    /// A client's request arrives at a process.
+    fn serve(&mut self, id: NodeId, request: ClientRequest) {
+        let node = self.world.node_mut(id);
+        if node.state == ProcessState::Paused {
+            node.mailbox.push(Event::Serve(id, request));
+        } else if request.operation == Operation::Increment {
+            self.serve_increment(id, (request.namespace, request.key));
+        } else {
+            serve_register(&mut self.world, &mut self.checkers, id, request);
+        }
+    }
+
+    fn submit_all(&mut self, submissions: impl IntoIterator<Item = Submission>) {
+        for Submission {
+            broker,
+            ticket,
+            request,
+        } in submissions
         {
-            let (table, members) = (&self.history.table, &self.history.members);
-            let left = self.orphans.check(now, table, members, &self.config);
-            self.record_violation(left);
+            match request {
+                Ask::Request(request) => self.submit(&broker, ticket, request, None),
+                other => self.submit_ask(&broker, ticket, other),
+            }
         }
-        self.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
+    }
+
+    /// Sends the load reports, runs the balancer of each process, and schedules the next run.
+    fn balance(&mut self) {
+        let Some(workload) = self.workload.clone() else {
+            return;
+        };
+        let interval = self.world.rng.between(workload.balance_every);
+        self.world.queue.schedule(interval, Event::Balance);
+        self.balancing
+            .publish_reports(&mut self.world, &self.faults);
+        for id in self.world.node_ids() {
+            let moves = self.balancing.run_balancer(&mut self.world, &workload, id);
+            self.submit_all(moves);
+            let splits = self.balancing.split_at(&mut self.world, &workload, id);
+            self.submit_all(splits);
+        }
     }
 }

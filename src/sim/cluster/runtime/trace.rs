@@ -68,7 +68,8 @@ impl Trace {
             self.lines.pop_front().unwrap_or_default()
         };
         line.clear();
-        let (seconds, nanos) = (now.nanos() / 1_000_000_000, now.nanos() % 1_000_000_000);
+        let seconds = now.nanos() / 1_000_000_000;
+        let nanos = now.nanos() % 1_000_000_000;
         // Writing to a string cannot fail.
         _ = write!(line, "{seconds}.{nanos:09} {who} {what}");
         self.hasher.write(line.as_bytes());

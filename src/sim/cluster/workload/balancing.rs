@@ -1,158 +1,142 @@
 //! Runs the library's balancer under constantly changing load: the leader moves bundles and splits
 //! them, or owners split their own.
 
-use super::config::SplitBy;
+use super::client_request::Submission;
+use super::config::{SplitBy, Workload};
+use super::load_reports::LoadReports;
 use crate::balance::{
     Balancer, Config, LeaderBalancer, MergeConfig, MergeStep, PlannedRound, RecentMoves, Reported,
     RoundInput, Schedule, Splitter,
 };
-use crate::ids::{BrokerId, BundleId, Position};
+use crate::ids::{BundleId, Position};
 use crate::log::{Payload, TailItem};
 use crate::planner::payback::Places;
 use crate::planner::split::{TopicLoad, Topics};
-use crate::planner::{
-    BrokerLoad, ClusterLoad, LoadReport, Mode, Profiles, Settings, Strategy, Traffic,
-};
+use crate::planner::{BrokerLoad, ClusterLoad, Mode, Profiles, Settings, Strategy, Traffic};
 use crate::protocol::{self, Answer, Ask, Protocol, Request, Ticket};
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::faults::active::ActiveFaults;
 use crate::sim::cluster::runtime::event::Event;
-use crate::sim::cluster::state::SimulatedCluster;
-use crate::sim::rng::{Rng, Span};
+use crate::sim::cluster::world::World;
+use crate::sim::rng::Rng;
 use crate::state::Entry;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How many topics each bundle has.
 const TOPICS: u32 = 8;
 
+/// The moves and splits that brokers plan and have asked for.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct Balancing {
+    reports: LoadReports,
+    /// The balancer of each process.
+    balancers: BTreeMap<NodeId, LeaderBalancer>,
+    /// The moves that each process has read in the log.
+    recent_moves: BTreeMap<NodeId, RecentMoves>,
+    /// The splitters of owners that split their own bundles.
+    splitters: BTreeMap<NodeId, Splitter>,
+    asked: BTreeMap<Ticket, (NodeId, BundleId)>,
+}
+
 /// What a round of balancing reads at one process.
 struct ProcessInput<'a> {
-    cluster: &'a SimulatedCluster,
+    world: &'a World,
+    balancing: &'a Balancing,
     id: NodeId,
 }
 
 impl RoundInput for ProcessInput<'_> {
     fn read<T>(&self, read: impl FnOnce(&Protocol) -> T) -> T {
-        read(&self.cluster.node(self.id).protocol)
+        read(&self.world.node(self.id).protocol)
     }
 
     fn reports(&self) -> Vec<Reported> {
-        self.cluster.reports_at(self.id)
+        self.balancing.reports.reports_at(self.world, self.id)
     }
 
-    /// Two zones, and a custom metric that copies the CPU usage, including invalid values.
     fn profiles(&self) -> Profiles {
-        let zones = ["0", "1"].into_iter().cycle();
-        let reports = self.cluster.reports.arrived.iter().zip(zones);
-        let profiles = reports.map(|((broker, (_, load)), zone)| {
-            let usage = load.cpu.map_or(0.0, |cpu| cpu.usage);
-            let report = LoadReport::new().label("zone", zone).usage("queue", usage);
-            (broker.clone(), Arc::new(report.profile))
-        });
-        profiles.collect()
+        self.balancing.reports.profiles()
     }
 
     fn note_moved(&self, balancer: &mut LeaderBalancer) {
-        if let Some(recent) = self.cluster.balancing.recent_moves.get(&self.id) {
+        if let Some(recent) = self.balancing.recent_moves.get(&self.id) {
             balancer.note_moved(recent);
         }
     }
 }
 
-impl SimulatedCluster {
-    /// Sends the load reports, runs the balancer of each process, and schedules the next run.
-    pub(in crate::sim) fn balance(&mut self) {
-        let Some(every) = self.workload.as_ref().map(|work| work.balance_every) else {
-            return;
-        };
-        let interval = self.rng.between(every);
-        self.queue.schedule(interval, Event::Balance);
-        self.report_loads();
-        for id in (0..self.nodes.len()).map(NodeId) {
-            match self.node(id).state {
-                ProcessState::Running => self.begin_round(id, every),
-                ProcessState::Paused => {}
-                ProcessState::Ended => {
-                    self.balancing.balancers.remove(&id);
-                    self.balancing.recent_moves.remove(&id);
-                }
-            }
-            self.split_at(id);
-        }
+impl Balancing {
+    pub(in crate::sim) fn publish_reports(&mut self, world: &mut World, faults: &ActiveFaults) {
+        self.reports.report_loads(world, faults);
     }
 
-    fn new_balancer(&mut self, every: Span) -> Option<LeaderBalancer> {
-        let strategy = *self.rng.pick(&Vec::from_iter(Strategy::all()))?;
-        let mut settings = strategy.settings(Mode::Safe);
-        if let Settings::Payback(config) = &mut settings {
-            let any = Places::default;
-            let places = [
-                any().spread("zone"),
-                any().require("zone", ["0"]),
-                any().prefer("zone", ["1"]),
-            ];
-            config.places = self
-                .table()
-                .facts()
-                .namespaces
-                .keys()
-                .cloned()
-                .zip(places)
-                .collect();
-            config.burst_time = every.max;
+    /// Runs the balancer of a process, and returns the requests that are due.
+    pub(in crate::sim) fn run_balancer(
+        &mut self,
+        world: &mut World,
+        workload: &Workload,
+        id: NodeId,
+    ) -> Vec<Submission> {
+        match world.node(id).state {
+            ProcessState::Running => return self.begin_round(world, workload, id),
+            ProcessState::Paused => {}
+            ProcessState::Ended => {
+                self.balancers.remove(&id);
+                self.recent_moves.remove(&id);
+            }
         }
-        let shedder = settings.build().ok()?;
-        let config = Config {
-            cool_down: every.max * 2,
-            ..Config::default()
-        };
-        let schedule = Schedule {
-            interval: every.max,
-            report_ttl: every.max * 3,
-            ..Schedule::default()
-        };
-        let balancer = LeaderBalancer::new(Balancer::new(shedder, config), schedule);
-        let work = self.workload.as_ref()?;
-        let balancer = balancer.merging(MergeConfig {
-            small_for: Duration::ZERO,
-            namespace_bundles_min: 2,
-            ..MergeConfig::default()
-        });
-        Some(match work.split_by {
-            SplitBy::Leader => balancer.splitting(Splitter::new(work.split_config()).ok()?),
-            SplitBy::Owners => balancer,
-        })
+        Vec::new()
     }
 
     /// Begins a round if one is due. Planning takes time, during which other events run.
-    fn begin_round(&mut self, id: NodeId, every: Span) {
-        let balancer = self.balancing.balancers.remove(&id);
-        let Some(mut balancer) = balancer.or_else(|| self.new_balancer(every)) else {
-            return;
+    fn begin_round(
+        &mut self,
+        world: &mut World,
+        workload: &Workload,
+        id: NodeId,
+    ) -> Vec<Submission> {
+        let balancer = self.balancers.remove(&id);
+        let Some(mut balancer) = balancer.or_else(|| new_balancer(world, workload)) else {
+            return Vec::new();
         };
-        let recent = self.balancing.recent_moves.entry(id);
+        let recent = self.recent_moves.entry(id);
         recent.or_insert_with(|| RecentMoves::new(balancer.cool_down()));
-        let now = self.node(id).clock.local(self.queue.now());
-        if let Some(round) = balancer.prepare(now, &ProcessInput { cluster: self, id }) {
-            let takes = self.rng.between(every) / 2;
-            self.queue
+        let now = world.node(id).clock.local(world.now());
+        if let Some(round) = balancer.prepare(
+            now,
+            &ProcessInput {
+                world,
+                balancing: self,
+                id,
+            },
+        ) {
+            let takes = world.rng.between(workload.balance_every) / 2;
+            world
+                .queue
                 .schedule(takes, Event::Planned(id, Box::new(round.plan())));
         }
-        self.start_due(id, balancer);
+        self.start_due(world, id, balancer)
     }
 
-    /// Checks a plan as a channel does, and starts its moves. Without a workload it is dropped.
-    pub(in crate::sim) fn finish_round(&mut self, id: NodeId, round: PlannedRound) {
-        if self.node(id).state == ProcessState::Running
-            && self.workload.is_some()
-            && let Some(mut balancer) = self.balancing.balancers.remove(&id)
+    /// Checks a plan as a channel does, and returns its moves.
+    pub(in crate::sim) fn finish_round(
+        &mut self,
+        world: &mut World,
+        id: NodeId,
+        round: PlannedRound,
+    ) -> Vec<Submission> {
+        if world.node(id).state == ProcessState::Running
+            && let Some(mut balancer) = self.balancers.remove(&id)
         {
-            let node = self.node(id);
-            balancer.finish(node.clock.local(self.now()), &node.protocol, round);
-            self.start_due(id, balancer);
+            let node = world.node(id);
+            balancer.finish(node.clock.local(world.now()), &node.protocol, round);
+            return self.start_due(world, id, balancer);
         }
+        Vec::new()
     }
 
     /// The entry that a process is about to read, if it has a balancer.
@@ -165,98 +149,124 @@ impl SimulatedCluster {
             protocol::Event::Tail(TailItem::Payload {
                 position,
                 payload: Payload::Entry(entry),
-            }) if self.balancing.recent_moves.contains_key(&id) => {
-                Some((*position, Arc::clone(entry)))
-            }
+            }) if self.recent_moves.contains_key(&id) => Some((*position, Arc::clone(entry))),
             _ => None,
         }
     }
 
     pub(in crate::sim) fn record_recent_move(
         &mut self,
+        world: &World,
         id: NodeId,
         position: Position,
         entry: &Entry,
     ) {
-        let recent = self.balancing.recent_moves.get_mut(&id);
-        if let Some((recent, node)) = recent.zip(self.nodes.get(id.0)) {
-            let now = node.clock.local(self.queue.now());
+        let recent = self.recent_moves.get_mut(&id);
+        if let Some((recent, node)) = recent.zip(world.nodes.get(id.0)) {
+            let now = node.clock.local(world.now());
             recent.note_at(now, &node.protocol, position, entry);
         }
     }
 
-    fn start_due(&mut self, id: NodeId, mut balancer: LeaderBalancer) {
-        let broker = self.node(id).broker.clone();
-        let (due, merges) = (balancer.due(), balancer.due_merges());
-        self.balancing.balancers.insert(id, balancer);
+    fn start_due(
+        &mut self,
+        world: &mut World,
+        id: NodeId,
+        mut balancer: LeaderBalancer,
+    ) -> Vec<Submission> {
+        let broker = world.node(id).broker.clone();
+        let due = balancer.due();
+        let merges = balancer.due_merges();
+        self.balancers.insert(id, balancer);
+        let mut submissions = Vec::new();
         for step in merges {
-            let ticket = self.next_ticket();
-            match step {
-                MergeStep::Move(transfer) => self.submit(&broker, ticket, transfer.request(), None),
-                MergeStep::Merge(merge) => self.submit_ask(&broker, ticket, Ask::Merge(merge)),
-            }
+            let request = match step {
+                MergeStep::Move(transfer) => transfer.request().into(),
+                MergeStep::Merge(merge) => Ask::Merge(merge),
+            };
+            submissions.push(Submission {
+                broker: broker.clone(),
+                ticket: world.next_ticket(),
+                request,
+            });
         }
         for command in due {
-            self.submit_balance_request(id, &broker, command.bundle(), command.request());
+            submissions.push(self.track(world, id, command.bundle(), command.request()));
         }
+        submissions
     }
 
     /// Splits a broker's own bundles, if owners do that.
-    fn split_at(&mut self, id: NodeId) {
-        let splitter = self.balancing.splitters.remove(&id);
-        let work = self.workload.as_ref();
-        let Some(work) = work.filter(|work| work.split_by == SplitBy::Owners) else {
-            return;
-        };
+    pub(in crate::sim) fn split_at(
+        &mut self,
+        world: &mut World,
+        work: &Workload,
+        id: NodeId,
+    ) -> Vec<Submission> {
+        let splitter = self.splitters.remove(&id);
+        if work.split_by != SplitBy::Owners {
+            return Vec::new();
+        }
         let config = work.split_config();
-        let node = self.nodes.get(id.0).expect("nodes are never removed");
-        let (ProcessState::Running, Some((broker, load))) = (node.state, self.own_report(id))
+        let node = world.nodes.get(id.0).expect("nodes are never removed");
+        let (ProcessState::Running, Some((broker, load))) =
+            (node.state, self.reports.own_report(world, id))
         else {
-            return;
+            return Vec::new();
         };
         let Some(mut splitter) = splitter.or_else(|| Splitter::new(config).ok()) else {
-            return;
+            return Vec::new();
         };
-        let topics = draw_topics(&mut self.rng, &load);
+        let topics = draw_topics(&mut world.rng, &load);
         let load = ClusterLoad {
-            brokers: [(broker.clone(), load)].into(),
+            brokers: [(broker, load)].into(),
             ..ClusterLoad::default()
         };
         splitter.round(node.protocol.table(), load, topics);
         let due = splitter.due();
-        self.balancing.splitters.insert(id, splitter);
-        for order in due {
-            self.submit_balance_request(id, &broker, &order.split.bundle, order.request());
-        }
-    }
-
-    fn submit_balance_request(
-        &mut self,
-        id: NodeId,
-        broker: &BrokerId,
-        bundle: &BundleId,
-        request: Request,
-    ) {
-        let ticket = self.next_ticket();
-        self.balancing.asked.insert(ticket, (id, bundle.clone()));
-        self.submit(broker, ticket, request, None);
+        self.splitters.insert(id, splitter);
+        due.into_iter()
+            .map(|order| self.track(world, id, &order.split.bundle, order.request()))
+            .collect()
     }
 
     /// Gives the balancer the outcome of a move or a split that it asked for.
-    pub(in crate::sim) fn on_balance_request_ended(&mut self, ticket: Ticket, outcome: &Outcome) {
-        let Some((id, bundle)) = self.balancing.asked.remove(&ticket) else {
+    pub(in crate::sim) fn on_balance_request_ended(
+        &mut self,
+        world: &World,
+        ticket: Ticket,
+        outcome: &Outcome,
+    ) {
+        let Some((id, bundle)) = self.asked.remove(&ticket) else {
             return;
         };
-        let now = self.node(id).clock.local(self.queue.now());
+        let now = world.node(id).clock.local(world.now());
         let answer = match outcome {
             Outcome::Answered(answer) => answer.clone(),
             Outcome::Lost => Answer::Closed,
         };
-        if let Some(splitter) = self.balancing.splitters.get_mut(&id) {
+        if let Some(splitter) = self.splitters.get_mut(&id) {
             splitter.on_answer(&bundle, answer.clone());
         }
-        if let Some(balancer) = self.balancing.balancers.get_mut(&id) {
+        if let Some(balancer) = self.balancers.get_mut(&id) {
             balancer.on_answer(now, &bundle, answer);
+        }
+    }
+
+    /// Remembers a request, so that its outcome reaches the process that planned it.
+    fn track(
+        &mut self,
+        world: &mut World,
+        id: NodeId,
+        bundle: &BundleId,
+        request: Request,
+    ) -> Submission {
+        let ticket = world.next_ticket();
+        self.asked.insert(ticket, (id, bundle.clone()));
+        Submission {
+            broker: world.node(id).broker.clone(),
+            ticket,
+            request: request.into(),
         }
     }
 }
@@ -276,4 +286,48 @@ fn draw_topics(rng: &mut Rng, load: &BrokerLoad) -> Topics {
     bundles
         .map(|bundle| (bundle.clone(), draw(bundle)))
         .collect()
+}
+
+fn new_balancer(world: &mut World, work: &Workload) -> Option<LeaderBalancer> {
+    let every = work.balance_every;
+    let strategy = *world.rng.pick(&Vec::from_iter(Strategy::all()))?;
+    let mut settings = strategy.settings(Mode::Safe);
+    if let Settings::Payback(config) = &mut settings {
+        let any = Places::default;
+        let places = [
+            any().spread("zone"),
+            any().require("zone", ["0"]),
+            any().prefer("zone", ["1"]),
+        ];
+        config.places = world
+            .table()
+            .facts()
+            .namespaces
+            .keys()
+            .cloned()
+            .zip(places)
+            .collect();
+        config.burst_time = every.max;
+    }
+    let shedder = settings.build().ok()?;
+    let config = Config {
+        cool_down: every.max * 2,
+        ..Config::default()
+    };
+    let schedule = Schedule {
+        interval: every.max,
+        report_ttl: every.max * 3,
+        ..Schedule::default()
+    };
+    let balancer = LeaderBalancer::new(Balancer::new(shedder, config), schedule);
+
+    let balancer = balancer.merging(MergeConfig {
+        small_for: Duration::ZERO,
+        namespace_bundles_min: 2,
+        ..MergeConfig::default()
+    });
+    Some(match work.split_by {
+        SplitBy::Leader => balancer.splitting(Splitter::new(work.split_config()).ok()?),
+        SplitBy::Owners => balancer,
+    })
 }

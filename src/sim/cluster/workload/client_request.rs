@@ -1,20 +1,9 @@
 //! The requests of clients, and what brokers and storage keep for them.
 
 use crate::ids::{BrokerId, BundleId, Fence, Namespace};
-use crate::protocol::Ticket;
+use crate::protocol::{Ask, Ticket};
 use crate::sim::cluster::broker::node_id::NodeId;
 use std::collections::BTreeMap;
-
-/// The clients' pending requests and cached owners.
-#[derive(Debug, Default)]
-pub(in crate::sim) struct Clients {
-    pub(in crate::sim) count: u64,
-    /// The requests that wait for a lookup.
-    pub(in crate::sim) awaiting_lookup: BTreeMap<Ticket, ClientRequest>,
-    /// Which process served a key at the last lookup. Clients reuse it, although the bundle may
-    /// have moved.
-    pub(in crate::sim) cached_owners: BTreeMap<(Namespace, u32), NodeId>,
-}
 
 /// A client's request for a key.
 #[derive(Clone, Debug)]
@@ -75,4 +64,12 @@ pub(in crate::sim) struct Stored {
 pub(in crate::sim) struct Memory {
     pub(in crate::sim) fence: Fence,
     pub(in crate::sim) values: BTreeMap<u32, Stored>,
+}
+
+/// A request that the workload wants the cluster to submit to a broker.
+#[derive(Debug)]
+pub(in crate::sim) struct Submission {
+    pub(in crate::sim) broker: BrokerId,
+    pub(in crate::sim) ticket: Ticket,
+    pub(in crate::sim) request: Ask,
 }

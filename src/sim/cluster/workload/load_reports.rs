@@ -6,43 +6,49 @@
 use crate::balance::Reported;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{BrokerLoad, Resource};
+use crate::planner::{BrokerLoad, LoadReport, Profiles, Resource};
 use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::faults::active::ActiveFaults;
 use crate::sim::cluster::faults::kinds::FaultKind;
-use crate::sim::cluster::state::SimulatedCluster;
+use crate::sim::cluster::world::World;
 use crate::sim::load::broker_load;
 use crate::sim::rng::Rng;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-impl SimulatedCluster {
+/// The load reports that have arrived.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct LoadReports {
+    /// The newest report of each broker, and its timestamp in true time.
+    arrived: BTreeMap<BrokerId, (Tick, BrokerLoad)>,
+}
+
+impl LoadReports {
     /// Publishes a load report for every running process.
-    pub(in crate::sim) fn report_loads(&mut self) {
-        let now = self.now();
-        for index in 0..self.nodes.len() {
-            let node = self.node(NodeId(index));
+    pub(in crate::sim) fn report_loads(&mut self, world: &mut World, faults: &ActiveFaults) {
+        let now = world.now();
+        for index in 0..world.nodes.len() {
+            let node = world.node(NodeId(index));
             if node.state != ProcessState::Running {
                 continue;
             }
             let broker = node.broker.clone();
-            let fault = self.reports.faults.get(&broker);
-            let fault = fault
-                .filter(|(_, until)| *until > now)
-                .map(|(kind, _)| *kind);
+            let fault = faults.report_fault(&broker, now);
             let bundles: Vec<BundleId> = match fault {
                 Some(FaultKind::LostReports) => {
-                    self.reports.arrived.remove(&broker);
+                    self.arrived.remove(&broker);
                     continue;
                 }
                 Some(FaultKind::LateReports) => continue,
                 Some(FaultKind::StaleReports) => {
-                    let last = self.reports.arrived.get_mut(&broker);
+                    let last = self.arrived.get_mut(&broker);
                     last.into_iter().for_each(|(at, _)| *at = now);
                     continue;
                 }
                 // It claims the bundles of others.
                 Some(FaultKind::WrongReports) => {
-                    let rows = self.history.table.rows();
+                    let rows = world.history.table.rows();
                     rows.map(|(bundle, _)| bundle.clone()).collect()
                 }
                 _ => node
@@ -51,20 +57,20 @@ impl SimulatedCluster {
                     .map(|(bundle, _)| bundle.clone())
                     .collect(),
             };
-            let mut load = draw_load(&mut self.rng, bundles);
+            let mut load = draw_load(&mut world.rng, bundles);
             if fault == Some(FaultKind::WrongReports) {
                 let impossible = [f64::NAN, f64::INFINITY, -1.0, 1e300];
-                let usage = self.rng.pick(&impossible).copied();
+                let usage = world.rng.pick(&impossible).copied();
                 load.cpu = usage.map(|usage| Resource::new(usage, 100.0));
             }
-            self.reports.arrived.insert(broker, (now, load));
+            self.arrived.insert(broker, (now, load));
         }
     }
 
     /// The reports of all brokers, as a process sees them by its own clock.
-    pub(in crate::sim) fn reports_at(&self, id: NodeId) -> Vec<Reported> {
-        let clock = self.node(id).clock;
-        let arrived = self.reports.arrived.iter();
+    pub(in crate::sim) fn reports_at(&self, world: &World, id: NodeId) -> Vec<Reported> {
+        let clock = world.node(id).clock;
+        let arrived = self.arrived.iter();
         let reported = |(broker, (at, load)): (&BrokerId, &(Tick, BrokerLoad))| Reported {
             broker: broker.clone(),
             load: load.clone(),
@@ -74,21 +80,26 @@ impl SimulatedCluster {
     }
 
     /// A process's report of its own load.
-    pub(in crate::sim) fn own_report(&self, id: NodeId) -> Option<(BrokerId, BrokerLoad)> {
-        let broker = &self.node(id).broker;
-        let (_, load) = self.reports.arrived.get(broker)?;
+    pub(in crate::sim) fn own_report(
+        &self,
+        world: &World,
+        id: NodeId,
+    ) -> Option<(BrokerId, BrokerLoad)> {
+        let broker = &world.node(id).broker;
+        let (_, load) = self.arrived.get(broker)?;
         Some((broker.clone(), load.clone()))
     }
 
-    /// Injects a temporary fault into a broker's reports.
-    pub(in crate::sim) fn inject_report_fault(
-        &mut self,
-        broker: &BrokerId,
-        kind: FaultKind,
-        time: Duration,
-    ) {
-        let until = self.now().after(time);
-        self.reports.faults.insert(broker.clone(), (kind, until));
+    /// Two zones, and a custom metric that copies the CPU usage, including invalid values.
+    pub(in crate::sim) fn profiles(&self) -> Profiles {
+        let zones = ["0", "1"].into_iter().cycle();
+        let reports = self.arrived.iter().zip(zones);
+        let profiles = reports.map(|((broker, (_, load)), zone)| {
+            let usage = load.cpu.map_or(0.0, |cpu| cpu.usage);
+            let report = LoadReport::new().label("zone", zone).usage("queue", usage);
+            (broker.clone(), Arc::new(report.profile))
+        });
+        profiles.collect()
     }
 }
 

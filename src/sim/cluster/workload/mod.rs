@@ -7,4 +7,3 @@ pub(super) mod compaction;
 pub(super) mod config;
 pub(super) mod load_reports;
 pub(super) mod operator;
-pub(super) mod upgrade;

@@ -1,94 +1,210 @@
-//! The operator: it sends commands to brokers, and closes or drains some.
+//! The operator: it sends commands to brokers, and closes, drains or upgrades some.
+//!
+//! In a rolling upgrade, an older broker announces protocol version 1, and all apply that version
+//! until the leader raises it. An older broker that was down at that moment stops reading and gives
+//! up its session.
 
 use super::config::{draw_bundle, draw_merge};
-use crate::ids::BrokerId;
-use crate::protocol::{Ask, Intervention, Request};
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::Constraints;
+use crate::protocol::{Action, Ask, Intervention, Request};
+use crate::sim::cluster::broker::node::ProcessState;
+use crate::sim::cluster::broker::node_id::NodeId;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::rng::Span;
+use crate::state::Record;
 use crate::table::Destination;
 
-impl SimulatedCluster {
+/// Sends commands to a cluster, and stops and starts its brokers.
+pub(in crate::sim) struct Operator<'a> {
+    cluster: &'a mut SimulatedCluster,
+}
+
+impl<'a> Operator<'a> {
+    pub(in crate::sim) fn new(cluster: &'a mut SimulatedCluster) -> Self {
+        Self { cluster }
+    }
+
     /// Sends the operator's next command, and schedules the one after it.
     pub(in crate::sim) fn operate(&mut self) {
-        let Some(workload) = self.workload.clone() else {
+        let Some(workload) = self.cluster.workload.clone() else {
             return;
         };
-        let interval = self.rng.between(workload.every);
-        self.queue.schedule(interval, Event::Operate);
-        let brokers: Vec<BrokerId> = self.brokers.keys().cloned().collect();
-        if self.rng.per_mille(workload.closing_per_mille) {
+        let interval = self.cluster.world.rng.between(workload.every);
+        self.cluster.world.queue.schedule(interval, Event::Operate);
+        let brokers: Vec<BrokerId> = self.cluster.world.brokers.keys().cloned().collect();
+        if self.cluster.world.rng.per_mille(workload.closing_per_mille) {
             self.close_one(&brokers);
         }
-        let Some(broker) = self.rng.pick(&brokers).cloned() else {
+        let Some(broker) = self.cluster.world.rng.pick(&brokers).cloned() else {
             return;
         };
-        let table = &self.history.table;
-        if self.upgrade.rules > Some(1) && self.rng.per_mille(100) {
-            if let Some(merge) = draw_merge(&mut self.rng, table) {
-                let ticket = self.next_ticket();
-                self.submit_ask(&broker, ticket, Ask::Merge(merge));
+        let table = &self.cluster.world.history.table;
+        if self.cluster.world.upgrade.rules > Some(1) && self.cluster.world.rng.per_mille(100) {
+            if let Some(merge) = draw_merge(&mut self.cluster.world.rng, table) {
+                let ticket = self.cluster.world.next_ticket();
+                self.cluster.submit_ask(&broker, ticket, Ask::Merge(merge));
             }
-        } else if workload.closing_per_mille > 0 && self.rng.per_mille(20) {
+        } else if workload.closing_per_mille > 0 && self.cluster.world.rng.per_mille(20) {
             self.intervene_once(&brokers, &broker);
-        } else if let Some(request) = workload.draw(&mut self.rng, table, &brokers) {
-            self.ask_and_forget(&broker, request);
+        } else if let Some(request) = workload.draw(&mut self.cluster.world.rng, table, &brokers) {
+            self.cluster.ask_and_forget(&broker, request);
         }
     }
 
     /// Forces a bundle to move, or suspends or resumes one.
     fn intervene_once(&mut self, brokers: &[BrokerId], asked: &BrokerId) {
-        let table = &self.history.table;
+        let table = &self.cluster.world.history.table;
         let suspended = Destination::Suspended.name();
         let suspended = table
             .destined_to(&suspended)
             .map(|(bundle, _)| bundle)
             .min();
-        let Some((bundle, _)) = draw_bundle(&mut self.rng, table) else {
+        let Some((bundle, _)) = draw_bundle(&mut self.cluster.world.rng, table) else {
             return;
         };
-        let destination = self.rng.pick(brokers).cloned();
-        let (bundle, how) = match (self.rng.below(4), suspended, destination) {
+        let destination = self.cluster.world.rng.pick(brokers).cloned();
+        let (bundle, how) = match (self.cluster.world.rng.below(4), suspended, destination) {
             (0 | 1, Some(suspended), _) => (suspended.clone(), Intervention::Resume),
             (0, ..) => (bundle, Intervention::Suspend),
             (1 | 2, _, Some(destination)) => (bundle, Intervention::Transfer(destination)),
             _ => (bundle, Intervention::Unload),
         };
-        let ticket = self.intervene(asked, &bundle, how);
-        self.requests.remove(&ticket);
+        let ticket = self.cluster.intervene(asked, &bundle, how);
+        self.cluster.requests.remove(&ticket);
     }
 
     /// Drains a broker, kills its process, and starts it again later.
     fn drain_one(&mut self, brokers: &[BrokerId], broker: BrokerId) {
-        let Some(id) = self.running(&broker) else {
+        let Some(id) = self.cluster.world.running(&broker) else {
             return;
         };
-        if let Some(operator) = self.rng.pick(brokers).cloned() {
+        if let Some(operator) = self.cluster.world.rng.pick(brokers).cloned() {
             let request = Request::Drain {
                 broker: broker.clone(),
                 expected: None,
             };
-            self.ask_and_forget(&operator, request);
+            self.cluster.ask_and_forget(&operator, request);
         }
-        let end = self.rng.between(Span::millis(100, 30_000));
-        self.queue.schedule(end, Event::Kill(id));
-        let back = end + self.rng.between(Span::millis(0, 30_000));
-        self.queue.schedule(back, Event::Start(broker));
+        let end = self.cluster.world.rng.between(Span::millis(100, 30_000));
+        self.cluster.world.queue.schedule(end, Event::Kill(id));
+        let back = end + self.cluster.world.rng.between(Span::millis(0, 30_000));
+        self.cluster
+            .world
+            .queue
+            .schedule(back, Event::Start(broker));
     }
 
     /// Closes a broker, and starts it again later.
     fn close_one(&mut self, brokers: &[BrokerId]) {
-        let running: Vec<BrokerId> = self.running_brokers().cloned().collect();
-        let Some(broker) = self.rng.pick(&running).cloned() else {
+        let running: Vec<BrokerId> = self.cluster.running_brokers().cloned().collect();
+        let Some(broker) = self.cluster.world.rng.pick(&running).cloned() else {
             return;
         };
-        if self.rng.per_mille(300) {
+        if self.cluster.world.rng.per_mille(300) {
             return self.drain_one(brokers, broker);
         }
-        self.trace_operator(format_args!("closes {broker}"));
-        let limit = self.rng.between(Span::millis(100, 30_000));
-        self.close(&broker, limit);
-        let back = limit + self.rng.between(Span::millis(0, 30_000));
-        self.queue.schedule(back, Event::Start(broker));
+        self.cluster
+            .world
+            .trace_operator(format_args!("closes {broker}"));
+        let limit = self.cluster.world.rng.between(Span::millis(100, 30_000));
+        self.cluster.close(&broker, limit);
+        let back = limit + self.cluster.world.rng.between(Span::millis(0, 30_000));
+        self.cluster
+            .world
+            .queue
+            .schedule(back, Event::Start(broker));
+    }
+
+    /// Upgrades the next broker, and schedules the one after it.
+    pub(in crate::sim) fn upgrade_next(&mut self) {
+        let Some(every) = self.cluster.world.upgrade.every else {
+            return;
+        };
+        let interval = self.cluster.world.rng.between(every);
+        self.cluster.world.queue.schedule(interval, Event::Upgrade);
+        let older: Vec<BrokerId> = self.cluster.world.upgrade.older.iter().cloned().collect();
+        let Some(broker) = self.cluster.world.rng.pick(&older).cloned() else {
+            return;
+        };
+        self.cluster.world.upgrade.older.remove(&broker);
+        self.cluster
+            .world
+            .trace_operator(format_args!("upgrades {broker}"));
+        if self.cluster.world.rng.per_mille(300) {
+            return self.cluster.restart(&broker);
+        }
+        let limit = self.cluster.world.rng.between(every);
+        self.cluster.close(&broker, limit);
+        self.cluster
+            .world
+            .queue
+            .schedule(limit, Event::Start(broker));
+    }
+
+    /// Upgrades the brokers that are too old for the log's protocol version. Others may stay older:
+    /// brokers of two versions must work together for any length of time.
+    pub(in crate::sim) fn end_upgrade(&mut self) {
+        self.cluster.world.upgrade.every = None;
+        if !self.cluster.world.rules_are_raised() {
+            return;
+        }
+        self.cluster.world.upgrade.older.clear();
+        for id in self.cluster.world.node_ids() {
+            if self.cluster.world.is_outdated(id) {
+                self.cluster.end_node(id, "is killed");
+            }
+        }
+    }
+
+    /// Replaces the constraints of all brokers, also of those that start later.
+    pub(in crate::sim) fn constrain_all(&mut self, constraints: &Constraints) {
+        self.cluster.world.config.constraints = constraints.clone();
+        for id in self.cluster.world.node_ids() {
+            let constrain = crate::protocol::Event::Constrain(Box::new(constraints.clone()));
+            self.cluster.deliver(id, constrain);
+        }
+    }
+
+    /// Does what `place_namespace` does at startup, for all namespaces. A bundle is wanted from
+    /// then on if the process is healthy, up to date, and may have the bundle itself.
+    pub(in crate::sim) fn place_free_bundles(&mut self, id: NodeId) {
+        let node = self.cluster.world.node(id);
+        if node.state != ProcessState::Running || node.is_closing {
+            return;
+        }
+        let rows = node.protocol.table().rows();
+        let free = rows.filter(|(_, row)| row.record == Record::Free);
+        let free: Vec<(BundleId, bool)> = free
+            .map(|(bundle, row)| {
+                let is_current = self.cluster.table().get(bundle) == Some(row);
+                let is_wanted = is_current
+                    && self.cluster.faults.healthy_brokers().contains(&node.broker)
+                    && self.cluster.service().can_be_served(&[node], bundle);
+                (bundle.clone(), is_wanted)
+            })
+            .collect();
+        let broker = node.broker.clone();
+        for (bundle, is_wanted) in free {
+            if is_wanted {
+                self.cluster.checkers.want(&bundle);
+            }
+            self.command_bundle(&broker, bundle, Action::Assign { destination: None });
+        }
+    }
+
+    pub(in crate::sim) fn command_bundle(
+        &mut self,
+        asked: &BrokerId,
+        bundle: BundleId,
+        action: Action,
+    ) {
+        let request = Request::Bundle {
+            bundle,
+            expected: None,
+            action,
+        };
+        self.cluster.ask_and_forget(asked, request);
     }
 }

@@ -1,0 +1,451 @@
+//! All checkers of a run, and the events that they observe.
+
+use super::{
+    Answers, Availability, Conditions, GroundTruth, Handovers, Hooks, Horizon, Increments, Orphans,
+    Outcomes, Overload, Reads, RegistryRate, Retries, TrackedCommand, Violation, Work,
+    check_closed, check_one_owner,
+};
+use crate::clock::Tick;
+use crate::ids::{BundleId, Fence, Position};
+use crate::log::{EventLog, ReadError};
+use crate::protocol::{
+    self, Action, Answer, Hook, HookId, Intervention, Merge, Preparation, Request, Ticket,
+};
+use crate::sim::cluster::broker::node::ProcessState;
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::faults::hook_fault::HookKind;
+use crate::sim::cluster::hooks::running_hook::RunningHook;
+use crate::sim::cluster::runtime::event::SWEEP_INTERVAL;
+use crate::sim::cluster::world::World;
+use crate::state::{Entry, OFFERS_SINCE};
+use crate::table::{Applied, Feed, FeedItem};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The checkers of a run. They only read the [`World`], so a check cannot disturb what it
+/// observes.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct Checkers {
+    /// Fed directly by the clients.
+    pub(in crate::sim) reads: Reads,
+    /// Fed directly by the counters.
+    pub(in crate::sim) increments: Increments,
+    pub(super) answers: Answers,
+    pub(super) outcomes: Outcomes,
+    pub(super) hooks: Hooks,
+    pub(super) handovers: Handovers,
+    pub(super) availability: Availability,
+    pub(super) retries: Retries,
+    pub(super) orphans: Orphans,
+    pub(super) horizon: Horizon,
+    pub(super) registry_rate: RegistryRate,
+    pub(super) overload: Overload,
+    /// Until when guarantees that depend on clocks are not checked, because a clock has jumped.
+    pub(super) clocks_unreliable_until: Tick,
+    /// The first invariant that did not hold.
+    pub(super) violation: Option<Violation>,
+}
+
+impl Checkers {
+    /// Keeps the first violation.
+    pub(in crate::sim) fn record_violation(&mut self, result: Result<(), Violation>) {
+        if let Err(violation) = result {
+            self.violation.get_or_insert(violation);
+        }
+    }
+
+    /// The first invariant that did not hold.
+    pub(in crate::sim) fn violation(&self) -> Option<&Violation> {
+        self.violation.as_ref()
+    }
+
+    /// A process has started or ended, so the bounds on recovery count from now.
+    pub(in crate::sim) fn on_process_change(&mut self, world: &World) {
+        self.orphans.disturb(world.now());
+        self.availability.disturb(world.now());
+    }
+
+    /// Whether a clock has jumped, and earlier leases may not have expired yet.
+    pub(in crate::sim) fn clocks_are_unreliable(&self, world: &World) -> bool {
+        world.now() < self.clocks_unreliable_until
+    }
+
+    /// A process has ended. Returns its unanswered requests.
+    pub(in crate::sim) fn on_exit(&mut self, id: NodeId) -> Vec<Ticket> {
+        self.hooks.on_exit(id);
+        self.handovers.on_exit(id);
+        self.answers.on_exit(id)
+    }
+
+    pub(in crate::sim) fn on_resume(&mut self, world: &World, id: NodeId) {
+        self.orphans.disturb(world.now());
+        self.answers.on_resume(id, world.now());
+        // A client may ask it before it has learned anything new.
+        let serves = world.node(id).serves.clone().into_iter().collect();
+        self.check_owners(world, id, serves);
+    }
+
+    /// Suspends the checks that depend on clocks until all earlier leases have expired.
+    pub(in crate::sim) fn on_clock_jump(&mut self, world: &World) {
+        self.orphans.disturb(world.now());
+        let leases_end = world
+            .config
+            .session_ttl
+            .mul_f64(1.0 + 2.0 * world.config.drift);
+        self.clocks_unreliable_until = world.now().after(leases_end + SWEEP_INTERVAL);
+    }
+
+    pub(in crate::sim) fn on_tail_lost(&mut self) {
+        // What clients asked for may have been assigned in the lost part. They ask again.
+        self.overload = Overload::default();
+        self.availability = Availability::default();
+    }
+
+    /// Records what a request allows: work on its bundle, and perhaps that the bundle stays free.
+    pub(in crate::sim) fn on_request_submitted(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        ticket: Ticket,
+        request: &Request,
+    ) {
+        let node = world.node(id);
+        if node.was_ready {
+            self.overload.on_request(ticket, request, &node.protocol);
+        }
+        let Request::Bundle { bundle, action, .. } = request else {
+            return;
+        };
+        self.retries.reset(bundle);
+        let row = node.protocol.table().get(bundle);
+        if let (Action::Unload, Some(row)) = (action, row) {
+            self.availability.may_free(bundle, row.version);
+        }
+    }
+
+    /// Records the deadline of a request, and returns it in the local time of its process.
+    pub(in crate::sim) fn expect_answer(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        ticket: Ticket,
+        limit: Duration,
+    ) -> Tick {
+        let clock = world.node(id).clock;
+        let deadline = clock.local(world.now()).after(limit);
+        // The conversion to local time and back may lose a nanosecond.
+        let due = clock.true_time(deadline).after(Duration::from_nanos(2));
+        self.answers.on_request(ticket, id, due);
+        deadline
+    }
+
+    pub(in crate::sim) fn on_merge(&mut self, merge: &Merge) {
+        self.retries.reset(&merge.bundle);
+        self.retries.reset(&merge.neighbour);
+    }
+
+    /// Records what a forced command allows.
+    pub(in crate::sim) fn on_intervention(&mut self, bundle: &BundleId, how: &Intervention) {
+        self.retries.reset(bundle);
+        if matches!(how, Intervention::Transfer(_) | Intervention::Unload) {
+            self.handovers.force(bundle);
+        }
+        if *how == Intervention::Unload {
+            self.availability.force_unload(bundle);
+        }
+    }
+
+    pub(in crate::sim) fn on_answer(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        ticket: Ticket,
+        answer: &Answer,
+    ) {
+        let broker = world.node(id).broker.clone();
+        let result = self.answers.on_answer(&broker, ticket);
+        self.record_violation(result);
+        let result = self.check_not_early(world, id, ticket, answer);
+        self.record_violation(result);
+        let result = self.outcomes.on_answer(&broker, ticket, answer);
+        self.record_violation(result);
+        self.overload.on_answer(id, ticket, answer);
+    }
+
+    /// Checks that an assignment or transfer does not complete while its `acquire` is running.
+    /// The exceptions are those of docs/guarantees.md.
+    fn check_not_early(
+        &self,
+        world: &World,
+        id: NodeId,
+        ticket: Ticket,
+        answer: &Answer,
+    ) -> Result<(), Violation> {
+        let node = world.node(id);
+        if let Answer::Done { fence, .. } = answer
+            && let Some((bundle, fence)) = self.outcomes.moved_by(ticket).zip(*fence)
+            && node.protocol.table().facts().rules_version >= OFFERS_SINCE
+            && let Some(owner) = self.handovers.acquiring(bundle, fence, world)
+            && !world.node(owner).clock_has_jumped
+            && (owner == id || !world.node(owner).protocol.machine.confirms_first())
+        {
+            return Err(Violation::WrongOutcome {
+                ticket,
+                broker: node.broker.clone(),
+                answer: answer.outcome(),
+                what: "its `acquire` hook is still running",
+            });
+        }
+        Ok(())
+    }
+
+    pub(in crate::sim) fn unanswered_count(&self) -> usize {
+        self.answers.open_count()
+    }
+
+    pub(in crate::sim) fn on_closed(&mut self, world: &World, id: NodeId) {
+        let result = check_closed(world.node(id), world.now());
+        self.record_violation(result);
+        let result = self.handovers.check_closed(id, world);
+        self.record_violation(result);
+    }
+
+    /// A process is about to get an input. Returns the command in it, for [`Self::after_step`].
+    pub(in crate::sim) fn before_step(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        event: &protocol::Event,
+    ) -> Option<TrackedCommand> {
+        if let protocol::Event::Ask { request, .. } = event
+            && let Some(broker) = request.broker()
+            && world.members().session_of(broker).is_none()
+        {
+            self.registry_rate.on_unknown_broker();
+        }
+        TrackedCommand::from_event(event, world.node(id).protocol.table())
+    }
+
+    pub(in crate::sim) fn after_step(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        command: Option<TrackedCommand>,
+        effects: &[protocol::Command],
+    ) {
+        if let Some(command) = command {
+            self.outcomes.on_request(command, effects);
+        }
+        for effect in effects {
+            if let protocol::Command::Applied(applied) = effect {
+                let result = world
+                    .history
+                    .first_valid
+                    .check(&world.node(id).broker, applied);
+                self.record_violation(result);
+            }
+        }
+    }
+
+    /// Compares the table of a process with that of the whole log.
+    pub(in crate::sim) fn check_table(&mut self, world: &World, id: NodeId) {
+        let node = world.node(id);
+        let result = world
+            .history
+            .fold
+            .check(&node.broker, node.protocol.table());
+        self.record_violation(result);
+    }
+
+    /// A process has begun to serve these bundles.
+    pub(in crate::sim) fn on_serving(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        added: Vec<(BundleId, Fence)>,
+    ) {
+        for (bundle, _) in &added {
+            self.handovers.on_serving(id, bundle);
+            self.availability.served(bundle);
+        }
+        self.check_owners(world, id, added);
+    }
+
+    fn check_owners(&mut self, world: &World, id: NodeId, added: Vec<(BundleId, Fence)>) {
+        let node = world.node(id);
+        if node.state != ProcessState::Running
+            || added.is_empty()
+            || self.clocks_are_unreliable(world)
+        {
+            return;
+        }
+        let now = world.now();
+        let claimed = added
+            .into_iter()
+            .filter(|(bundle, _)| node.is_mine(now, bundle).is_some());
+        let claimed: Vec<_> = claimed.collect();
+        let result = check_one_owner(&world.nodes, node, now, &claimed);
+        self.record_violation(result);
+    }
+
+    /// Checks all bundles that all processes serve, as after a step.
+    pub(in crate::sim) fn check_all_owners(&mut self, world: &World) {
+        for id in world.node_ids() {
+            let serves = world.node(id).serves.clone().into_iter().collect();
+            self.check_owners(world, id, serves);
+        }
+    }
+
+    /// Processes an entry of the history.
+    pub(in crate::sim) fn on_entry_applied(
+        &mut self,
+        world: &World,
+        entry: &Entry,
+        applied: &Applied,
+    ) {
+        let judged = self.outcomes.check_entry(entry, applied);
+        self.record_violation(judged);
+        // Legacy brokers do not promise to keep a bundle wanted.
+        if world.upgrade.rules.is_none() {
+            for change in applied.outcome.iter().flatten() {
+                if let Some(row) = &change.before {
+                    self.availability.may_free(&change.bundle, row.version);
+                }
+            }
+        }
+        self.availability.on_entry(applied);
+        for change in entry.changes() {
+            self.count_work(world, &change.bundle, Work::Change);
+        }
+    }
+
+    /// Counts a failed hook. A hook of a future child or merged bundle counts for the current
+    /// bundle.
+    fn count_failed_hook(&mut self, world: &World, bundle: &BundleId) {
+        let present = world
+            .table()
+            .at_key(bundle.namespace(), bundle.range().lower());
+        if let Some(present) = present.map(|(present, _)| present.clone()) {
+            self.count_work(world, &present, Work::FailedHook);
+        }
+    }
+
+    fn count_work(&mut self, world: &World, bundle: &BundleId, work: Work) {
+        let conditions = Conditions {
+            now: world.now(),
+            stable_since: self.orphans.stable_since(),
+            brokers: u32::try_from(world.brokers.len()).unwrap_or(u32::MAX),
+            retry_interval: world.config.retry_interval,
+        };
+        let result = self.retries.count(bundle, work, conditions);
+        self.record_violation(result);
+    }
+
+    pub(in crate::sim) fn on_member_change(&mut self, now: Tick) {
+        self.orphans.disturb(now);
+        self.registry_rate.on_member_change();
+    }
+
+    pub(in crate::sim) fn on_registry_request(&mut self, id: NodeId) {
+        self.registry_rate.on_request(id);
+    }
+
+    pub(in crate::sim) fn on_hook_called(&mut self, world: &World, id: NodeId, what: &Hook) {
+        let broker = world.node(id).broker.clone();
+        let result = self.hooks.on_call(id, &broker, what);
+        self.record_violation(result);
+        if let Hook::Acquire { bundle, fence } = what {
+            let session = world.node(id).protocol.session();
+            let session = session.map(|holder| holder.session).unwrap_or_default();
+            let result = self.handovers.check_acquire(id, bundle, *fence, world);
+            self.record_violation(result);
+            self.handovers.on_acquire(id, bundle, *fence, session);
+        }
+    }
+
+    pub(in crate::sim) fn on_preparation(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        preparation: &Preparation,
+    ) {
+        let broker = world.node(id).broker.clone();
+        let result = self.hooks.on_preparation(id, &broker, preparation);
+        self.record_violation(result);
+    }
+
+    pub(in crate::sim) fn on_hook_ended(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        running: &RunningHook,
+        is_done: bool,
+    ) {
+        let bundle = &running.bundle;
+        let now = world.clock(id);
+        self.hooks.on_end(id, bundle, is_done);
+        match (running.kind, is_done) {
+            (HookKind::Prepare, _) => {}
+            (HookKind::Release, _) | (HookKind::Acquire, false) => {
+                self.handovers.on_released(id, bundle)
+            }
+            _ => self.handovers.set_deadline(id, bundle, now, None),
+        }
+        if !is_done {
+            self.count_failed_hook(world, bundle);
+        }
+    }
+
+    pub(in crate::sim) fn renew_deadline(&mut self, world: &World, id: NodeId, hook: HookId) {
+        let running = world.node(id).hooks.get(&hook);
+        let running = running.filter(|running| running.kind != HookKind::Prepare);
+        if let Some(bundle) = running.map(|running| running.bundle.clone()) {
+            let now = world.clock(id);
+            let deadline = Some(now.after(world.config.hook_limit));
+            self.handovers.set_deadline(id, &bundle, now, deadline);
+        }
+    }
+
+    /// Whether the next holder of a bundle need not wait for this process.
+    pub(in crate::sim) fn is_dead_or_overdue(
+        &self,
+        world: &World,
+        id: NodeId,
+        bundle: &BundleId,
+    ) -> bool {
+        self.handovers.is_exempt(id, bundle, world)
+    }
+
+    pub(in crate::sim) fn runs_hook(&self, id: NodeId, bundle: &BundleId) -> bool {
+        self.handovers.runs_hook(id, bundle)
+    }
+
+    /// Checks that the horizon does not move back, that nothing above it is gone (I10), and that
+    /// the snapshot is the fold of the entries below it (I1).
+    pub(in crate::sim) fn check_horizon(&mut self, world: &World) {
+        if !world.disk_is_healthy() {
+            return;
+        }
+        let result = self.horizon_result(world);
+        self.record_violation(result);
+    }
+
+    fn horizon_result(&mut self, world: &World) -> Result<(), Violation> {
+        let source = world.log.snapshot()?;
+        let horizon = source.map_or(Position::ZERO, |source| source.horizon());
+        let first = match world.log.tail(Position::ZERO.next()) {
+            Err(ReadError::Trimmed { horizon }) => horizon,
+            Err(error) => return Err(error.into()),
+            Ok(_) => Position::ZERO,
+        };
+        self.horizon.check(horizon, first)?;
+        if !self.horizon.is_new(horizon) {
+            return Ok(());
+        }
+        let log: Arc<dyn EventLog> = world.log.clone();
+        match Feed::new(log, Position::ZERO.next()).poll()? {
+            Some(FeedItem::Jump(table)) => world.history.fold.check_snapshot(&table),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,274 @@
+//! A register for each key, which clients read and write.
+//!
+//! An owner answers reads from memory, as brokers do: it loads the stored data when it acquires a
+//! bundle, and adds its own writes. So a former owner that still answers would return old values.
+//! Writes go to storage, which refuses former owners.
+
+use crate::ids::{BundleId, Fence, Namespace};
+use crate::protocol::Hook;
+use crate::sim::cluster::broker::node::ProcessState;
+use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::checkers::{Checkers, Fences, Key, Violation};
+use crate::sim::cluster::runtime::event::Event;
+use crate::sim::cluster::workload::client_request::{
+    Access, ClientRequest, Memory, Operation, Reply, Stored, Write,
+};
+use crate::sim::cluster::world::World;
+use std::collections::BTreeMap;
+
+/// How many keys clients use, spread evenly over the key space.
+const KEY_COUNT: u32 = 16;
+
+/// One of the keys that clients use.
+pub(in crate::sim) const fn key(index: u32) -> u32 {
+    (index % KEY_COUNT) * (u32::MAX / KEY_COUNT)
+}
+
+/// The keys of a bundle that clients use.
+pub(in crate::sim) fn keys_of(bundle: &BundleId) -> impl Iterator<Item = Key> + Clone {
+    let keys = (0..KEY_COUNT)
+        .map(key)
+        .filter(|key| bundle.range().contains(*key));
+    keys.map(|key| (bundle.namespace().clone(), key))
+}
+
+/// Whether the counter of a key is write-through. One in four is.
+pub(in crate::sim) const fn is_write_through(key: u32) -> bool {
+    key / (u32::MAX / KEY_COUNT) % 4 == 3
+}
+
+#[derive(Debug, Default)]
+struct Cell {
+    highest: Fence,
+    stored: Stored,
+}
+
+/// The stored data.
+#[derive(Debug, Default)]
+pub(in crate::sim) struct Registers {
+    cells: BTreeMap<(Namespace, u32), Cell>,
+    pub(in crate::sim) written: u64,
+    pub(in crate::sim) refused: u64,
+}
+
+impl Registers {
+    /// Stores a write.
+    pub(in crate::sim) fn store_write(
+        &mut self,
+        world: &mut World,
+        checkers: &mut Checkers,
+        write: Write,
+    ) {
+        let ClientRequest { key, number, .. } = write.request;
+        let fences = &world.history.fences;
+        let result = self.write(&write.access, key, number, fences);
+        match result {
+            Ok(stored) => {
+                let delay = world.rng.between(world.delays.log);
+                world.queue.schedule(delay, Event::Written(write, stored));
+            }
+            Err(violation) => checkers.record_violation(Err(violation)),
+        }
+    }
+
+    /// Changes the memory of a process as a hook does. A new owner loads the stored data, which
+    /// fences off earlier owners. Returns whether the hook succeeds, which it does not for a former
+    /// owner.
+    pub(in crate::sim) fn load_or_drop_registers(
+        &mut self,
+        world: &mut World,
+        checkers: &mut Checkers,
+        id: NodeId,
+        hook: &Hook,
+    ) -> bool {
+        match hook {
+            Hook::Acquire { bundle, fence } => {
+                let access = Access {
+                    broker: world.node(id).broker.clone(),
+                    bundle: bundle.clone(),
+                    fence: *fence,
+                };
+                match self.load(&access, &world.history.fences) {
+                    Ok(Some(values)) => {
+                        let memory = Memory {
+                            fence: *fence,
+                            values,
+                        };
+                        world.node_mut(id).memory.insert(access.bundle, memory);
+                        true
+                    }
+                    Ok(None) => false,
+                    Err(violation) => {
+                        checkers.record_violation(Err(violation));
+                        false
+                    }
+                }
+            }
+            Hook::Release { bundle, .. } => {
+                world.node_mut(id).memory.remove(bundle);
+                true
+            }
+            Hook::Split { .. } => true,
+        }
+    }
+
+    /// Reads a bundle for a new owner; earlier owners are refused from then on. Returns `None` if
+    /// this owner has already been replaced.
+    fn load(
+        &mut self,
+        access: &Access,
+        fences: &Fences,
+    ) -> Result<Option<BTreeMap<u32, Stored>>, Violation> {
+        let mut loaded = BTreeMap::new();
+        for (_, key) in keys_of(&access.bundle) {
+            match self.open(access, key, fences)? {
+                Some(cell) => _ = loaded.insert(key, cell.stored),
+                None => return Ok(None),
+            }
+        }
+        Ok(Some(loaded))
+    }
+
+    /// Writes a value, however late it arrives. Returns `None` if it is refused.
+    fn write(
+        &mut self,
+        access: &Access,
+        key: u32,
+        value: u64,
+        fences: &Fences,
+    ) -> Result<Option<Stored>, Violation> {
+        let Some(cell) = self.open(access, key, fences)? else {
+            self.refused += 1;
+            return Ok(None);
+        };
+        cell.stored.version += 1;
+        cell.stored.value = value;
+        let stored = cell.stored;
+        self.written += 1;
+        Ok(Some(stored))
+    }
+
+    /// The cell of a key, or `None` if the fence is lower than the highest. Only a former owner's
+    /// fence may be lower.
+    fn open(
+        &mut self,
+        access: &Access,
+        key: u32,
+        fences: &Fences,
+    ) -> Result<Option<&mut Cell>, Violation> {
+        let namespace = access.bundle.namespace();
+        let cell = self.cells.entry((namespace.clone(), key)).or_default();
+        if access.fence >= cell.highest {
+            cell.highest = access.fence;
+            return Ok(Some(cell));
+        }
+        if fences.is_former(namespace, key, access.fence) {
+            return Ok(None);
+        }
+        Err(Violation::OwnerRefused {
+            highest: cell.highest,
+            broker: access.broker.clone(),
+            bundle: access.bundle.clone(),
+            fence: access.fence,
+        })
+    }
+}
+
+/// Serves a read or a write at a process.
+pub(in crate::sim) fn serve_register(
+    world: &mut World,
+    checkers: &mut Checkers,
+    id: NodeId,
+    request: ClientRequest,
+) {
+    let now = world.now();
+    let node = world.node(id);
+    if node.state == ProcessState::Ended {
+        return send_reply(world, checkers, request, Reply::Refused);
+    }
+    let table = node.protocol.table();
+    let bundle = table.at_key(&request.namespace, request.key);
+    let served = bundle.and_then(|(bundle, _)| {
+        let fence = node.is_mine(now, bundle)?;
+        let memory = node
+            .memory
+            .get(bundle)
+            .filter(|memory| memory.fence == fence)?;
+        let stored = memory.values.get(&request.key).copied();
+        Some((bundle.clone(), fence, stored.unwrap_or_default()))
+    });
+    match served {
+        None => send_reply(world, checkers, request, Reply::Refused),
+        Some((bundle, fence, _)) if request.operation == Operation::Write => {
+            send_write(world, id, bundle, fence, request)
+        }
+        Some((_, _, stored)) => send_reply(world, checkers, request, Reply::Value(stored.value)),
+    }
+}
+
+/// Sends an owner's write to storage.
+fn send_write(
+    world: &mut World,
+    node: NodeId,
+    bundle: BundleId,
+    fence: Fence,
+    request: ClientRequest,
+) {
+    let delay = world.draw_write_delay();
+    let broker = world.node(node).broker.clone();
+    let access = Access {
+        broker,
+        bundle,
+        fence,
+    };
+    let write = Write {
+        node,
+        access,
+        request,
+    };
+    world.queue.schedule(delay, Event::Write(write));
+}
+
+/// Delivers storage's response to the owner, which updates its memory and replies to the
+/// client.
+pub(in crate::sim) fn on_written(
+    world: &mut World,
+    checkers: &mut Checkers,
+    write: Write,
+    stored: Option<Stored>,
+) {
+    let node = world.node_mut(write.node);
+    match node.state {
+        // The client never gets a reply, and never knows whether the write was done.
+        ProcessState::Ended => return,
+        ProcessState::Paused => return node.mailbox.push(Event::Written(write, stored)),
+        ProcessState::Running => {}
+    }
+    let Some(stored) = stored else {
+        return send_reply(world, checkers, write.request, Reply::Refused);
+    };
+    let memory = node.memory.get_mut(&write.access.bundle);
+    if let Some(memory) = memory.filter(|memory| memory.fence == write.access.fence) {
+        let kept = memory.values.entry(write.request.key).or_default();
+        // Responses may arrive out of order.
+        if kept.version < stored.version {
+            *kept = stored;
+        }
+    }
+    send_reply(world, checkers, write.request, Reply::Written);
+}
+
+/// Sends a reply to a client. Some replies get lost: the client then does not know whether its
+/// request was done.
+fn send_reply(world: &mut World, checkers: &mut Checkers, request: ClientRequest, reply: Reply) {
+    // After a clock jump, two brokers may briefly both be the owner. Fencing protects storage,
+    // but not reads from memory.
+    let in_doubt = request.operation == Operation::Read && checkers.clocks_are_unreliable(world);
+    if in_doubt || world.rng.per_mille(20) {
+        let namespace = &request.namespace;
+        let key = request.key;
+        return checkers.reads.abandon_read(namespace, key, request.number);
+    }
+    let delay = world.rng.between(world.delays.log);
+    world.queue.schedule(delay, Event::Reply(request, reply));
+}
