@@ -255,7 +255,7 @@ impl<T> Builder<T> {
     /// `load` runs on a thread of its own, outside any runtime. If it panics, hangs, or returns a
     /// negative or non-finite number, that is a [problem](crate::Status::problems). So is a
     /// leader that does not balance by load. Services that share a cluster must use one scale. The
-    /// partitions of [jobs](Self::run) are not measured, and move only when their broker leaves.
+    /// partitions of [jobs](Self::run) are not measured. Their workers spread them by count.
     ///
     /// # Examples
     ///

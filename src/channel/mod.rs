@@ -42,6 +42,8 @@
 // | `FailedHooks::last` | recent hook failures | to add or copy some | |
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
+// | `Spreader::balancer` | the loop that spreads jobs | to begin or end a round or a move; never by the driver | `protocol`, `Spreader::moves` |
+// | `Spreader::moves` | a copy of that loop's moves | to replace or copy it | |
 // | `Core::balancer_memory` | noise and cool-downs, for `plan` | to replace or copy a pointer | |
 // | `Problems::by_source` | the problems of balancing and measuring | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |

@@ -7,6 +7,7 @@ use super::hooks::handler::OwnershipHandler;
 use super::hooks::releases::Releases;
 use super::jobs::job::{Claim, Job};
 use super::jobs::runner::Runner;
+use super::jobs::spreader::Spreader;
 use super::load::balancing::{self, BalancerHandle};
 use super::load::gauge::Measure;
 use super::load::load_reports::{self, LoadReports, PlacementKind};
@@ -120,6 +121,10 @@ impl Settings {
         let (log, loads) = (cluster.log, cluster.loads);
         let (reporter, meter) =
             self.start_reporting(&core, Arc::clone(&loads), kind, &*hooks, cluster.log_use)?;
+        Spreader::start(&core, &loads, self.balancer.as_ref()).map_err(|source| {
+            let broker = self.broker.clone();
+            StartError::Thread { broker, source }
+        })?;
         let config = &self.config;
         let health = HealthReporter::new(Arc::clone(&loads), &core.broker, self.balancer.as_ref());
         let (sender, messages) = mpsc::channel();
@@ -209,6 +214,7 @@ impl Settings {
             self.measure = None;
             self.measures_traffic = false;
         }
+        self.metadata.spreads_jobs = !self.jobs.is_empty();
         if self.measures_traffic {
             self.balancer.get_or_insert_with(traffic::default_balancer);
         }

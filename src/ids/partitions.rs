@@ -61,6 +61,12 @@ impl Namespace {
         let (job, index) = self.as_str().strip_suffix(SUFFIX)?.rsplit_once(JOB)?;
         Some((job, index.parse().ok()?))
     }
+
+    /// The name of the job, as constraints spell it, if this is the namespace of its partition.
+    pub(crate) fn job_name(&self) -> Option<Self> {
+        let (job, _) = self.job()?;
+        Self::new(job).ok()
+    }
 }
 
 impl Partitions {

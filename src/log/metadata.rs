@@ -9,6 +9,7 @@
 //! | `address ADDRESS` | where it listens |
 //! | `namespaces A B ...` | it serves only these, which may be none |
 //! | `job NAME COUNT` | it runs the partitions below `COUNT` of this job |
+//! | `spreads` | it spreads its jobs over their workers, so the leader need not |
 //!
 //! Readers skip lines that they do not know.
 
@@ -28,6 +29,8 @@ pub(crate) struct Metadata {
     pub(crate) namespaces: Option<BTreeSet<Namespace>>,
     /// The number of partitions of each job.
     pub(crate) jobs: BTreeMap<String, u32>,
+    /// Workers of release 0.3.0 leave this to the leader.
+    pub(crate) spreads_jobs: bool,
 }
 
 impl Metadata {
@@ -43,6 +46,7 @@ impl Metadata {
         for line in lines {
             match line.split(' ').collect::<Vec<_>>().as_slice() {
                 ["guest"] => metadata.is_guest = true,
+                ["spreads"] => metadata.spreads_jobs = true,
                 ["address", address] => metadata.address = Some((*address).to_owned()),
                 ["namespaces", names @ ..] => {
                     let names = names.iter().filter_map(|name| name.parse().ok());
@@ -84,6 +88,9 @@ impl fmt::Display for Metadata {
             f.write_str("\nnamespaces")?;
             names.iter().try_for_each(|name| write!(f, " {name}"))?;
         }
+        if self.spreads_jobs {
+            f.write_str("\nspreads")?;
+        }
         let mut jobs = self.jobs.iter();
         jobs.try_for_each(|(name, count)| write!(f, "\njob {name} {count}"))
     }
@@ -110,6 +117,8 @@ mod tests {
         for text in [GOLDEN, "", "version 1\nguest", "version 1\nnamespaces"] {
             assert_eq!(Metadata::parse(text).to_string(), text);
         }
+        let worker = "version 1\nspreads\njob shop/outbox 2";
+        assert_eq!(Metadata::parse(worker).to_string(), worker);
         assert_eq!(served(GOLDEN), [true, false, true, false]);
         assert_eq!(served(""), [true, true, false, false]);
         assert_eq!(served("version 1\nnamespaces"), [false; 4]);

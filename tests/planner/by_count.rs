@@ -163,3 +163,66 @@ fn takeover_stays_within_topics_max_while_reports_list_the_former_owner() {
     });
     assert_eq!(placed.count(), 1);
 }
+
+/// For each broker, the number of its partitions of the jobs `t/0`, `t/1` and so on.
+fn workers(counts: &[Vec<u32>]) -> ClusterLoad {
+    let mut load = cluster(counts);
+    for report in load.brokers.values_mut() {
+        let partitions = report.bundles.keys().map(|bundle| {
+            let name = format!(
+                "{}~job-{}~fixed",
+                bundle.namespace(),
+                bundle.range().lower()
+            );
+            (bundle_of(&name, 0, u32::MAX), None)
+        });
+        report.bundles = partitions.collect();
+    }
+    load
+}
+
+fn is_even(counts: &[usize]) -> bool {
+    counts.iter().max().unwrap() - counts.iter().min().unwrap() <= 1
+}
+
+#[test]
+fn one_plan_evens_each_job_and_the_totals() {
+    for_each_seed("one_plan_evens_each_job_and_the_totals", |rng| {
+        let brokers = 1 + below(rng, 6);
+        let most = 2 + below(rng, 6);
+        let draw = |_| (0..4).map(|_| below(rng, most) as u32).collect();
+        let mut load = workers(&(0..brokers).map(draw).collect::<Vec<_>>());
+        let plan = shedder().plan(&load, &Constraints::default());
+        carry_out(&mut load, &plan);
+        assert!(is_even(&counts(&load)));
+        for job in ["t/0", "t/1", "t/2", "t/3"] {
+            let of_job = load.brokers.values().map(|report| {
+                let jobs = report
+                    .bundles
+                    .keys()
+                    .filter_map(|one| one.namespace().job());
+                jobs.filter(|(name, _)| *name == job).count()
+            });
+            assert!(is_even(&Vec::from_iter(of_job)), "{job}");
+        }
+        assert_eq!(shedder().plan(&load, &Constraints::default()).moves, []);
+    });
+}
+
+#[test]
+fn fluctuating_traffic_moves_no_partition_once_the_job_is_spread() {
+    for_each_seed("fluctuating_traffic_moves_no_partition", |rng| {
+        let mut load = workers(&[vec![24], vec![], vec![]]);
+        for round in 0..5 {
+            for report in load.brokers.values_mut() {
+                for load in report.bundles.values_mut() {
+                    let rate = 85 + below(rng, 31);
+                    load.get_or_insert_default().short_term.message_rate_in = rate as f64;
+                }
+            }
+            let plan = shedder().plan(&load, &Constraints::default());
+            assert_eq!(plan.moves.is_empty(), round > 0);
+            carry_out(&mut load, &plan);
+        }
+    });
+}

@@ -5,11 +5,11 @@
 //! `insert into outbox (part, body) values (7, 'hello')` appears in the table `delivered`. To add
 //! partitions, roll out a higher `PARTITIONS`, and let producers use them afterwards.
 
-use deedbook::{HookError, Served, balance::ByCount};
+use deedbook::{HookError, Served};
 use deedbook_postgres::{FencedStore, Options};
 use sqlx::{PgPool, query, raw_sql};
 use std::{env, error::Error, time::Duration};
-use tokio::{runtime::Handle, signal::unix, time::sleep};
+use tokio::{runtime::Handle, signal::unix, time::timeout};
 
 const CREATE: &str = "select pg_advisory_xact_lock(1);
     create table if not exists outbox (id bigserial primary key, part bigint not null, body text,
@@ -22,10 +22,10 @@ const DELIVER: &str = "with batch as (select id from outbox where part = $1 orde
     sent as (delete from outbox where id in (table batch) returning *)
     insert into delivered select *, $2 from sent order by id";
 
-/// Delivers the events of one partition. It is dropped when the partition moves away.
+/// Delivers the events of one partition. When the partition moves away, it finishes its batch.
 async fn deliver(pool: PgPool, index: u32, served: Served) -> Result<(), HookError> {
     let fence = i64::try_from(served.fence().get())?;
-    loop {
+    while served.lost().get().is_none() {
         let mut transaction = pool.begin().await?;
         let guard = query(GUARD).bind(served.bundle().namespace().as_str());
         guard.bind(fence).execute(&mut *transaction).await?; // fails if this owner is stale
@@ -33,9 +33,11 @@ async fn deliver(pool: PgPool, index: u32, served: Served) -> Result<(), HookErr
         let count = batch.execute(&mut *transaction).await?.rows_affected();
         transaction.commit().await?;
         if count == 0 {
-            sleep(Duration::from_millis(500)).await;
+            // Waits for new events, but does not keep a move waiting.
+            let _ = timeout(Duration::from_millis(500), served.lost()).await;
         }
     }
+    Ok(())
 }
 
 #[tokio::main]
@@ -52,7 +54,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let builder = store.join::<()>(name.parse()?).await?.serves([]);
     let task = move |index, served| deliver(pool.clone(), index, served);
     let builder = builder.run("shop/outbox", partitions, Handle::current(), task);
-    let worker = builder.balance(ByCount::default()).start()?;
+    let worker = builder.start()?;
     terminated.recv().await;
     worker.close(Duration::from_secs(10)).await?; // hands its partitions over first
     Ok(())

@@ -33,7 +33,7 @@ pub struct Balancer {
     /// A copy of the shedder before its first round.
     fresh: Box<dyn Shedder>,
     placement: Option<Constrained>,
-    config: Config,
+    pub(super) config: Config,
     /// The strategy's cool-down, or else the configured one.
     cool_down: Duration,
     queue: VecDeque<Transfer>,

@@ -1,5 +1,6 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
+mod jobs;
 mod stages;
 mod view;
 
@@ -84,6 +85,7 @@ pub struct LeaderBalancer {
     balancer: Balancer,
     splitter: Option<Splitter>,
     merger: Option<Merger>,
+    scope: jobs::Scope,
     schedule: Schedule,
     /// The eligible brokers at the last poll, and the time of that poll.
     tracked: Option<(Vec<BrokerId>, Tick)>,
@@ -121,6 +123,7 @@ impl LeaderBalancer {
             balancer,
             splitter: None,
             merger: None,
+            scope: jobs::Scope::Cluster,
             schedule,
             tracked: None,
             changed_at: Tick::ZERO,
@@ -168,7 +171,7 @@ impl LeaderBalancer {
     /// whether that outdates a plan by count.
     pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) -> bool {
         self.balancer.members.observe(now, protocol);
-        self.lead(now, protocol.acting_epoch());
+        self.lead(now, self.scope.term(now, protocol));
         if self.epoch.is_none() {
             return false;
         }

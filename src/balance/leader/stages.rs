@@ -100,6 +100,7 @@ impl LeaderBalancer {
         let plan = self
             .balancer
             .adopt(round.planner, plan, load, &round.constraints);
+        let plan = self.scope.own_part(protocol, plan);
         self.begin(round.began, protocol.table(), round.view, plan);
         self.last.as_ref()
     }

@@ -1,6 +1,7 @@
 //! Selects the reports that a round uses.
 
 use super::LeaderBalancer;
+use super::jobs::Scope;
 use crate::balance::counted_load::{count, has_numbers, list};
 use crate::balance::{LoadView, Reported, Splitter, served_namespaces};
 use crate::clock::Tick;
@@ -15,15 +16,31 @@ impl LeaderBalancer {
         &mut self,
         now: Tick,
         protocol: &Protocol,
-        reports: Vec<Reported>,
+        mut reports: Vec<Reported>,
         profiles: Profiles,
     ) -> (LoadView, Constraints) {
         let table = protocol.table();
         self.balancer
             .track(table, protocol.avoided(now), protocol.retried());
         let brokers = destinations(protocol);
-        let view = self.view_of(now, table, &brokers, (reports, profiles));
-        (view, served_namespaces::constraints(protocol, &brokers))
+        let mut constraints = served_namespaces::constraints(protocol, &brokers);
+        // A leader that balances by count plans the moves of partitions too, and then leaves them
+        // to their coordinators. If they were pinned, it would move other bundles in their place.
+        if matches!(self.scope, Scope::Jobs(_)) || !self.shedder().ignores_load() {
+            self.scope.pin_others(protocol, &mut constraints);
+        }
+        let view = match &mut self.scope {
+            Scope::Cluster => self.view_of(now, table, &brokers, (reports, profiles)),
+            Scope::Jobs(traffic) => {
+                reports.retain(|report| {
+                    now.since(report.at) <= self.schedule.report_ttl
+                        && protocol.is_destination(&report.broker)
+                });
+                let weighed = traffic.weigh(now, protocol, &brokers, &reports);
+                self.look(now, table, weighed, |_| true)
+            }
+        };
+        (view, constraints)
     }
 
     /// Returns what a round would see, given the members that may own bundles and the reports.

@@ -86,9 +86,13 @@ impl<T> Channel<T> {
 
     /// Turns this broker's [balancer](crate::channel::Builder::balance) on or off, or pauses it.
     /// Unless it is on, no round or move starts after this returns. Returns `false` if the broker
-    /// has no balancer.
+    /// has no balancer. With or without one, the switch also applies to the spreading of its
+    /// [jobs](crate::channel::Builder::run).
     pub fn switch_balancing(&self, switch: Switch) -> bool {
         self.core().protocol.check_may_read();
+        if let Some(spreader) = self.core().jobs.spreader.get() {
+            spreader.switch(switch);
+        }
         let balancer = self.parts().balancer.as_deref();
         balancer
             .inspect(|balancer| balancer.switch(switch))

@@ -153,7 +153,12 @@ impl<T> Channel<T> {
     /// this is the state before that round.
     #[must_use]
     pub fn balancing(&self) -> Option<Balancing> {
-        self.parts().balancer.as_deref().map(BalancerHandle::state)
+        let balancer = self.parts().balancer.as_deref();
+        let mut state = balancer.map(BalancerHandle::state)?;
+        if let Some(spreader) = self.core().jobs.spreader.get() {
+            spreader.add_moves_to(&mut state);
+        }
+        Some(state)
     }
 
     /// Turns this broker's [splitter](crate::channel::Builder::split) on or off, or pauses it.

@@ -84,6 +84,7 @@ impl Ownerships for Dispatch {
 
     fn notify_all(&self) {
         self.jobs.open.notify_all();
+        self.jobs.cancel_finishing(|_| true);
         self.open.notify_all();
     }
 
@@ -96,7 +97,7 @@ impl Ownerships for Dispatch {
     }
 
     fn stop_all(&self) {
-        self.jobs.open.stop_all();
+        self.jobs.shut_down();
         self.open.stop_all();
     }
 

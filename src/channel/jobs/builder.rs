@@ -16,7 +16,11 @@ impl<T> Builder<T> {
     ///
     /// - A task starts when this broker owns its partition and has [claimed](Self::claim_with) the
     ///   fence. Send [`Served::fence`] to storage with every write.
-    /// - It is dropped at its next `.await` when the ownership is in doubt or ends. Its successor
+    /// - A task should check [`Served::lost`] before each item, and return when that has completed.
+    ///   A planned move then waits for it, for at most
+    ///   [`request_grace`](crate::protocol::Config::request_grace).
+    /// - It is dropped at its next `.await` when that time is over, or the ownership is in doubt. A
+    ///   task that has never called `lost` is dropped as soon as the ownership ends. Its successor
     ///   starts after that, unless this process hangs beyond its lease or the hook timeout.
     /// - A task that returns, fails or panics is restarted with an exponential backoff. It is a
     ///   [problem](crate::Status::problems) until it has run for 32 s. After five failures in a
@@ -26,13 +30,16 @@ impl<T> Builder<T> {
     ///   with different counts disagree on `key % partitions`.
     ///
     /// A broker with jobs and no handler serves nothing else. One with a handler must say what it
-    /// [serves](Self::serves). The handler is not called for the partitions of jobs. Partitions move
-    /// to a new broker only if the leader [balances](Self::balance) by count.
+    /// [serves](Self::serves). The handler is not called for the partitions of jobs.
+    ///
+    /// The workers of a job spread its partitions evenly among themselves, whichever broker leads.
+    /// They use the schedule and the limits of their [balancer](Self::balance), if they have one.
+    /// With [`balance_by_traffic`](Self::balance_by_traffic), a partition counts by the traffic
+    /// that its task [records](Served::record_traffic).
     ///
     /// # Examples
     ///
     /// ```
-    /// use deedbook::balance::ByCount;
     /// use deedbook::{Channel, Cluster, HookError};
     /// use std::time::Duration;
     /// use tokio::runtime::Handle;
@@ -40,12 +47,13 @@ impl<T> Builder<T> {
     /// async fn work(cluster: Cluster) -> Result<Channel, HookError> {
     ///     let builder = Channel::join(cluster, "worker-1".parse()?)
     ///         .run("shop/outbox", 48, Handle::current(), |index, served| async move {
-    ///             loop {
+    ///             while served.lost().get().is_none() {
     ///                 println!("sending partition {index} with fence {}", served.fence());
     ///                 tokio::time::sleep(Duration::from_secs(1)).await;
     ///             }
+    ///             Ok(())
     ///         });
-    ///     Ok(builder.balance(ByCount::default()).start()?)
+    ///     Ok(builder.start()?)
     /// }
     /// ```
     pub fn run<F>(

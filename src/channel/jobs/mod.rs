@@ -9,4 +9,5 @@ mod builder;
 pub(super) mod job;
 pub(super) mod keeper;
 pub(super) mod runner;
+pub(super) mod spreader;
 pub(super) mod task;

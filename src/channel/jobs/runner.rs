@@ -1,18 +1,20 @@
 //! Runs the tasks of the partitions that this broker owns.
 
 use super::job::{Claim, Job};
+use super::spreader::Spreader;
 use crate::channel::hooks::async_handler::HookTask;
 use crate::channel::hooks::handler::{Completion, OwnershipHandler};
 use crate::channel::hooks::tasks::spawn_hook;
-use crate::channel::routing::open_bundles::OpenBundles;
+use crate::channel::routing::open_bundles::{OpenBundles, Ownerships};
 use crate::channel::routing::served::Served;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence};
+use crate::pending::{self, Completer, Pending};
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// The longest backoff, in retry intervals. A task that runs for this long resets its failure
@@ -25,6 +27,8 @@ pub(crate) struct Runner {
     pub(super) partitions: BTreeMap<BundleId, (Arc<Job>, u32)>,
     pub(super) retry_interval: Duration,
     pub(crate) open: Arc<OpenBundles<()>>,
+    /// Set in a channel that has jobs.
+    pub(crate) spreader: OnceLock<Spreader>,
     claims: Vec<Claim>,
     /// Guards the partitions between `acquire` and `release`. No task is called while it is held.
     owned: Arc<Mutex<BTreeMap<BundleId, Owned>>>,
@@ -43,6 +47,8 @@ struct Owned {
     backoff: Option<Tick>,
     /// The `release` hook, while it waits for the task to be dropped.
     release: Option<Completion>,
+    /// Dropping this cancels the running task. That wakes it, so drop it outside the lock.
+    cancel: Option<Completer<()>>,
 }
 
 /// A partition whose task keeps failing on this broker.
@@ -66,6 +72,7 @@ impl Runner {
             partitions,
             retry_interval,
             open: Arc::default(),
+            spreader: OnceLock::new(),
             claims,
             owned: Arc::default(),
         }
@@ -97,7 +104,7 @@ impl Runner {
     pub(super) fn start_due(
         &self,
         now: Tick,
-        new_task: impl Fn(&Arc<Job>, u32, Served) -> Option<HookTask>,
+        new_task: impl Fn(&Arc<Job>, u32, Served, Pending<()>) -> Option<HookTask>,
     ) -> Option<Tick> {
         let (mut tasks, mut backoffs) = (Vec::new(), Vec::new());
         for (bundle, owned) in self.owned.lock().iter_mut() {
@@ -106,9 +113,12 @@ impl Runner {
             } else if owned.running_since.is_none()
                 && let Some((job, index)) = self.partitions.get(bundle)
                 && let Some(served) = self.open.find(bundle)
-                && let Some(task) = new_task(job, *index, served)
+                && let (cancel, cancelled) = pending::channel()
+                && let Some(task) = new_task(job, *index, served, cancelled)
             {
-                (owned.running_since, owned.backoff) = (Some(now), None);
+                owned.running_since = Some(now);
+                owned.backoff = None;
+                owned.cancel = Some(cancel);
                 tasks.push((job, task));
             }
         }
@@ -117,6 +127,27 @@ impl Runner {
             let _ = catch_unwind(AssertUnwindSafe(|| job.runtime.spawn(task)));
         }
         backoffs.into_iter().min()
+    }
+
+    /// Cancels the selected tasks among those that are finishing an item. They already know that
+    /// their ownership has ended, so nothing else would wake them.
+    pub(crate) fn cancel_finishing(&self, select: impl Fn(&BundleId) -> bool) {
+        let mut cancelled = Vec::new();
+        for (bundle, owned) in self.owned.lock().iter_mut() {
+            if self.open.find(bundle).is_none() && select(bundle) {
+                cancelled.extend(owned.cancel.take());
+            }
+        }
+        drop(cancelled);
+    }
+
+    /// Ends all work when the broker has ended.
+    pub(crate) fn shut_down(&self) {
+        self.open.stop_all();
+        self.cancel_finishing(|_| true);
+        if let Some(spreader) = self.spreader.get() {
+            spreader.stop();
+        }
     }
 
     /// Handles the end of a task. `error` is `None` if it was cancelled.
@@ -165,7 +196,13 @@ impl OwnershipHandler for Runner {
         self.open.close(bundle);
         let mut all = self.owned.lock();
         match all.get_mut(bundle) {
-            Some(owned) if owned.running_since.is_some() => owned.release = Some(done),
+            Some(owned) if owned.running_since.is_some() => {
+                // The channel has delayed this hook for the grace period, which is over now.
+                owned.release = Some(done);
+                let cancel = owned.cancel.take();
+                drop(all);
+                drop(cancel);
+            }
             _ => {
                 all.remove(bundle);
                 drop(all);

@@ -3,13 +3,13 @@
 use super::job::{Job, Work};
 use super::runner::Runner;
 use crate::channel::hooks::tasks::poll_catching_panic;
-use crate::channel::routing::served::Loss;
+use crate::channel::routing::served::{Loss, Served};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
 use crate::pending::Pending;
-use crate::protocol::{Event, Mine};
+use crate::protocol::{Event, Mine, NotMine};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -40,7 +40,7 @@ impl Host for Core {
     }
 }
 
-/// Polls the application's future for as long as the broker serves the partition.
+/// Polls the application's future while the broker serves the partition, or waits for it to stop.
 struct Task {
     host: Arc<dyn Host>,
     runner: Arc<Runner>,
@@ -48,29 +48,44 @@ struct Task {
     fence: Fence,
     lost: Pending<Loss>,
     /// `None` once the end is reported.
-    work: Option<Work>,
+    running: Option<Running>,
 }
+
+struct Running {
+    work: Work,
+    /// Makes the task a request in flight, for which `release` waits during the grace period.
+    served: Served,
+    cancelled: Pending<()>,
+}
+
+/// A planned move: the broker still holds the partition under a valid lease, so no successor runs.
+const HANDING_OVER: Mine = Mine::No(NotMine::LettingGo);
 
 impl Runner {
     /// Starts the tasks that are due. Returns when the next backoff ends.
     ///
     /// Only the driving thread calls this, so no ownership ends between the check and the start.
     pub(crate) fn start_tasks(self: &Arc<Self>, host: &Arc<impl Host>, now: Tick) -> Option<Tick> {
-        self.start_due(now, |job, index, served| {
+        self.cancel_finishing(|bundle| host.is_mine(bundle) != HANDING_OVER);
+        self.start_due(now, |job, index, served, cancelled| {
             let mut task = Task {
                 host: Arc::clone(host) as _,
                 runner: Arc::clone(self),
                 bundle: served.bundle().clone(),
                 fence: served.fence(),
-                lost: served.lost(),
-                work: None,
+                lost: served.0.opened.lost(),
+                running: None,
             };
             if !task.may_run() {
                 return None;
             }
             // The application's code is first called when the task is polled.
             let job = Arc::<Job>::clone(job);
-            task.work = Some(Box::pin(async move { (job.task)(index, served).await }));
+            task.running = Some(Running {
+                served: served.clone(),
+                work: Box::pin(async move { (job.task)(index, served).await }),
+                cancelled,
+            });
             Some(Box::pin(task))
         })
     }
@@ -83,12 +98,21 @@ impl Task {
         self.lost.get().is_none() && self.host.is_mine(&self.bundle) == Mine::Yes { fence }
     }
 
+    /// Whether it may finish its item. A task that never asks whether it should stop would only use
+    /// up the grace period, and be cancelled in another item.
+    fn may_finish(&self) -> bool {
+        let running = self.running.as_ref();
+        running.is_some_and(|running| running.served.0.opened.is_watched())
+            && self.lost.get() != Some(Ok(Loss::InDoubt))
+            && self.host.is_mine(&self.bundle) == HANDING_OVER
+    }
+
     /// Drops the future, and only then reports the end.
     fn end(&mut self, error: &str) {
-        let Some(work) = self.work.take() else {
+        let Some(running) = self.running.take() else {
             return;
         };
-        let _ = catch_unwind(AssertUnwindSafe(|| drop(work)));
+        let _ = catch_unwind(AssertUnwindSafe(|| drop(running)));
         let error = self.may_run().then(|| error.to_owned());
         self.runner
             .on_task_end(&self.bundle, error, self.host.now());
@@ -100,10 +124,16 @@ impl Future for Task {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        let is_lost = Pin::new(&mut self.lost).poll(context).is_ready() || !self.may_run();
-        let ended = match self.work.as_mut().filter(|_| !is_lost) {
-            Some(work) => std::task::ready!(poll_catching_panic(work.as_mut(), context)),
-            None => Err("it was cancelled".to_owned()),
+        // This registers the waker before the checks, so that no later change is missed.
+        let _ = Pin::new(&mut self.lost).poll(context);
+        let may_continue = self.may_run() || self.may_finish();
+        let ended = if let Some(running) = &mut self.running
+            && may_continue
+            && Pin::new(&mut running.cancelled).poll(context).is_pending()
+        {
+            std::task::ready!(poll_catching_panic(running.work.as_mut(), context))
+        } else {
+            Err("it was cancelled".to_owned())
         };
         self.end(ended.as_ref().err().map_or("it returned", String::as_str));
         Poll::Ready(())

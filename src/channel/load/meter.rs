@@ -18,6 +18,7 @@ use crate::planner::Settings;
 use crate::protocol::Mine;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::mpsc::{self, Sender};
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,6 +166,11 @@ impl Meter {
 
 /// Only the leader's balancer runs, and it may belong to another service.
 fn leader_that_ignores_load(core: &Core, reporter: &Reporter) -> Option<BrokerId> {
+    let served = core.problems.metadata.namespaces.as_ref();
+    if served.is_some_and(BTreeSet::is_empty) {
+        // It only runs jobs, which their workers balance.
+        return None;
+    }
     let members = core.protocol.read().members()?.clone();
     let leader = members.leader_holder()?.1.broker;
     let profiles = reporter.load_reports.store.profiles();

@@ -47,6 +47,8 @@ pub(crate) struct Opened<T> {
     /// `None` unless the broker measures traffic.
     traffic: Option<Arc<TrafficCounter>>,
     has_ended: AtomicBool,
+    /// Whether the application has called [`Served::lost`].
+    is_watched: AtomicBool,
     /// Guards the waiters for a change of the ownership. They are completed outside the lock.
     /// Allocated on first use.
     waiters: Mutex<Option<Box<Waiters>>>,
@@ -109,6 +111,9 @@ impl<T> Served<T> {
     /// Completes when this ownership is in doubt or has ended. Background work should stop then and
     /// drop its `Served`, so that `release` can begin.
     ///
+    /// The task of a [job](crate::channel::Builder::run) that has called this may finish its item
+    /// in a planned move. `lost().get()` checks without waiting.
+    ///
     /// # Examples
     ///
     /// ```
@@ -127,8 +132,8 @@ impl<T> Served<T> {
     /// }
     /// ```
     pub fn lost(&self) -> Pending<Loss> {
-        let opened = &self.0.opened;
-        opened.wait_for(|_| opened.loss(), |waiters| &mut waiters.lost)
+        self.0.opened.is_watched.store(true, Ordering::SeqCst);
+        self.0.opened.lost()
     }
 
     /// Completes when this ownership is not in doubt: with `true` if the broker serves the bundle
@@ -165,12 +170,21 @@ impl<T> Opened<T> {
             broker,
             traffic,
             has_ended: AtomicBool::new(false),
+            is_watched: AtomicBool::new(false),
             waiters: Mutex::default(),
         }
     }
 
     pub(crate) fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_watched(&self) -> bool {
+        self.is_watched.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn lost(&self) -> Pending<Loss> {
+        self.wait_for(|_| self.loss(), |waiters| &mut waiters.lost)
     }
 
     fn loss(&self) -> Option<Loss> {

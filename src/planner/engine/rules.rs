@@ -95,13 +95,22 @@ impl<'a> Rules<'a> {
         &self,
         namespace: &Namespace,
     ) -> Option<impl Iterator<Item = &'a BrokerId>> {
-        let usable = self.allowed.get(namespace)?;
+        let usable = self.usable(namespace)?;
         Some(usable.iter().copied())
+    }
+
+    /// A partition without a list of its own has the list of its job.
+    fn usable(&self, namespace: &Namespace) -> Option<&BTreeSet<&'a BrokerId>> {
+        if self.allowed.is_empty() {
+            return None;
+        }
+        let own = self.allowed.get(namespace);
+        own.or_else(|| self.allowed.get(&namespace.job_name()?))
     }
 
     /// Whether a namespace may use a broker.
     pub(crate) fn is_allowed(&self, namespace: &Namespace, broker: &BrokerId) -> bool {
-        match self.allowed.get(namespace) {
+        match self.usable(namespace) {
             Some(usable) => usable.contains(broker),
             None => !self.taken.contains(broker),
         }

@@ -21,9 +21,9 @@ pub struct Constraints {
     pub drained: BTreeSet<BrokerId>,
     /// Bundles that must not move. Default: none.
     pub pinned: BTreeSet<BundleId>,
-    /// Namespaces whose bundles must not move. Default: `pulsar/system`.
+    /// Namespaces and jobs whose bundles must not move. Default: `pulsar/system`.
     pub excluded_namespaces: BTreeSet<Namespace>,
-    /// The brokers that a namespace may use. A broker that is primary for a namespace takes no
+    /// The brokers that a namespace or a job may use. A broker that is primary for one takes no
     /// bundles of unlisted namespaces, as in Apache Pulsar. Default: no namespace is listed.
     pub allowed: BTreeMap<Namespace, Allowed>,
     /// Groups of namespaces to keep apart, by group name. A bundle does not move to a broker that
@@ -224,7 +224,12 @@ impl Constraints {
 
     /// Whether the bundles of a namespace stay where they are.
     pub(crate) fn excludes(&self, namespace: &Namespace) -> bool {
-        self.excluded_namespaces.contains(namespace) || heartbeat_of(namespace).is_some()
+        let excluded = &self.excluded_namespaces;
+        excluded.contains(namespace)
+            || heartbeat_of(namespace).is_some()
+            || namespace
+                .job_name()
+                .is_some_and(|job| excluded.contains(&job))
     }
 }
 

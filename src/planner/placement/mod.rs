@@ -7,6 +7,7 @@ mod by_plan;
 mod constrained;
 mod emptiest;
 mod expected_loads;
+mod job_counts;
 mod kind;
 mod least_loaded;
 mod least_long_term;

@@ -1,5 +1,7 @@
 //! Balancing by the number of bundles: the planner behind [`ByCount`](crate::balance::ByCount).
 
+mod jobs;
+
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::legality::{Legality, ProposedMove};
@@ -25,6 +27,8 @@ pub struct Config {}
 
 /// Moves one bundle after the other from the fullest broker to the emptiest, while they differ by
 /// two or more. Without constraints no broker both sheds and receives, so no plan is shorter.
+///
+/// The partitions of jobs are [spread](jobs) first, and count towards the totals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CountShedder {
     /// Varies the choice among equal bundles, so that one that cannot move is not chosen forever.
@@ -89,21 +93,28 @@ impl Shedder for CountShedder {
         let mut plan = Draft::new(load, constraints, |report| Some(score(report))).plan;
         let mut tally = Tally::new(load, constraints, self.rounds);
         self.rounds = self.rounds.wrapping_add(1);
-        let mut stuck = BTreeSet::new();
-        while let Some(&(most, from)) = tally.order.iter().rfind(|entry| !stuck.contains(entry.1)) {
-            let Some((fewest, proposed)) = tally.shed(most, from) else {
-                stuck.insert(from);
-                continue;
-            };
-            let reported = reported(load, from, proposed.bundle);
+        let mut add_move = |proposed: ProposedMove<'_>, from_count: usize, to_count: usize| {
             plan.moves.push(Move {
                 bundle: proposed.bundle.clone(),
-                from: from.clone(),
+                from: proposed.from.clone(),
                 to: proposed.to.clone(),
-                load: reported.short_term,
-                from_score_after: points(most - 1),
-                to_score_after: points(fewest + 1),
+                load: reported(load, proposed.from, proposed.bundle).short_term,
+                from_score_after: points(from_count - 1),
+                to_score_after: points(to_count + 1),
             });
+        };
+        for proposed in jobs::spread(load, constraints, &mut tally.legality) {
+            let from_count = tally.count_of(proposed.from);
+            let to_count = tally.count_of(proposed.to);
+            tally.reorder(proposed, from_count, to_count);
+            add_move(proposed, from_count, to_count);
+        }
+        let mut stuck = BTreeSet::new();
+        while let Some(&(most, from)) = tally.order.iter().rfind(|entry| !stuck.contains(entry.1)) {
+            match tally.shed(most, from) {
+                Some((fewest, proposed)) => add_move(proposed, most, fewest),
+                None => _ = stuck.insert(from),
+            }
         }
         tally.explain(&mut plan);
         plan
@@ -152,7 +163,7 @@ impl<'a> Tally<'a> {
             for bundle in of.bundles.keys() {
                 let namespace = bundle.namespace();
                 *tally.counts.entry((broker, namespace)).or_default() += 1;
-                if tally.legality.keep(bundle).is_none() {
+                if namespace.job().is_none() && tally.legality.keep(bundle).is_none() {
                     movable.entry(namespace).or_default().push(bundle);
                 }
             }
@@ -226,9 +237,20 @@ impl<'a> Tally<'a> {
         }
         *self.counts.entry((from, namespace)).or_default() -= 1;
         *self.counts.entry((to, namespace)).or_default() += 1;
-        self.order.remove(&(most, from));
-        self.order.remove(&(fewest, to));
-        self.order.extend([(most - 1, from), (fewest + 1, to)]);
+        self.reorder(proposed, most, fewest);
+    }
+
+    fn count_of(&self, broker: &BrokerId) -> usize {
+        let found = self.order.iter().find(|(_, other)| *other == broker);
+        found.map_or(0, |(count, _)| *count)
+    }
+
+    /// Updates the order for a move between brokers that had these numbers of bundles.
+    fn reorder(&mut self, proposed: ProposedMove<'a>, from_count: usize, to_count: usize) {
+        self.order.remove(&(from_count, proposed.from));
+        self.order.remove(&(to_count, proposed.to));
+        self.order.insert((from_count - 1, proposed.from));
+        self.order.insert((to_count + 1, proposed.to));
     }
 
     /// Records for each broker why it sheds, or why not.

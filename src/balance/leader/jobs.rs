@@ -1,0 +1,221 @@
+//! Divides balancing between the leader and the workers of jobs.
+//!
+//! The leader may belong to another service, which has no balancer or does not know the workers'
+//! constraints. So each job has a *coordinator*, its oldest worker, which runs the same loop as the
+//! leader over the partitions alone. That needs no election: a transfer names the version of its
+//! row, so two coordinators cannot both move a partition.
+
+use super::LeaderBalancer;
+use crate::balance::{Balancer, ByCount, Reported, counted_load};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Epoch, SessionToken};
+use crate::planner::count::CountShedder;
+use crate::planner::{Constraints, Plan, Traffic};
+use crate::protocol::Protocol;
+use std::collections::BTreeMap;
+
+/// The share of the newest report in the average traffic of a partition.
+const SMOOTHING: f64 = 0.2;
+
+/// The messages per second and partition at which a job's traffic counts half. The rates of a
+/// quieter job are mostly chance, so its partitions count as nearly equal.
+const QUIET_RATE: f64 = 0.1;
+
+/// What a balancer moves.
+#[derive(Debug)]
+pub(super) enum Scope {
+    /// While this broker leads: all bundles, except the partitions of jobs with a coordinator.
+    Cluster,
+    /// The partitions of the jobs that this broker coordinates.
+    Jobs(PartitionTraffic),
+}
+
+/// The moving average of each partition's traffic.
+#[derive(Debug, Default)]
+pub(super) struct PartitionTraffic(BTreeMap<BundleId, Traffic>);
+
+/// The session that coordinates each job. Workers of release 0.3.0 coordinate nothing.
+struct Coordinators<'a>(BTreeMap<&'a str, SessionToken>);
+
+impl LeaderBalancer {
+    /// Creates the loop that spreads a worker's jobs. It takes its schedule and its limits from the
+    /// worker's own balancer, if there is one.
+    pub(crate) fn for_jobs(own: Option<&Self>) -> Self {
+        let mut spreading = match own {
+            Some(own) => {
+                let limits = own.balancer.config.clone();
+                let balancer = Balancer::new(Box::<CountShedder>::default(), limits);
+                let mut spreading = Self::new(balancer, own.schedule.clone());
+                spreading.switch(own.switch);
+                spreading
+            }
+            None => ByCount::default().into(),
+        };
+        spreading.scope = Scope::Jobs(PartitionTraffic::default());
+        spreading
+    }
+}
+
+impl Scope {
+    /// Identifies the term in which this broker balances. A coordinator has no epoch, so its
+    /// session stands in for one.
+    pub(super) fn term(&self, now: Tick, protocol: &Protocol) -> Option<Epoch> {
+        if matches!(self, Self::Cluster) {
+            return protocol.acting_epoch();
+        }
+        let own = own_session(protocol).filter(|_| protocol.is_ready(now))?;
+        let mut coordinators = Coordinators::of(protocol).0.into_values();
+        coordinators
+            .any(|session| session == own)
+            .then(|| Epoch::new(own.get()))
+    }
+
+    /// Pins the partitions that another balancer moves.
+    pub(super) fn pin_others(&self, protocol: &Protocol, constraints: &mut Constraints) {
+        let coordinators = Coordinators::of(protocol);
+        if coordinators.0.is_empty() {
+            return;
+        }
+        let own = self.coordinator(protocol);
+        for (bundle, _) in protocol.table().rows() {
+            if bundle.namespace().job().is_some() && coordinators.get(bundle) != own {
+                constraints.pinned.insert(bundle.clone());
+            }
+        }
+    }
+
+    /// Removes the moves that another balancer makes.
+    pub(super) fn own_part(&self, protocol: &Protocol, mut plan: Plan) -> Plan {
+        let coordinators = Coordinators::of(protocol);
+        let own = self.coordinator(protocol);
+        plan.moves
+            .retain(|planned| coordinators.get(&planned.bundle) == own);
+        plan
+    }
+
+    /// The coordinator of the bundles in this scope.
+    fn coordinator(&self, protocol: &Protocol) -> Option<SessionToken> {
+        match self {
+            Self::Cluster => None,
+            Self::Jobs(_) => own_session(protocol),
+        }
+    }
+}
+
+impl PartitionTraffic {
+    /// Returns a report for each worker of this coordinator's jobs. It lists the worker's
+    /// partitions, each with its weight as the message rate.
+    pub(super) fn weigh(
+        &mut self,
+        now: Tick,
+        protocol: &Protocol,
+        brokers: &[BrokerId],
+        measured: &[Reported],
+    ) -> Vec<Reported> {
+        let coordinators = Coordinators::of(protocol);
+        let (Some(own), Some(members)) = (own_session(protocol), protocol.members()) else {
+            return Vec::new();
+        };
+        let mut workers = brokers.to_vec();
+        workers.retain(|broker| {
+            let mut jobs = members.metadata_of(broker).jobs.keys();
+            jobs.any(|job| coordinators.0.get(job.as_str()) == Some(&own))
+        });
+        // Only the jobs of older coordinators count towards the totals. If two coordinators reacted
+        // to each other, they could pass their remainders back and forth.
+        let counts = |bundle: &BundleId| coordinators.get(bundle).is_some_and(|other| other <= own);
+        let mut reports = counted_load::count(now, protocol.table(), &workers);
+        for report in &mut reports {
+            report.load.bundles.retain(|bundle, _| counts(bundle));
+        }
+
+        self.0
+            .retain(|bundle, _| counts(bundle) && protocol.table().get(bundle).is_some());
+        for (bundle, load) in measured.iter().flat_map(|report| &report.load.bundles) {
+            if let Some(load) = load.filter(|_| counts(bundle)) {
+                self.record(bundle, load.short_term);
+            }
+        }
+        let weights = self.weights();
+        for report in &mut reports {
+            for (bundle, load) in &mut report.load.bundles {
+                if let (Some(load), Some(weight)) = (load, weights.get(bundle)) {
+                    load.short_term.message_rate_in = *weight;
+                }
+            }
+            // Probes and repairs choose by the score, which must not include other bundles.
+            let held = report.load.bundles.len() as f64;
+            report.load.traffic.message_rate_in = held;
+            if let Some(cpu) = &mut report.load.cpu {
+                cpu.usage = held;
+            }
+        }
+        reports
+    }
+
+    fn record(&mut self, bundle: &BundleId, traffic: Traffic) {
+        let is_valid = |amount: f64| amount.is_finite() && amount >= 0.0;
+        if is_valid(traffic.messages()) && is_valid(traffic.bytes()) {
+            let average = self.0.entry(bundle.clone()).or_insert(traffic);
+            *average = *average * (1.0 - SMOOTHING) + traffic * SMOOTHING;
+        }
+    }
+
+    /// The weight of each measured partition. The average of each job is 1.
+    fn weights(&self) -> BTreeMap<&BundleId, f64> {
+        let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (bundle, traffic) in &self.0 {
+            let job = bundle.namespace().job().map(|(job, _)| job);
+            jobs.entry(job).or_default().push((bundle, *traffic));
+        }
+        let mut weights = BTreeMap::new();
+        for partitions in jobs.into_values() {
+            let sum: Traffic = partitions.iter().map(|(_, traffic)| *traffic).sum();
+            let average = sum * (partitions.len() as f64).recip();
+            for (bundle, traffic) in partitions {
+                weights.insert(bundle, weight(traffic, average));
+            }
+        }
+        weights
+    }
+}
+
+/// The traffic of a partition relative to its job's average. Messages and bytes count equally.
+fn weight(traffic: Traffic, average: Traffic) -> f64 {
+    let ratio = |amount: f64, average: f64| average.is_normal().then(|| amount / average);
+    let by_bytes = ratio(traffic.bytes(), average.bytes());
+    let Some(by_messages) = ratio(traffic.messages(), average.messages()) else {
+        return by_bytes.unwrap_or(1.0);
+    };
+    let measured = by_messages.midpoint(by_bytes.unwrap_or(by_messages));
+    let confidence = average.messages() / (average.messages() + QUIET_RATE);
+    1.0 + (measured - 1.0) * confidence
+}
+
+impl<'a> Coordinators<'a> {
+    fn of(protocol: &'a Protocol) -> Self {
+        let mut oldest = BTreeMap::new();
+        let Some(members) = protocol.members() else {
+            return Self(oldest);
+        };
+        // Sessions are ordered by age.
+        for (session, member) in members.sessions() {
+            let metadata = members.metadata_of(&member.broker);
+            if metadata.spreads_jobs && protocol.is_destination(&member.broker) {
+                for job in metadata.jobs.keys() {
+                    oldest.entry(job.as_str()).or_insert(*session);
+                }
+            }
+        }
+        Self(oldest)
+    }
+
+    fn get(&self, bundle: &BundleId) -> Option<SessionToken> {
+        let (job, _) = bundle.namespace().job()?;
+        self.0.get(job).copied()
+    }
+}
+
+fn own_session(protocol: &Protocol) -> Option<SessionToken> {
+    protocol.session().map(|holder| holder.session)
+}

@@ -1,0 +1,177 @@
+//! Each job is spread over its workers, whichever process leads and however it balances.
+
+use crate::setup::*;
+use deedbook::balance::{Balancer, LeaderBalancer, Schedule, Switch};
+use deedbook::channel::{Builder, Ignore};
+use deedbook::clock::ManualClock;
+use deedbook::planner::{Allowed, Mode};
+use deedbook::protocol::Config;
+use deedbook::{Channel, Cluster, Served, Strategy};
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Runtime;
+
+const EMAILS: &str = "shop/emails";
+const VIDEOS: &str = "shop/videos";
+
+struct Shop {
+    cluster: Cluster,
+    clock: Arc<ManualClock>,
+    runtime: Runtime,
+    config: Config,
+}
+
+impl Shop {
+    fn new() -> Self {
+        let (cluster, clock) = manual_cluster();
+        // The clock may run ahead of a busy machine.
+        let mut config = Config::default();
+        config.hook_limit = Duration::from_secs(365 * 24 * 3600);
+        config.in_flight_limit = config.hook_limit;
+        Self {
+            cluster,
+            clock,
+            runtime: runtime(),
+            config,
+        }
+    }
+
+    fn join(&self, broker: &str) -> Builder {
+        Channel::join(self.cluster.clone(), name(broker)).config(self.config.clone())
+    }
+
+    /// A worker with two jobs of six partitions.
+    fn worker(&self, broker: &str) -> Builder {
+        let runtime = self.runtime.handle();
+        self.join(broker)
+            .run(EMAILS, 6, runtime.clone(), |_, _| pending())
+            .run(VIDEOS, 6, runtime.clone(), |_, _| pending())
+    }
+
+    /// Starts another service, which has neither a balancer nor the workers' settings.
+    fn start_leader(&self) -> Channel {
+        let mut config = self.config.clone();
+        config.constraints = Config::default().constraints;
+        let web = start(self.join("web").config(config).handler(Ignore));
+        until(|| web.status().epoch.is_some());
+        web
+    }
+
+    /// Waits until each worker has this many partitions of each job.
+    #[track_caller]
+    fn settle(&self, workers: &[&Channel], each: usize) {
+        advance_until(&self.clock, workers, || {
+            workers.iter().all(|worker| counts(worker) == [each; 2])
+        });
+    }
+}
+
+fn partitions(worker: &Channel, job: &str) -> Vec<u32> {
+    let owned = worker.owned();
+    let all = owned.iter().filter_map(|bundle| bundle.namespace().job());
+    all.filter_map(|(name, index)| (name == job).then_some(index))
+        .collect()
+}
+
+fn counts(worker: &Channel) -> [usize; 2] {
+    [EMAILS, VIDEOS].map(|job| partitions(worker, job).len())
+}
+
+fn balancer(strategy: Strategy) -> LeaderBalancer {
+    let shedder = strategy.settings(Mode::Safe).build().unwrap();
+    let mut schedule = Schedule::default();
+    schedule.interval = Duration::from_millis(10);
+    LeaderBalancer::new(Balancer::new(shedder, Default::default()), schedule)
+}
+
+#[test]
+fn each_job_is_spread_under_every_strategy() {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
+        let shop = Shop::new();
+        let a = start(shop.worker("a").balance(balancer(strategy)));
+        shop.settle(&[&a], 6);
+        let b = start(shop.worker("b").balance(balancer(strategy)));
+        shop.settle(&[&a, &b], 3);
+        until(|| !a.balancing().unwrap().reports.is_empty());
+    }
+}
+
+#[test]
+fn jobs_are_spread_when_no_process_has_a_balancer_and_another_service_leads() {
+    let shop = Shop::new();
+    let _web = shop.start_leader();
+    let a = start(shop.worker("a"));
+    shop.settle(&[&a], 6);
+    let b = start(shop.worker("b"));
+    shop.settle(&[&a, &b], 3);
+    assert!(a.balancing().is_none());
+
+    // The next worker takes over the spreading.
+    a.close(LIMIT).wait().unwrap();
+    shop.settle(&[&b], 6);
+    let c = start(shop.worker("c"));
+    shop.settle(&[&b, &c], 3);
+}
+
+#[test]
+fn closing_worker_spreads_each_job_without_a_round() {
+    let shop = Shop::new();
+    let start_worker = |broker| {
+        let worker = start(shop.worker(broker).balance(balancer(Strategy::Avg)));
+        assert!(worker.switch_balancing(Switch::Off));
+        worker
+    };
+    let a = start_worker("a");
+    shop.settle(&[&a], 6);
+    let others = ["b", "c", "d"].map(start_worker);
+    until(|| a.members().sessions().len() == 4);
+    assert_eq!(counts(&a), [6, 6]);
+    a.close(LIMIT).wait().unwrap();
+    shop.settle(&others.each_ref(), 2);
+}
+
+#[test]
+fn busy_partition_gets_a_worker_of_its_own() {
+    let mut shop = Shop::new();
+    // The test keeps the handles of tasks that have ended.
+    shop.config.request_grace = Duration::ZERO;
+    let _web = shop.start_leader();
+    let handles: Arc<Mutex<BTreeMap<u32, Served>>> = Arc::default();
+    let workers = ["a", "b"].map(|broker| {
+        let handles = Arc::clone(&handles);
+        let task = move |index, served| {
+            handles.lock().insert(index, served);
+            pending()
+        };
+        let builder = shop.join(broker).balance(balancer(Strategy::Avg));
+        let runtime = shop.runtime.handle().clone();
+        start(builder.run(EMAILS, 8, runtime, task).balance_by_traffic())
+    });
+    advance_until(&shop.clock, &workers.each_ref(), || {
+        for (index, served) in &*handles.lock() {
+            served.record_traffic(if *index == 5 { 200 } else { 10 }, 0);
+        }
+        let mut owned = workers.each_ref().map(|worker| partitions(worker, EMAILS));
+        owned.sort_by_key(Vec::len);
+        owned[0] == [5] && owned[1].len() == 7
+    });
+}
+
+#[test]
+fn constraint_that_names_a_job_covers_all_its_partitions() {
+    let mut shop = Shop::new();
+    let allowed = Allowed {
+        secondary: [name("a"), name("b")].into(),
+        ..Allowed::default()
+    };
+    shop.config.constraints.allowed = [(VIDEOS.parse().unwrap(), allowed)].into();
+    let _web = shop.start_leader();
+    let workers =
+        ["a", "b", "c"].map(|broker| start(shop.worker(broker).balance(balancer(Strategy::Count))));
+    advance_until(&shop.clock, &workers.each_ref(), || {
+        workers.each_ref().map(counts) == [[2, 3], [2, 3], [2, 0]]
+    });
+}
