@@ -4,6 +4,7 @@ mod cluster;
 mod completions;
 mod export;
 pub(crate) mod import;
+mod live;
 mod log;
 mod offers;
 mod plan;

@@ -381,7 +381,8 @@ pub enum Error {
     },
     /// No broker reports its load.
     #[error(
-        "no broker of {} reports its load; call `report` once a minute, or use --strategy count",
+        "no broker of {} reports its load; call `Channel::report` once a minute, or use \
+         --strategy count",
         address.display()
     )]
     NoLoad {
@@ -403,6 +404,21 @@ pub enum Error {
         namespace: Namespace,
         /// Some that exist.
         known: Vec<Namespace>,
+    },
+    /// There is no such job.
+    #[error("there is no job {name}; --keep applies only to jobs")]
+    NoJob {
+        /// The name.
+        name: Namespace,
+    },
+    /// A name that is to be deleted is ambiguous.
+    #[error(
+        "{name} is both a job and a namespace; pass --keep 0 to delete the job, or --namespace to \
+         delete the namespace"
+    )]
+    JobAndNamespace {
+        /// The name.
+        name: Namespace,
     },
     /// A command about one bundle was given a name that matches several.
     #[error("{name} matches several bundles; choose one: {}", list(bundles))]

@@ -3,6 +3,7 @@
 
 mod admin_commands;
 mod advice;
+mod advice_names;
 mod broker_conf;
 #[path = "../../../tests/support/cases.rs"]
 mod cases;

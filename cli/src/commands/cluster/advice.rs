@@ -33,6 +33,13 @@ fn problem(rule: &'static str, text: impl Into<String>, advice: impl Into<String
     Problem { rule, text, advice }
 }
 
+/// A complete `deedbook cluster` command in backticks, quoted so that it can be pasted into a shell.
+pub(super) fn command(address: &str, arguments: &[&str]) -> String {
+    let words = [&["deedbook", "cluster", address], arguments].concat();
+    // Only a zero byte cannot be quoted, and no name has one.
+    format!("`{}`", shlex::try_join(words).unwrap_or_default())
+}
+
 /// What is wrong, the worst first.
 fn find_problems(overview: &Overview) -> Vec<Problem> {
     if overview.is_abandoned {
@@ -50,9 +57,12 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     let mut problems = Vec::new();
     let has = |role| overview.brokers.iter().any(|broker| broker.role == role);
     let has_destination = has(Role::Leads) || has(Role::Serves);
-    if !has_destination && has(Role::Leaves) {
+    let mut brokers = overview.brokers.iter();
+    let drained = brokers.find(|broker| broker.role == Role::Leaves);
+    if !has_destination && let Some(drained) = drained {
         let text = "Every live broker is draining, so free bundles cannot be served.";
-        let advice = "Start a broker, or end a drain with `deedbook cluster undrain`.";
+        let undrain = command(&overview.address, &["undrain", drained.broker.as_str()]);
+        let advice = format!("Start a broker, or end a drain with {undrain}.");
         problems.push(problem("all_draining", text, advice));
     } else if !has_destination {
         let advice = "Start the brokers. If they are running, they cannot reach the log: see their \
@@ -99,9 +109,9 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         let text = format!("{broker} reports: {}.", fault.trim_end_matches('.'));
         if fault.starts_with(Health::IMBALANCE) {
             let advice = format!(
-                "`deedbook cluster {} plan --details` shows why each bundle stays. Split bundles \
-                 that are too big; a cool-down ends by itself.",
-                overview.address
+                "{} shows why each bundle stays. Split bundles that are too big; a cool-down ends \
+                 by itself.",
+                command(&overview.address, &["plan", "--details"])
             );
             return problem("imbalance", text, advice);
         }
@@ -140,14 +150,7 @@ fn without_server(overview: &Overview) -> impl Iterator<Item = Problem> {
         (first, 1) => Some(first.to_string()),
         (first, many) => Some(format!("{first} and {}", count(many - 1, "other"))),
     };
-    let unwanted = name(&overview.unwanted).map(|names| {
-        let advice = "Start a broker that lists the namespace or runs the job, or delete it.";
-        problem(
-            "no_eligible_broker",
-            format!("No live broker serves {names}."),
-            advice,
-        )
-    });
+    let unwanted = no_eligible_broker(overview);
     let idle = name(&overview.idle_partitions).map(|names| {
         let advice = "If this lasts, check the logs of the brokers that run the job.";
         problem(
@@ -159,6 +162,49 @@ fn without_server(overview: &Overview) -> impl Iterator<Item = Problem> {
     unwanted.into_iter().chain(idle)
 }
 
+/// Names the first job or namespace that no live broker accepts. All its brokers may be down, so
+/// deleting it is only the second choice.
+fn no_eligible_broker(overview: &Overview) -> Option<Problem> {
+    let first = overview.unwanted.first()?;
+    let partitions = overview.unwanted.iter().filter_map(Namespace::job);
+    let name = first.job().map_or(first.as_str(), |(job, _)| job);
+    let indexes = partitions.filter_map(|(job, index)| (job == name).then_some(index));
+    let delete = |flags: &[&str]| command(&overview.address, &[&["delete", name], flags].concat());
+    let (subject, advice) = match first.job().and(indexes.min()) {
+        None => (
+            name.to_owned(),
+            format!(
+                "Start a broker that serves it. If it is no longer needed, run {}.",
+                delete(&[])
+            ),
+        ),
+        Some(0) => (
+            format!("the job {name}"),
+            format!(
+                "Start a worker that runs it. If it is no longer needed, run {}.",
+                delete(&[])
+            ),
+        ),
+        Some(lowest) => (
+            format!("the partitions of the job {name} from {lowest} on"),
+            format!(
+                "Start a worker that runs them. If you have lowered their number, run {}.",
+                delete(&["--keep", &lowest.to_string()])
+            ),
+        ),
+    };
+    let unwanted = overview.unwanted.iter();
+    let names = unwanted.map(|one| one.job().map_or(one.as_str(), |(job, _)| job));
+    let text = match names.collect::<BTreeSet<_>>().len() - 1 {
+        0 => format!("No live broker serves {subject}."),
+        others => format!(
+            "No live broker serves {subject} and {}.",
+            count(others, "other")
+        ),
+    };
+    Some(problem("no_eligible_broker", text, advice))
+}
+
 /// Bundles that a live broker should serve, and does not.
 fn unserved(overview: &Overview) -> Option<Problem> {
     let hooks = &overview.hooks;
@@ -168,15 +214,20 @@ fn unserved(overview: &Overview) -> Option<Problem> {
         1 => format!("{bundle} has been {longest}."),
         many => format!("{many} bundles are not served. {bundle} has been {longest}."),
     };
+    let name = bundle.to_string();
     let advice = match longest.error {
-        Some(_) if longest.hook != Some("release") => {
-            "Fix the cause of the error. The brokers keep retrying, with backoff; `suspend` stops \
-             that."
-        }
-        _ => {
-            "If this lasts, find out what the broker's hooks are waiting for. `transfer --force` \
-             does not wait for them, and may lose unflushed writes."
-        }
+        Some(_) if longest.hook != Some("release") => format!(
+            "Fix the cause of the error. The brokers keep retrying, with backoff; {} stops that.",
+            command(&overview.address, &["suspend", &name])
+        ),
+        _ => format!(
+            "If this lasts, find out what the broker's hooks are waiting for. {} does not wait for \
+             them, and may lose unflushed writes.",
+            command(
+                &overview.address,
+                &["transfer", &name, "--force", "--to", "BROKER"]
+            )
+        ),
     };
     Some(problem("unserved", text, advice))
 }
@@ -188,8 +239,9 @@ fn failed_hooks(overview: &Overview) -> impl Iterator<Item = Problem> {
     let recent = failed.filter(|failed| failed.seconds_ago < FAILURE_RECENT);
     recent.map(|failed| {
         let advice = format!(
-            "Check the logs of {}. Drain it if it keeps failing.",
-            failed.broker
+            "Check the logs of {}. If it keeps failing, run {}.",
+            failed.broker,
+            command(&overview.address, &["drain", failed.broker.as_str()])
         );
         problem("hook_failed", failed.to_string(), advice)
     })
@@ -245,14 +297,17 @@ fn stuck_bundle(in_flight: &InFlight, rules: u32) -> Problem {
 fn no_report(overview: &Overview) -> Option<Problem> {
     let serving = |broker: &&Broker| matches!(broker.role, Role::Leads | Role::Serves);
     let brokers = overview.brokers.iter().filter(serving);
-    let (with, without): (Vec<_>, Vec<_>) = brokers.partition(|broker| broker.load.is_some());
+    let (with, mut without): (Vec<_>, Vec<_>) = brokers.partition(|broker| broker.load.is_some());
+    // Jobs are spread by count if nothing measures them.
+    without.retain(|broker| !overview.workers.contains(&broker.broker));
     let first = without.first().filter(|_| !with.is_empty())?;
     let others = match without.len() {
         1 => String::new(),
         many => format!(" and {}", count(many - 1, "other broker")),
     };
     let text = format!("{}{others} reported no load recently.", first.broker);
-    let advice = "Balancing skips them. Call `Channel::report` once a minute.";
+    let advice = "Balancing skips them. Start them with `Builder::balance_by_traffic` or \
+                  `Builder::balance_by`, or call `Channel::report` once a minute.";
     Some(problem("no_load_report", text, advice))
 }
 
@@ -267,8 +322,8 @@ fn hot(overview: &Overview) -> Option<Problem> {
     }
     let text = format!("{} uses {percent:.0} % of its {resource}.", hottest.broker);
     let advice = format!(
-        "`deedbook cluster {} plan` shows what should move.",
-        overview.address
+        "{} shows what should move.",
+        command(&overview.address, &["plan"])
     );
     Some(problem("hot", text, advice))
 }

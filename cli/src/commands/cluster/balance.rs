@@ -1,10 +1,11 @@
 //! `deedbook cluster ADDRESS balance`: balances a cluster by reported load, or by count.
 
+use super::advice::command;
 use super::change::{Outcome, PlannedMove, SubmittedCommand, add_hooks, transfer, unload};
 use super::guest::Guest;
-use super::history::ClusterHistory;
-use super::load::LiveCluster;
 use super::top::pause;
+use crate::commands::live::history::ClusterHistory;
+use crate::commands::live::load::LiveCluster;
 use crate::commands::plan::live::StrategyChoice;
 use crate::printer::Printer;
 use crate::text::count;
@@ -213,8 +214,8 @@ impl fmt::Display for Output {
         if self.moves.is_empty() {
             return writeln!(
                 f,
-                "Nothing should move. `deedbook cluster {} plan` shows why.",
-                self.address
+                "Nothing should move. {} shows why.",
+                command(&self.address, &["plan"])
             );
         }
         if !self.changes.is_empty() {

@@ -2,9 +2,9 @@
 //! and lets it have bundles again.
 
 use super::change::explain;
-use super::connection;
 use super::guest::Guest;
 use super::top::pause;
+use crate::commands::live::connection;
 use crate::interrupt;
 use crate::printer::Printer;
 use crate::text::count;
@@ -28,7 +28,7 @@ const CHECK_MAX: Duration = Duration::from_secs(3);
 
 /// Drain a broker before a restart: move its bundles away and assign it no new ones
 ///
-/// It stays empty until its process ends, or until `undrain`.
+/// Until its process ends, or until `undrain`, it gets only bundles that no other broker can serve.
 #[derive(Debug, Args)]
 pub(super) struct Drain {
     /// Broker to drain
@@ -84,7 +84,7 @@ impl Drain {
         let empty = failure.is_none();
         let text = failure.unwrap_or_else(|| {
             format!(
-                "{} is empty: it handed over {}. It stays empty until it restarts or you run \
+                "{} is empty: it handed over {}. It stays drained until it restarts or you run \
                  `undrain`.",
                 self.broker,
                 count(given, "bundle")

@@ -1,9 +1,9 @@
 //! Joins a cluster as a guest, which sends commands and never owns bundles.
 
-use super::connection;
 use super::health::Hooks;
-use super::members::{guest, guest_name};
 use crate::Error;
+use crate::commands::live::connection;
+use crate::commands::live::members::{guest, guest_name};
 use crate::engine::TIMEOUT;
 use deedbook::channel::{Channel, Cluster};
 use deedbook::clock::BootClock;

@@ -3,33 +3,24 @@
 mod advice;
 mod balance;
 mod change;
-mod connection;
+mod delete;
 mod drain;
-mod event;
 mod guest;
 mod health;
-mod history;
-mod load;
-mod members;
-mod moves;
 mod observer;
 mod outage;
 mod overview;
-mod owned_since;
 mod page;
-mod reason;
 mod status;
 mod subject;
 mod top;
 mod watch;
 mod who;
 
+use crate::commands::live::connection::Connection;
 use crate::printer::Printer;
 use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
-pub(crate) use load::{LiveCluster, PlanInput};
-
-use connection::Connection;
 use guest::Guest;
 use observer::Observer;
 use std::ffi::OsString;
@@ -64,6 +55,7 @@ enum ClusterCommand {
     Resume(change::Bundles),
     Split(change::Split),
     Merge(change::Merge),
+    Delete(delete::Delete),
     Drain(drain::Drain),
     Undrain(drain::Undrain),
     /// Switch balancing on or off, balance now, or show what that would move
@@ -100,6 +92,7 @@ impl Cluster {
             ClusterCommand::Resume(bundles) => bundles.resume(&Guest::join(address)?, printer),
             ClusterCommand::Split(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Merge(command) => command.run(&Guest::join(address)?, printer),
+            ClusterCommand::Delete(command) => command.run(&Guest::join(address)?, printer),
             ClusterCommand::Drain(command) => {
                 // From here on, Ctrl-C ends the wait, and the guest leaves gracefully.
                 interrupt::flag();

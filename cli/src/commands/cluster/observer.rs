@@ -1,12 +1,12 @@
 //! Polls the state of a cluster.
 
 use super::advice::judge;
-use super::connection::Connection;
 use super::health::Hooks;
-use super::history::ClusterHistory;
 use super::outage::Outage;
 use super::overview::Overview;
 use crate::Error;
+use crate::commands::live::connection::Connection;
+use crate::commands::live::history::ClusterHistory;
 use crate::engine::is_unavailable;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;

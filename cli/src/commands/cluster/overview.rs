@@ -1,12 +1,12 @@
 //! The state of a cluster in one value: what `status`, `top` and the page show.
 
-use super::connection::Connection;
 use super::health::Hooks;
-use super::history::ClusterHistory;
-use super::members::guest;
-use super::moves::{Move, Outcome};
-use super::reason::Reason;
 use crate::Error;
+use crate::commands::live::connection::Connection;
+use crate::commands::live::history::ClusterHistory;
+use crate::commands::live::members::guest;
+use crate::commands::live::moves::{Move, Outcome};
+use crate::commands::live::reason::Reason;
 use crate::commands::offers::is_probe;
 use crate::moment::as_stamp;
 use deedbook::balance::Reported;
@@ -75,6 +75,9 @@ pub(super) struct Overview {
     /// The other partitions of jobs that are not running.
     #[serde(skip)]
     pub(super) idle_partitions: BTreeSet<Namespace>,
+    /// The brokers that only run jobs.
+    #[serde(skip)]
+    pub(super) workers: BTreeSet<BrokerId>,
     /// The brokers that get no bundles because their hooks fail or hang.
     #[serde(skip)]
     pub(super) avoided: BTreeMap<BrokerId, Avoided>,
@@ -225,6 +228,7 @@ impl Overview {
         Ok(Self {
             unwanted,
             idle_partitions,
+            workers: workers(&members, namespaces.clone()),
             is_abandoned,
             is_recovering: connection.is_recovering()?,
             verdict: String::new(),
@@ -286,6 +290,20 @@ fn without_server<'a>(
         }
     }
     (unwanted, idle_partitions)
+}
+
+/// The members that serve partitions of jobs, and no other namespace.
+fn workers<'a>(
+    members: &Members,
+    namespaces: impl Iterator<Item = &'a Namespace> + Clone,
+) -> BTreeSet<BrokerId> {
+    let is_worker = |broker: &&BrokerId| {
+        let served = namespaces.clone();
+        let mut served = served.filter(|one| members.serves(broker, one)).peekable();
+        served.peek().is_some() && served.all(|one| one.job().is_some())
+    };
+    let brokers = members.sessions().values().map(|member| &member.broker);
+    brokers.filter(is_worker).cloned().collect()
 }
 
 /// The live brokers, then those that are gone and still have bundles.

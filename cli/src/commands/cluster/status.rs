@@ -1,12 +1,12 @@
 //! `deedbook cluster ADDRESS status`: the state of a cluster, with what is wrong.
 
-use super::advice::FAILURE_RECENT;
-use super::connection::Connection;
+use super::advice::{FAILURE_RECENT, command};
 use super::health::Failed;
 use super::observer::Observer;
 use super::outage::Outage;
 use super::overview::{Broker, InFlight, Load, Moved, Overview, Problem, Role, Start};
-use super::reason::write_reason;
+use crate::commands::live::connection::Connection;
+use crate::commands::live::reason::write_reason;
 use crate::engine::is_address;
 use crate::moment::{clock, length};
 use crate::printer::Printer;
@@ -55,10 +55,11 @@ impl Display for Overview {
             write!(f, "\n{}", brokers(&self.brokers))?;
         }
         if !self.balancing {
-            let address = one_line(&self.address);
+            let switch_on = command(&self.address, &["balance", "on"]);
             writeln!(
                 f,
-                "\nBalancing is off; `deedbook cluster {address} balance on` resumes it."
+                "\nBalancing is off; {} resumes it.",
+                one_line(&switch_on)
             )?;
         }
         if self.free > 0 {

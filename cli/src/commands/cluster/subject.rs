@@ -36,12 +36,7 @@ impl Subject {
         let is_there = |(_, row): &(_, &Row)| row.record.state() != State::Deleted;
         let found: Vec<_> = found.into_iter().filter(is_there).collect();
         if found.is_empty() {
-            let known = table.facts().namespaces.keys();
-            let known = known.filter(|name| !is_signal(name));
-            return Err(Error::NoNamespace {
-                namespace: namespace.clone(),
-                known: known.take(KNOWN_SHOWN).cloned().collect(),
-            });
+            return Err(unknown_namespace(table, namespace));
         }
         Ok(found)
     }
@@ -60,6 +55,18 @@ impl Subject {
                     .collect(),
             }),
         }
+    }
+}
+
+/// The error for a namespace that does not exist, with some that do.
+pub(super) fn unknown_namespace(table: &Table, namespace: &Namespace) -> Error {
+    let known = table.facts().namespaces.keys();
+    // One partition stands for its job, so that a large job does not hide the other names.
+    let is_repeated = |name: &Namespace| name.job().is_some_and(|(_, index)| index > 0);
+    let known = known.filter(|name| !is_signal(name) && !is_repeated(name));
+    Error::NoNamespace {
+        namespace: namespace.clone(),
+        known: known.take(KNOWN_SHOWN).cloned().collect(),
     }
 }
 

@@ -1,8 +1,8 @@
 //! `deedbook cluster ADDRESS watch`: the changes of a cluster as they come.
 
-use super::connection::Connection;
-use super::history::ClusterHistory;
 use super::top::pause;
+use crate::commands::live::connection::Connection;
+use crate::commands::live::history::ClusterHistory;
 use crate::engine::is_unavailable;
 use crate::interrupt;
 use crate::moment::Moment;

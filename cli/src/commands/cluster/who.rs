@@ -1,11 +1,11 @@
 //! `deedbook cluster ADDRESS who`: which broker serves something, or served it then.
 
-use super::connection::Connection;
 use super::health::Unserved;
 use super::observer::Observer;
 use super::overview::{Overview, Role};
-use super::owned_since::OwnedSince;
 use super::subject::Subject;
+use crate::commands::live::connection::Connection;
+use crate::commands::live::owned_since::OwnedSince;
 use crate::commands::offers::{describe_record, is_probe, offer_of};
 use crate::engine::TIMEOUT;
 use crate::moment::{Moment, as_stamp, clock};

@@ -3,7 +3,7 @@
 use super::flags::{ConstraintFlags, StrategyFlags};
 use super::profiles::Input;
 use crate::Error;
-use crate::commands::cluster::LiveCluster;
+use crate::commands::live::load::LiveCluster;
 use clap::Args;
 use deedbook::planner::{DryRunResult, Strategy};
 use std::io::Write;

@@ -23,7 +23,7 @@ mod verdict;
 
 pub(super) use flags::number;
 
-use super::cluster::{LiveCluster, PlanInput};
+use super::live::load::{LiveCluster, PlanInput};
 use crate::broker_conf::{BrokerConf, BrokerConfFlag};
 use crate::engine::is_address;
 use crate::load::read_reports;

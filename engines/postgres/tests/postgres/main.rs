@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod access;
+mod advice;
 mod brokers;
 mod certificates;
 mod claims;

@@ -22,13 +22,13 @@ use std::time::Duration;
 
 /// The state and the moves that were read from the log so far.
 #[derive(Debug)]
-pub(super) struct ClusterHistory {
+pub(crate) struct ClusterHistory {
     reader: Reader,
     steps: StepReader,
-    pub(super) times: Times,
-    pub(super) members: LogMembers,
-    pub(super) moves: Moves,
-    pub(super) owned_since: OwnedSince,
+    pub(crate) times: Times,
+    pub(crate) members: LogMembers,
+    pub(crate) moves: Moves,
+    pub(crate) owned_since: OwnedSince,
     /// Tracks broker health as the brokers do, but with the default timeouts.
     handovers: Handovers,
     /// Whether the reader has caught up, so that further records are live.
@@ -37,7 +37,7 @@ pub(super) struct ClusterHistory {
 
 impl ClusterHistory {
     /// Begins with all that the log retains.
-    pub(super) fn new(log: Arc<dyn EventLog>) -> Self {
+    pub(crate) fn new(log: Arc<dyn EventLog>) -> Self {
         Self {
             reader: Reader::new(log),
             steps: StepReader::default(),
@@ -50,33 +50,33 @@ impl ClusterHistory {
         }
     }
 
-    pub(super) fn table(&self) -> &Table {
+    pub(crate) fn table(&self) -> &Table {
         self.reader.table()
     }
 
     /// Sets the members whose handovers are tracked from here on.
-    pub(super) fn set_members(&mut self, members: &Members) {
+    pub(crate) fn set_members(&mut self, members: &Members) {
         let now = tick(UnixTime::now());
         self.handovers.on_members(now, members, self.reader.table());
     }
 
     /// The avoided brokers, according to the retained log.
-    pub(super) fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
+    pub(crate) fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
         self.handovers.avoided(tick(UnixTime::now()))
     }
 
     /// Passes the moves in flight and the avoided brokers to a balancer.
-    pub(super) fn show_to(&self, balancer: &mut Balancer) {
+    pub(crate) fn show_to(&self, balancer: &mut Balancer) {
         balancer.track(self.table(), self.avoided(), self.handovers.retried());
     }
 
     /// Reads to the end of the log, and drops the events.
-    pub(super) fn catch_up(&mut self) -> Result<(), Error> {
+    pub(crate) fn catch_up(&mut self) -> Result<(), Error> {
         self.catch_up_with(|_| Ok(()))
     }
 
     /// Reads to the end of the log.
-    pub(super) fn catch_up_with(
+    pub(crate) fn catch_up_with(
         &mut self,
         mut each: impl FnMut(Event) -> Result<(), Error>,
     ) -> Result<(), Error> {
@@ -92,13 +92,13 @@ impl ClusterHistory {
     }
 
     /// Waits for the next changes, but no longer than `limit`.
-    pub(super) fn next(&mut self, limit: Duration) -> Result<Vec<Event>, Error> {
+    pub(crate) fn next(&mut self, limit: Duration) -> Result<Vec<Event>, Error> {
         let event = self.reader.wait(limit)?;
         Ok(event.map_or_else(Vec::new, |event| self.read(event)))
     }
 
     /// Reads the new records.
-    pub(super) fn refresh(&mut self) -> Result<(), Error> {
+    pub(crate) fn refresh(&mut self) -> Result<(), Error> {
         while let Some(event) = self.reader.poll()? {
             self.read(event);
         }

@@ -15,14 +15,14 @@ use serde::Serialize;
 use std::fmt;
 
 /// The position of a record, and its time if that is known.
-pub(super) type At = (Position, Option<UnixTime>);
+pub(crate) type At = (Position, Option<UnixTime>);
 
 /// A change of the cluster.
 #[derive(Clone, Debug, Serialize)]
-pub(super) struct Event {
+pub(crate) struct Event {
     position: u64,
     #[serde(serialize_with = "as_stamp")]
-    pub(super) time: Option<UnixTime>,
+    pub(crate) time: Option<UnixTime>,
     /// What happened, by a stable name.
     kind: &'static str,
     /// The bundle, namespace or broker.
@@ -50,7 +50,7 @@ impl Event {
     }
 
     /// A changed row; none if the event of another row or of the namespace already covers it.
-    pub(super) fn from_row(
+    pub(crate) fn from_row(
         at: At,
         change: &RowChange,
         transition: Transition<'_>,
@@ -102,7 +102,7 @@ impl Event {
     }
 
     /// A change that affects no row.
-    pub(super) fn from_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
+    pub(crate) fn from_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
         let (kind, namespace, text) = match fact {
             Fact::NamespaceCreated(name) if name == balancing_off() => {
                 return Some(Self::new(at, "balancing_off", "balancing", "is off"));
@@ -133,7 +133,7 @@ impl Event {
     }
 
     /// A membership record; `broker` is the broker that it is about. None for guests.
-    pub(super) fn from_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
+    pub(crate) fn from_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
         let (kind, text) = match member {
             Member::Opened => {
                 let text = "was opened: a process has started";

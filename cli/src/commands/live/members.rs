@@ -13,7 +13,7 @@ const GUEST: &str = "operator:";
 
 /// The fold of the membership records that were read, and the authors of entries.
 #[derive(Debug, Default)]
-pub(super) struct LogMembers {
+pub(crate) struct LogMembers {
     logged: Members,
     /// The ended sessions, with the position of their end.
     ended_sessions: BTreeMap<SessionToken, Position>,
@@ -26,7 +26,7 @@ pub(super) struct LogMembers {
 }
 
 impl LogMembers {
-    pub(super) fn read_member(&mut self, position: Position, member: &Member) {
+    pub(crate) fn read_member(&mut self, position: Position, member: &Member) {
         match member {
             Member::Opened => self.ended_below = SessionToken::at(position),
             Member::Joined { broker } => {
@@ -47,25 +47,25 @@ impl LogMembers {
         }
     }
 
-    pub(super) fn read_entry(&mut self, entry: &Entry) {
+    pub(crate) fn read_entry(&mut self, entry: &Entry) {
         if let Some(epoch) = entry.epoch {
             self.leader = Some((epoch, entry.author.clone()));
         }
     }
 
     /// Uses the registry's leader unless the log names one.
-    pub(super) fn set_fallback_leader(&mut self, members: &Members) {
+    pub(crate) fn set_fallback_leader(&mut self, members: &Members) {
         if self.leader.is_none() {
             self.leader = members.leader_holder();
         }
     }
 
-    pub(super) fn leads(&self, holder: &Holder) -> bool {
+    pub(crate) fn leads(&self, holder: &Holder) -> bool {
         let leader = self.leader.as_ref();
         leader.is_some_and(|(_, leader)| leader == holder)
     }
 
-    pub(super) fn is_leaving(&self, holder: &Holder, table: &Table) -> bool {
+    pub(crate) fn is_leaving(&self, holder: &Holder, table: &Table) -> bool {
         let info = MemberInfo {
             broker: holder.broker.clone(),
             draining: self.leaving.contains(&holder.session),
@@ -80,12 +80,12 @@ impl LogMembers {
     }
 
     /// Where a session ended, if that was read.
-    pub(super) fn ended(&self, session: SessionToken) -> Option<Position> {
+    pub(crate) fn ended(&self, session: SessionToken) -> Option<Position> {
         self.ended_sessions.get(&session).copied()
     }
 
     /// The broker that a record is about.
-    pub(super) fn affected_broker(&self, member: &Member, table: &Table) -> Option<BrokerId> {
+    pub(crate) fn affected_broker(&self, member: &Member, table: &Table) -> Option<BrokerId> {
         let session = match member {
             Member::Opened => return None,
             Member::Joined { broker } => return Some(broker.clone()),
@@ -108,7 +108,7 @@ impl LogMembers {
 
     /// The members by the log alone. A session whose beginning was trimmed is known by what it
     /// holds or has written.
-    pub(super) fn by_log(&self, table: &Table) -> Members {
+    pub(crate) fn by_log(&self, table: &Table) -> Members {
         let holders = table.holders().cloned();
         let authors = table.facts().sessions.iter();
         let authors = authors.map(|(broker, session)| Holder::new(broker.clone(), *session));
@@ -129,12 +129,12 @@ impl LogMembers {
 }
 
 /// The name of a guest, for a user on a machine.
-pub(super) fn guest_name(user: &str, number: u32) -> String {
+pub(crate) fn guest_name(user: &str, number: u32) -> String {
     format!("{GUEST}{user}/{number}")
 }
 
 /// The user behind the name of a guest, or the command that wrote a log; none for a broker.
-pub(super) fn guest(name: &BrokerId) -> Option<&str> {
+pub(crate) fn guest(name: &BrokerId) -> Option<&str> {
     match name.as_str() {
         IMPORTER => return Some("the import"),
         COPIER => return Some("the copy"),

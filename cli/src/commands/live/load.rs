@@ -31,7 +31,7 @@ pub(crate) struct PlanInput {
 /// What a running cluster has published.
 pub(crate) struct LiveCluster {
     address: PathBuf,
-    pub(super) history: ClusterHistory,
+    pub(crate) history: ClusterHistory,
     members: Members,
     /// The live brokers that may get bundles.
     brokers: Vec<BrokerId>,
@@ -53,7 +53,7 @@ impl LiveCluster {
         }
     }
 
-    pub(super) fn read(address: &Path, err: &mut dyn Write) -> Result<Self, Error> {
+    pub(crate) fn read(address: &Path, err: &mut dyn Write) -> Result<Self, Error> {
         let connection = Connection::open(address)?;
         let members = connection.members()?.unwrap_or_default();
         let mut history = ClusterHistory::new(Arc::clone(&connection.history));
@@ -204,6 +204,14 @@ impl LiveCluster {
             reserved.contains(broker.as_str()) || host.is_some_and(|host| reserved.contains(host))
         };
         for namespace in self.history.table().facts().namespaces.keys() {
+            let job: Option<Namespace> = namespace.job().and_then(|(job, _)| job.parse().ok());
+            // Workers spread their partitions themselves, and would undo moves by load.
+            if job.is_some() && self.strategy() != Strategy::Count {
+                given.excluded_namespaces.insert(namespace.clone());
+            }
+            if let Some(allowed) = job.and_then(|job| given.allowed.get(&job).cloned()) {
+                given.allowed.entry(namespace.clone()).or_insert(allowed);
+            }
             let mut serving = self.serving(namespace);
             if serving.len() < self.brokers.len() && !given.allowed.contains_key(namespace) {
                 serving.retain(|broker| !is_reserved(broker));

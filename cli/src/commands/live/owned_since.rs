@@ -7,11 +7,11 @@ use std::collections::HashMap;
 
 /// The start positions of ownerships whose rows have changed since.
 #[derive(Debug, Default)]
-pub(super) struct OwnedSince(HashMap<BundleId, (Fence, Position)>);
+pub(crate) struct OwnedSince(HashMap<BundleId, (Fence, Position)>);
 
 impl OwnedSince {
     /// Where an owned bundle got its owner, or any other one its state.
-    pub(super) fn position(&self, bundle: &BundleId, row: &Row) -> Position {
+    pub(crate) fn position(&self, bundle: &BundleId, row: &Row) -> Position {
         match self.0.get(bundle) {
             Some((fence, at)) if *fence == row.fence && row.record.state() == State::Owned => *at,
             _ => row.version,
@@ -19,7 +19,7 @@ impl OwnedSince {
     }
 
     /// Applies a changed row.
-    pub(super) fn read(&mut self, change: &RowChange) {
+    pub(crate) fn read(&mut self, change: &RowChange) {
         let bundle = &change.bundle;
         match (&change.before, &change.after) {
             (Some(before), Some(after)) if before.fence == after.fence => {

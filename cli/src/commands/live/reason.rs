@@ -8,15 +8,15 @@ use std::fmt;
 
 /// Why a bundle changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub(super) struct Reason {
+pub(crate) struct Reason {
     /// The reason by a stable name.
-    pub(super) rule: &'static str,
+    pub(crate) rule: &'static str,
     /// The reason in words.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 /// Ends a line with the reason, if there is one.
-pub(super) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> fmt::Result {
+pub(crate) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> fmt::Result {
     match why {
         Some(why) => writeln!(f, ", as {}", why.text),
         None => writeln!(f),
@@ -25,7 +25,7 @@ pub(super) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> 
 
 impl Reason {
     /// The reason that follows from an entry's author; none for the later steps of a change.
-    pub(super) fn from_entry(
+    pub(crate) fn from_entry(
         entry: &Entry,
         change: &RowChange,
         transition: Transition<'_>,

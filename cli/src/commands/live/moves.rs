@@ -11,7 +11,7 @@ const KEPT: usize = 1_000;
 
 /// What happened to a bundle in the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Moved,
     Freed,
     Split,
@@ -20,49 +20,49 @@ pub(super) enum Outcome {
 
 /// A change of a bundle that has ended.
 #[derive(Clone, Debug)]
-pub(super) struct Move {
-    pub(super) bundle: BundleId,
-    pub(super) outcome: Outcome,
-    pub(super) from: Option<BrokerId>,
-    pub(super) to: Option<BrokerId>,
-    pub(super) began: Position,
-    pub(super) ended: Position,
-    pub(super) why: Option<Reason>,
+pub(crate) struct Move {
+    pub(crate) bundle: BundleId,
+    pub(crate) outcome: Outcome,
+    pub(crate) from: Option<BrokerId>,
+    pub(crate) to: Option<BrokerId>,
+    pub(crate) began: Position,
+    pub(crate) ended: Position,
+    pub(crate) why: Option<Reason>,
 }
 
 /// A change of a bundle that has begun.
 #[derive(Clone, Debug)]
-pub(super) struct StartedMove {
-    pub(super) from: Option<BrokerId>,
-    pub(super) at: Position,
-    pub(super) why: Option<Reason>,
+pub(crate) struct StartedMove {
+    pub(crate) from: Option<BrokerId>,
+    pub(crate) at: Position,
+    pub(crate) why: Option<Reason>,
 }
 
 /// The changes in flight, and the last ones that have ended.
 #[derive(Debug, Default)]
-pub(super) struct Moves {
+pub(crate) struct Moves {
     in_flight: HashMap<BundleId, StartedMove>,
     ended: VecDeque<Move>,
 }
 
 impl Moves {
     /// Clears all moves, because the reader has jumped to a snapshot.
-    pub(super) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = Self::default();
     }
 
     /// How the change of a bundle began, if that was read.
-    pub(super) fn begun(&self, bundle: &BundleId) -> Option<&StartedMove> {
+    pub(crate) fn begun(&self, bundle: &BundleId) -> Option<&StartedMove> {
         self.in_flight.get(bundle)
     }
 
     /// The changes that have ended, the newest first.
-    pub(super) fn newest(&self) -> impl Iterator<Item = &Move> {
+    pub(crate) fn newest(&self) -> impl Iterator<Item = &Move> {
         self.ended.iter().rev()
     }
 
     /// Applies a changed row.
-    pub(super) fn read(
+    pub(crate) fn read(
         &mut self,
         position: Position,
         change: &RowChange,

@@ -14,17 +14,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A read-only connection, without a session.
-pub(super) struct Connection {
-    pub(super) address: PathBuf,
-    pub(super) log: Arc<dyn EventLog>,
+pub(crate) struct Connection {
+    pub(crate) address: PathBuf,
+    pub(crate) log: Arc<dyn EventLog>,
     /// The same log with all that it retains: in files the newest snapshot covers a part of that.
-    pub(super) history: Arc<dyn EventLog>,
+    pub(crate) history: Arc<dyn EventLog>,
     /// The brokers' shared state outside the log; `None` for files, where it stays in the process.
     shared: Option<Inspected>,
 }
 
 impl Connection {
-    pub(super) fn open(address: &Path) -> Result<Self, Error> {
+    pub(crate) fn open(address: &Path) -> Result<Self, Error> {
         let shared = engine::inspect(address)?;
         let (log, history): (Arc<dyn EventLog>, Arc<dyn EventLog>) = match &shared {
             Some(Inspected { cluster, .. }) => {
@@ -49,52 +49,52 @@ impl Connection {
         self.shared.as_ref().map(|shared| &shared.cluster)
     }
 
-    pub(super) fn is_recovering(&self) -> Result<bool, Error> {
+    pub(crate) fn is_recovering(&self) -> Result<bool, Error> {
         self.shared
             .as_ref()
             .map_or(Ok(false), Inspected::is_recovering)
     }
 
     /// The members, if the brokers share them.
-    pub(super) fn members(&self) -> Result<Option<Members>, Error> {
+    pub(crate) fn members(&self) -> Result<Option<Members>, Error> {
         let shared = self.cluster();
         let members = shared.map(|cluster| cluster.registry().members());
         Ok(members.transpose()?)
     }
 
     /// Whether this is a log in files that no process has open for writing.
-    pub(super) fn is_abandoned(&self) -> Result<bool, Error> {
+    pub(crate) fn is_abandoned(&self) -> Result<bool, Error> {
         Ok(self.shared.is_none() && !FsStorage::existing(&self.address)?.is_locked()?)
     }
 
     /// The load that the brokers report, if they share it.
-    pub(super) fn loads(&self) -> Vec<Reported> {
+    pub(crate) fn loads(&self) -> Vec<Reported> {
         let shared = self.cluster();
         shared.map_or_else(Vec::new, |cluster| cluster.loads().collect())
     }
 
     /// What the live brokers report about their hooks, freshly read.
-    pub(super) fn health(&self, members: &Members) -> BTreeMap<BrokerId, Health> {
+    pub(crate) fn health(&self, members: &Members) -> BTreeMap<BrokerId, Health> {
         let shared = self.cluster();
         shared.map_or_else(BTreeMap::new, |cluster| health(cluster, members))
     }
 
     /// The profiles that came with these reports.
-    pub(super) fn profiles(&self) -> Profiles {
+    pub(crate) fn profiles(&self) -> Profiles {
         let shared = self.cluster();
         shared.map_or_else(Profiles::new, |cluster| cluster.loads().profiles())
     }
 }
 
 /// What these members report about their hooks, freshly read.
-pub(super) fn health(cluster: &Cluster, members: &Members) -> BTreeMap<BrokerId, Health> {
+pub(crate) fn health(cluster: &Cluster, members: &Members) -> BTreeMap<BrokerId, Health> {
     // A store knows the profiles of the reports that it collected last.
     cluster.loads().collect();
     Health::of_members(&cluster.loads().profiles(), members)
 }
 
 /// The cluster at an address, opened for joining.
-pub(super) fn join(address: &Path) -> Result<Cluster, Error> {
+pub(crate) fn join(address: &Path) -> Result<Cluster, Error> {
     let cluster = engine::join(address)?;
     cluster.ok_or_else(|| Error::OnlyLook {
         address: address.to_owned(),
