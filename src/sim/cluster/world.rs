@@ -70,6 +70,13 @@ pub(super) struct Upgrade {
     pub(super) older: BTreeSet<BrokerId>,
 }
 
+impl Upgrade {
+    /// Whether brokers behave like those of `Channel::builder`.
+    pub(super) const fn is_legacy(&self) -> bool {
+        self.rules.is_none()
+    }
+}
+
 impl World {
     /// The true time, which no broker's clock shows exactly.
     pub(in crate::sim) fn now(&self) -> Tick {

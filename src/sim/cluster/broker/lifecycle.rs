@@ -42,7 +42,7 @@ impl SimulatedCluster {
             startup.rules_read = startup.rules;
         } else {
             startup.rules = self.world.upgrade.rules.unwrap_or(1);
-            startup.is_legacy = self.world.upgrade.rules.is_none();
+            startup.is_legacy = self.world.upgrade.is_legacy();
         }
         let mut earlier = self
             .world

@@ -193,6 +193,8 @@ impl SimulatedCluster {
             }
             match effect {
                 protocol::Command::Append { entry, guard } => {
+                    self.checkers
+                        .on_append(&self.world, &self.faults, id, &entry);
                     self.world.send_append(id, Append { entry, guard })
                 }
                 protocol::Command::Registry(call) => self.send_request(id, call),

@@ -104,7 +104,7 @@ impl<'a> Maintenance<'a> {
         Operator::new(self.cluster).constrain_all(&constraints);
     }
 
-    /// Drains a broker, and sometimes ends the drain again, which must not cost the session.
+    /// Drains a broker, and sometimes ends the drain again, which must not interrupt its work.
     fn drain_and_maybe_undrain(
         &mut self,
         asked: &BrokerId,
@@ -130,11 +130,13 @@ impl<'a> Maintenance<'a> {
         let began = self.cluster.now();
         let session = session_of(self.cluster);
         self.cluster.checkers.on_operator_action(began);
-        // An empty broker starts a new session on purpose, to remove its mark from the registry.
-        let holds_bundles = self
-            .cluster
-            .protocol(broker)
-            .is_some_and(|protocol| protocol.held().next().is_some());
+        // Only a new session removes the registry's mark, and programs written for release 0.2.0
+        // expect one. It must not cost a bundle, a hook or a request.
+        let world = &self.cluster.world;
+        let checkers = &self.cluster.checkers;
+        let is_in_use = world
+            .running(broker)
+            .is_some_and(|id| checkers.uses_session(world, id));
         self.cluster.end_drain(broker);
         // A registration would have arrived by now, and no lease runs out that fast.
         self.cluster
@@ -144,7 +146,7 @@ impl<'a> Maintenance<'a> {
             .zip(successor)
             .is_some_and(|(old, new)| old.session < new);
         let is_stable = self.cluster.checkers.undisturbed_since() == began;
-        if is_replaced && holds_bundles && is_stable && self.must_keep_session(broker) {
+        if is_replaced && is_in_use && is_stable && self.must_keep_session(broker) {
             let broker = broker.clone();
             return Err(Box::new(
                 self.cluster.failure(Violation::SessionReplaced { broker }),
@@ -156,24 +158,15 @@ impl<'a> Maintenance<'a> {
     /// Whether only the operator could have ended a broker's session: it is healthy, and has only
     /// one process. An overloaded engine or a jump of its clock may expire the session.
     fn must_keep_session(&self, broker: &BrokerId) -> bool {
-        let mut processes = self
-            .cluster
-            .world
-            .nodes
-            .iter()
-            .filter(|node| node.broker == *broker);
-        self.cluster.faults.healthy_brokers().contains(broker)
-            && self.cluster.world.engine.per_entry.is_zero()
-            && self
-                .cluster
-                .now()
-                .since(self.cluster.faults.permanent_since())
-                > self.cluster.world.config.session_ttl * 2
-            && processes
-                .clone()
-                .filter(|node| node.state != ProcessState::Ended)
-                .count()
-                == 1
+        let SimulatedCluster { world, faults, .. } = &*self.cluster;
+        let mut processes = world.nodes.iter().filter(|node| node.broker == *broker);
+        let live = processes
+            .clone()
+            .filter(|node| node.state != ProcessState::Ended);
+        faults.healthy_brokers().contains(broker)
+            && world.engine.per_entry.is_zero()
+            && world.now().since(faults.permanent_since()) > world.config.session_ttl * 2
+            && live.count() == 1
             && processes.all(|node| !node.clock_has_jumped)
     }
 

@@ -56,6 +56,10 @@ impl Answers {
         lost
     }
 
+    pub(in crate::sim) fn has_open(&self, node: NodeId) -> bool {
+        self.open.values().any(|open| open.node == node)
+    }
+
     /// The oldest request without an answer.
     pub(in crate::sim) fn first_open(&self) -> Option<(Ticket, NodeId, Tick)> {
         let (ticket, open) = self.open.first_key_value()?;

@@ -128,7 +128,7 @@ impl Availability {
 }
 
 /// Whether a record leaves its bundle without a next owner.
-const fn frees(record: &Record) -> bool {
+pub(super) const fn frees(record: &Record) -> bool {
     matches!(
         record,
         Record::Free

@@ -4,6 +4,7 @@ use super::Orphans;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace};
 use crate::planner::Constraints;
 use crate::protocol::Config;
+use crate::protocol::signals::SessionSignal;
 use crate::sim::cluster::broker::node::Node;
 use crate::sim::cluster::faults::active::ActiveFaults;
 use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
@@ -37,6 +38,16 @@ impl<'a> Service<'a> {
 
     /// Whether the bundle has a healthy broker, and all brokers know that it may have the bundle.
     pub(in crate::sim) fn can_be_served(&self, running: &[&Node], bundle: &BundleId) -> bool {
+        self.can_be_served_by(running, bundle, |_| true)
+    }
+
+    /// As [`Self::can_be_served`], by one of the processes that `is_eligible` selects.
+    pub(super) fn can_be_served_by(
+        &self,
+        running: &[&Node],
+        bundle: &BundleId,
+        is_eligible: impl Fn(&Node) -> bool,
+    ) -> bool {
         let is_allowed = |broker: &BrokerId| {
             let mut constraints = running.iter().map(|node| node.protocol.constraints());
             constraints.all(|constraints| allows(constraints, broker, bundle.namespace()))
@@ -48,7 +59,9 @@ impl<'a> Service<'a> {
                 .servers_of(bundle.namespace())
                 .map(|id| self.world.node(id)))
             .filter(|node| running.iter().any(|other| other.broker == node.broker))
-            .any(|node| self.is_healthy(node, bundle) && is_allowed(&node.broker))
+            .any(|node| {
+                is_eligible(node) && self.is_healthy(node, bundle) && is_allowed(&node.broker)
+            })
     }
 
     /// Whether a process would acquire a bundle. One that is draining counts, as the last resort.
@@ -60,9 +73,21 @@ impl<'a> Service<'a> {
         let mut stalled = node.hooks.values().filter(|hook| hook.stall.is_some());
         self.is_connected(node)
             && !node.is_closing
-            && (self.world.upgrade.rules.is_some() || node.protocol.is_destination(&node.broker))
+            && !self.stays_empty(node)
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
             && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
+    }
+
+    /// Whether a process is a drained legacy broker, which promises to take no bundle. The log
+    /// decides, so that a broker that wrongly believes it is drained is still caught.
+    fn stays_empty(&self, node: &Node) -> bool {
+        let mut sessions = self.world.members().sessions().iter();
+        self.world.upgrade.is_legacy()
+            && sessions.any(|(session, info)| {
+                info.broker == node.broker
+                    && info.draining
+                    && !SessionSignal::Undrained.is_set(self.world.table(), *session)
+            })
     }
 
     /// Whether a process can use the log and the registry.

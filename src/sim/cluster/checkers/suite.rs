@@ -1,8 +1,9 @@
 //! All checkers of a run, and the events that they observe.
 
+use super::availability::frees;
 use super::{
     Answers, Availability, Conditions, GroundTruth, Handovers, Hooks, Horizon, Increments, Orphans,
-    Outcomes, Overload, Reads, RegistryRate, Retries, TrackedCommand, Violation, Work,
+    Outcomes, Overload, Reads, RegistryRate, Retries, Service, TrackedCommand, Violation, Work,
     check_closed, check_one_owner,
 };
 use crate::clock::Tick;
@@ -11,8 +12,9 @@ use crate::log::{EventLog, ReadError};
 use crate::protocol::{
     self, Action, Answer, Hook, HookId, Intervention, Merge, Preparation, Request, Ticket,
 };
-use crate::sim::cluster::broker::node::ProcessState;
+use crate::sim::cluster::broker::node::{Node, ProcessState};
 use crate::sim::cluster::broker::node_id::NodeId;
+use crate::sim::cluster::faults::active::ActiveFaults;
 use crate::sim::cluster::faults::hook_fault::HookKind;
 use crate::sim::cluster::hooks::running_hook::RunningHook;
 use crate::sim::cluster::runtime::event::SWEEP_INTERVAL;
@@ -296,6 +298,44 @@ impl Checkers {
         }
     }
 
+    /// Whether the end of a process's session would interrupt anything that the process knows of.
+    pub(in crate::sim) fn uses_session(&self, world: &World, id: NodeId) -> bool {
+        let node = world.node(id);
+        let mut incoming = node.protocol.table().destined_to(&node.broker);
+        node.protocol.held().next().is_some()
+            || incoming.next().is_some()
+            || !node.hooks.is_empty()
+            || self.answers.has_open(id)
+    }
+
+    /// A process sends an entry to the log.
+    ///
+    /// Legacy brokers promise to free a bundle whose broker departs if no other can take it. That is
+    /// judged now, because another broker may have joined by the time the entry is applied.
+    pub(in crate::sim) fn on_append(
+        &mut self,
+        world: &World,
+        faults: &ActiveFaults,
+        id: NodeId,
+        entry: &Entry,
+    ) {
+        let author = &world.node(id).protocol;
+        let handles_departure = entry.epoch.is_some() || !author.is_destination(author.broker());
+        if !world.upgrade.is_legacy() || !handles_departure {
+            return;
+        }
+        let service = Service::new(world, faults);
+        let running = world.running_nodes();
+        let is_known = |node: &Node| author.is_destination(&node.broker);
+        for change in entry.changes() {
+            if change.next.as_ref().is_some_and(frees)
+                && !service.can_be_served_by(&running, &change.bundle, is_known)
+            {
+                self.availability.may_free(&change.bundle, change.expected);
+            }
+        }
+    }
+
     /// Processes an entry of the history.
     pub(in crate::sim) fn on_entry_applied(
         &mut self,
@@ -305,14 +345,7 @@ impl Checkers {
     ) {
         let judged = self.outcomes.check_entry(entry, applied);
         self.record_violation(judged);
-        // Legacy brokers do not promise to keep a bundle wanted.
-        if world.upgrade.rules.is_none() {
-            for change in applied.outcome.iter().flatten() {
-                if let Some(row) = &change.before {
-                    self.availability.may_free(&change.bundle, row.version);
-                }
-            }
-        }
+
         self.availability.on_entry(applied);
         for change in entry.changes() {
             self.count_work(world, &change.bundle, Work::Change);
