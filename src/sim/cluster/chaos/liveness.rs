@@ -91,15 +91,16 @@ impl<'a> Liveness<'a> {
 
     /// Stops the operator and the balancer. Clients slow down, or in half of the runs stop too.
     fn stop_operator(&mut self) {
-        let ttl = self.cluster.world.config.session_ttl;
-        let clients_ask = self.cluster.world.rng.per_mille(500);
-        if let Some(workload) = &mut self.cluster.workload {
+        let cluster = &mut *self.cluster;
+        let ttl = cluster.world.config.session_ttl;
+        let clients_ask = cluster.world.rng.per_mille(500);
+        if let Some(workload) = &mut cluster.workload {
             workload.clients_every = Span {
                 min: ttl / 10,
                 max: ttl / 2,
             };
         }
-        self.cluster.world.queue.retain(|event| match event {
+        cluster.world.queue.retain(|event| match event {
             Event::Operate | Event::Balance | Event::Planned(..) => false,
             Event::NewRequest => clients_ask,
             _ => true,
@@ -108,17 +109,17 @@ impl<'a> Liveness<'a> {
 
     /// Draws one healthy broker, and a share of the others. The first is rarely the leader.
     fn draw_healthy(&mut self, per_mille: u64) -> BTreeSet<BrokerId> {
-        let leader = self
-            .cluster
+        let cluster = &mut *self.cluster;
+        let leader = cluster
             .members()
             .leader_holder()
             .map(|(_, holder)| holder.broker);
-        let mut brokers: Vec<BrokerId> = self.cluster.world.brokers.keys().cloned().collect();
-        let mut first = self.cluster.world.rng.pick(&brokers).cloned();
+        let mut brokers: Vec<BrokerId> = cluster.world.brokers.keys().cloned().collect();
+        let mut first = cluster.world.rng.pick(&brokers).cloned();
         if first == leader {
-            first = self.cluster.world.rng.pick(&brokers).cloned();
+            first = cluster.world.rng.pick(&brokers).cloned();
         }
-        brokers.retain(|_| self.cluster.world.rng.per_mille(per_mille));
+        brokers.retain(|_| cluster.world.rng.per_mille(per_mille));
         brokers.into_iter().chain(first).collect()
     }
 
@@ -187,25 +188,27 @@ impl<'a> Liveness<'a> {
     /// The bundles that nothing may interrupt, with their brokers: these are healthy and not
     /// draining, and no change is in progress.
     fn settled_bundles(&self) -> Vec<(BundleId, BrokerId)> {
-        let running = self.cluster.world.running_nodes();
-        let table = self.cluster.table();
-        let settled = self.cluster.checkers.wanted().filter_map(|bundle| {
-            let node = self.cluster.service().server_of(&running, bundle)?;
+        let cluster = &*self.cluster;
+        let running = cluster.world.running_nodes();
+        let table = cluster.table();
+        let settled = cluster.checkers.wanted().filter_map(|bundle| {
+            let node = cluster.service().server_of(&running, bundle)?;
             let is_settled = table.get(bundle)?.record.state() == State::Owned
                 && table.offer(bundle).is_none()
                 && node.hooks.is_empty()
                 && node.protocol.is_destination(&node.broker)
-                && self.cluster.service().can_be_served(&[node], bundle);
+                && cluster.service().can_be_served(&[node], bundle);
             is_settled.then(|| (bundle.clone(), node.broker.clone()))
         });
         settled.collect()
     }
 
     fn check_still_served(&self, settled: &[(BundleId, BrokerId)]) -> Result<(), Violation> {
-        let running = self.cluster.world.running_nodes();
+        let cluster = &*self.cluster;
+        let running = cluster.world.running_nodes();
         let is_lost = |(bundle, broker): &&(BundleId, BrokerId)| {
-            self.cluster.is_mine(broker, bundle).is_none()
-                && self.cluster.service().can_be_served(&running, bundle)
+            cluster.is_mine(broker, bundle).is_none()
+                && cluster.service().can_be_served(&running, bundle)
         };
         match settled.iter().find(is_lost).cloned() {
             Some((bundle, broker)) => Err(Violation::Interrupted { broker, bundle }),

@@ -79,29 +79,30 @@ impl<'a> Maintenance<'a> {
 
     /// Confines some namespaces. Their primaries are mostly broken, and their secondaries healthy.
     fn draw_constraints(&mut self) {
-        let mut constraints = self.cluster.world.config.constraints.clone();
-        let workload = self.cluster.workload.iter();
+        let cluster = &mut *self.cluster;
+        let mut constraints = cluster.world.config.constraints.clone();
+        let workload = cluster.workload.iter();
         let namespaces: Vec<_> = workload.flat_map(|work| work.namespaces.clone()).collect();
         for namespace in namespaces {
             let mut allowed = Allowed::default();
-            for broker in self.cluster.world.brokers.keys() {
+            for broker in cluster.world.brokers.keys() {
                 match (
-                    self.cluster.faults.healthy_brokers().contains(broker),
-                    self.cluster.world.rng.below(8),
+                    cluster.faults.healthy_brokers().contains(broker),
+                    cluster.world.rng.below(8),
                 ) {
                     (_, 0) => false,
                     (true, 1) | (false, 2..) => allowed.primary.insert(broker.clone()),
                     _ => allowed.secondary.insert(broker.clone()),
                 };
             }
-            if self.cluster.world.rng.per_mille(800) {
-                self.cluster
+            if cluster.world.rng.per_mille(800) {
+                cluster
                     .world
                     .trace_operator(format_args!("confines {namespace} to {allowed:?}"));
                 constraints.allowed.insert(namespace, allowed);
             }
         }
-        Operator::new(self.cluster).constrain_all(&constraints);
+        Operator::new(cluster).constrain_all(&constraints);
     }
 
     /// Drains a broker, and sometimes ends the drain again, which must not interrupt its work.
@@ -222,23 +223,22 @@ impl<'a> Maintenance<'a> {
 
     /// Transfers or unloads a few bundles.
     fn move_bundles(&mut self, asked: &BrokerId, running: &[BrokerId]) {
-        for _ in 0..=self.cluster.world.rng.below(BUNDLES_MAX) {
-            let Some((bundle, _)) = draw_bundle(
-                &mut self.cluster.world.rng,
-                &self.cluster.world.history.table,
-            ) else {
+        let cluster = &mut *self.cluster;
+        for _ in 0..=cluster.world.rng.below(BUNDLES_MAX) {
+            let Some((bundle, _)) =
+                draw_bundle(&mut cluster.world.rng, &cluster.world.history.table)
+            else {
                 return;
             };
-            let destination = self
-                .cluster
+            let destination = cluster
                 .world
                 .rng
                 .pick(running)
-                .filter(|_| self.cluster.world.rng.per_mille(700));
+                .filter(|_| cluster.world.rng.per_mille(700));
             let action = destination.map_or(Action::Unload, |destination| Action::Transfer {
                 destination: destination.clone(),
             });
-            Operator::new(self.cluster).command_bundle(asked, bundle, action);
+            Operator::new(cluster).command_bundle(asked, bundle, action);
         }
     }
 

@@ -37,14 +37,12 @@ impl Injector<'_> {
 
     /// Fills the disk for a while: no file can grow.
     pub(in crate::sim) fn fill_disk(&mut self, time: Duration) {
-        let until = self.cluster.now().after(time);
-        if let Some(disk) = &mut self.cluster.world.disk {
+        let cluster = &mut *self.cluster;
+        let until = cluster.now().after(time);
+        if let Some(disk) = &mut cluster.world.disk {
             disk.storage.set_capacity(Some(0));
             disk.faulty_until = disk.faulty_until.max(until);
-            self.cluster
-                .world
-                .queue
-                .schedule(time, Event::FreeDiskSpace);
+            cluster.world.queue.schedule(time, Event::FreeDiskSpace);
         }
     }
 
@@ -106,29 +104,27 @@ impl Injector<'_> {
     /// Opens the log again. It must hold everything that was acknowledged, and nothing that was
     /// never written.
     fn reopen_log(&mut self) -> Result<(), Violation> {
-        let Some(disk) = &mut self.cluster.world.disk else {
+        let cluster = &mut *self.cluster;
+        let Some(disk) = &mut cluster.world.disk else {
             return Ok(());
         };
         disk.open()?;
         let end = disk.end();
-        let known = self.cluster.world.history.table.next();
+        let known = cluster.world.history.table.next();
         if end < known {
             return Err(Violation::Forgotten { known, end });
         }
-        self.cluster
-            .world
-            .history
-            .reopen_log(&*self.cluster.world.log)?;
+        cluster.world.history.reopen_log(&*cluster.world.log)?;
         let clock = disk.clock.clone();
         let registry = LogRegistry::new(
-            self.cluster.world.log.clone(),
+            cluster.world.log.clone(),
             clock,
-            self.cluster.world.config.session_ttl,
+            cluster.world.config.session_ttl,
         );
-        self.cluster.world.registry = Arc::new(registry);
-        self.cluster.process_new_entries();
-        let whole = replay_log(self.cluster.world.log.clone())?;
-        self.cluster.world.history.fold.check_snapshot(&whole)
+        cluster.world.registry = Arc::new(registry);
+        cluster.process_new_entries();
+        let whole = replay_log(cluster.world.log.clone())?;
+        cluster.world.history.fold.check_snapshot(&whole)
     }
 }
 

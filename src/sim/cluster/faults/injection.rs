@@ -102,7 +102,8 @@ impl<'a> Injector<'a> {
 
     /// Draws which hooks, brokers and keys a fault affects, and whether it is permanent.
     fn inject_hook_fault(&mut self, mut fault: HookFault, broker: &BrokerId, time: Duration) {
-        fault = match self.cluster.world.rng.below(8) {
+        let cluster = &mut *self.cluster;
+        fault = match cluster.world.rng.below(8) {
             0..3 => fault.in_hook(HookKind::Acquire),
             3 => fault.in_hook(HookKind::Prepare),
             4 => fault.in_hook(HookKind::Split),
@@ -110,72 +111,67 @@ impl<'a> Injector<'a> {
             _ => fault,
         };
         fault = match (
-            self.cluster.world.rng.below(4),
-            draw_bundle(
-                &mut self.cluster.world.rng,
-                &self.cluster.world.history.table,
-            ),
+            cluster.world.rng.below(4),
+            draw_bundle(&mut cluster.world.rng, &cluster.world.history.table),
         ) {
             (0, Some((bundle, _))) => fault.for_keys_of(bundle),
             (1, Some((bundle, _))) => fault.for_keys_of(bundle).on_broker(broker.clone()),
             _ => fault.on_broker(broker.clone()),
         };
-        if self.cluster.world.rng.per_mille(750) {
+        if cluster.world.rng.per_mille(750) {
             fault = fault.lasting(time);
         }
-        self.cluster.break_hooks(fault);
+        cluster.break_hooks(fault);
     }
 
     /// Two processes of one name end each other's sessions, until the older one is killed.
     fn draw_replacement(&mut self, broker: &BrokerId, time: Duration) {
-        if let Some(zombie) = self.cluster.world.running(broker) {
-            self.cluster.replace(broker, time);
-            let noticed = time + self.cluster.world.rng.between(Span::millis(0, 3_000));
-            self.cluster
-                .world
-                .queue
-                .schedule(noticed, Event::Kill(zombie));
+        let cluster = &mut *self.cluster;
+        if let Some(zombie) = cluster.world.running(broker) {
+            cluster.replace(broker, time);
+            let noticed = time + cluster.world.rng.between(Span::millis(0, 3_000));
+            cluster.world.queue.schedule(noticed, Event::Kill(zombie));
         }
     }
 
     /// Ends the leader's session and cuts it off from the registry. It reads the log late, and
     /// keeps writing.
     fn make_two_leaders(&mut self, time: Duration) {
-        let leader = self.cluster.members().leader_holder();
+        let cluster = &mut *self.cluster;
+        let leader = cluster.members().leader_holder();
         if let Some((_, leader)) = leader {
-            self.cluster.cut_registry(&leader.broker, time);
-            self.cluster.slow_tail(&leader.broker, time);
-            self.cluster.end_session(&leader.broker);
+            cluster.cut_registry(&leader.broker, time);
+            cluster.slow_tail(&leader.broker, time);
+            cluster.end_session(&leader.broker);
         }
     }
 
     /// Hooks of a process never end, until the process is killed and started again.
     fn hang_hooks_until_killed(&mut self, broker: &BrokerId, time: Duration) {
-        if let Some(id) = self.cluster.world.running(broker) {
-            self.cluster.world.node_mut(id).link.hooks_stuck = true;
-            let noticed = self.cluster.world.config.hook_limit + time;
-            self.cluster.world.queue.schedule(noticed, Event::Kill(id));
-            self.cluster
-                .world
-                .queue
-                .schedule(noticed, Event::Start(broker.clone()));
+        let world = &mut self.cluster.world;
+        if let Some(id) = world.running(broker) {
+            world.node_mut(id).link.hooks_stuck = true;
+            let noticed = world.config.hook_limit + time;
+            world.queue.schedule(noticed, Event::Kill(id));
+            world.queue.schedule(noticed, Event::Start(broker.clone()));
         }
     }
 
     /// Makes a broker's hooks fail, run slowly, or recover.
     fn draw_hooks(&mut self, broker: &BrokerId) {
-        let takes = match self.cluster.world.rng.below(8) {
+        let cluster = &mut *self.cluster;
+        let takes = match cluster.world.rng.below(8) {
             0 => Span {
-                min: self.cluster.world.config.hook_limit / 2,
-                max: self.cluster.world.config.hook_limit * 2,
+                min: cluster.world.config.hook_limit / 2,
+                max: cluster.world.config.hook_limit * 2,
             },
             1..4 => Span {
                 min: Duration::from_millis(1),
-                max: self.cluster.world.config.hook_limit / 6,
+                max: cluster.world.config.hook_limit / 6,
             },
-            _ => self.cluster.world.delays.hook,
+            _ => cluster.world.delays.hook,
         };
-        let failing_per_mille = match self.cluster.world.rng.below(3) {
+        let failing_per_mille = match cluster.world.rng.below(3) {
             0 => 300,
             _ => 0,
         };
@@ -183,31 +179,32 @@ impl<'a> Injector<'a> {
             takes,
             failing_per_mille,
         };
-        self.cluster.set_hooks(broker, plan);
+        cluster.set_hooks(broker, plan);
     }
 
     /// Ends all faults but the [hook faults](Self::break_hooks).
     pub(in crate::sim) fn end_cluster_faults(&mut self) {
-        self.cluster.faults.stop_injecting();
-        self.cluster.faults.end_permanent();
-        self.cluster.places_at_startup = false;
-        for id in self.cluster.world.node_ids() {
-            let link = std::mem::take(&mut self.cluster.world.node_mut(id).link);
+        let cluster = &mut *self.cluster;
+        cluster.faults.stop_injecting();
+        cluster.faults.end_permanent();
+        cluster.places_at_startup = false;
+        for id in cluster.world.node_ids() {
+            let link = std::mem::take(&mut cluster.world.node_mut(id).link);
             if link.tail_cut == NEVER {
-                self.cluster.world.schedule_read(id);
+                cluster.world.schedule_read(id);
             }
             if link.hooks_stuck {
-                self.cluster.end_node(id, "is killed");
-                let broker = self.cluster.world.node(id).broker.clone();
-                self.cluster.add_broker(&broker);
+                cluster.end_node(id, "is killed");
+                let broker = cluster.world.node(id).broker.clone();
+                cluster.add_broker(&broker);
                 continue;
             }
-            if self.cluster.world.node(id).state == ProcessState::Paused {
-                self.cluster.resume(id);
+            if cluster.world.node(id).state == ProcessState::Paused {
+                cluster.resume(id);
             }
         }
-        self.cluster.world.free_disk_space();
-        self.cluster.faults.reset_reports_and_hook_plans();
-        self.cluster.checkers.disturb(self.cluster.now());
+        cluster.world.free_disk_space();
+        cluster.faults.reset_reports_and_hook_plans();
+        cluster.checkers.disturb(cluster.now());
     }
 }

@@ -90,12 +90,13 @@ impl Injector<'_> {
 
     /// Kills all processes of a broker, which does not start again.
     fn take_down(&mut self, broker: &BrokerId) {
-        for id in self.cluster.world.node_ids() {
-            if self.cluster.world.node(id).broker == *broker {
-                self.cluster.end_node(id, "is killed permanently");
+        let cluster = &mut *self.cluster;
+        for id in cluster.world.node_ids() {
+            if cluster.world.node(id).broker == *broker {
+                cluster.end_node(id, "is killed permanently");
             }
         }
-        self.cluster.faults.keep_down(broker.clone());
+        cluster.faults.keep_down(broker.clone());
     }
 
     /// Kills a running broker permanently, unless it is the last one.

@@ -47,29 +47,22 @@ impl SimulatedCluster {
 
 impl Injector<'_> {
     fn publish_surviving(&mut self, mut table: Table) -> Result<(), Box<dyn Error>> {
-        let session = self
-            .cluster
-            .world
-            .registry
-            .register(&"recovery:0".parse()?)?;
-        let epoch = self
-            .cluster
+        let cluster = &mut *self.cluster;
+        let session = cluster.world.registry.register(&"recovery:0".parse()?)?;
+        let epoch = cluster
             .world
             .registry
             .campaign(session)?
             .ok_or("there is a leader")?;
-        self.cluster.process_new_entries();
-        let horizon = self.cluster.world.history.table.next();
+        cluster.process_new_entries();
+        let horizon = cluster.world.history.table.next();
         table.skip(horizon.previous());
-        table.save(
-            self.cluster.world.log.put_snapshot(horizon, epoch)?,
-            horizon,
-        )?;
-        self.cluster.world.log.trim(horizon)?;
-        self.cluster.world.history.continue_from(table);
-        self.cluster.checkers.on_tail_lost();
-        self.cluster.world.registry.leave(session)?;
-        self.cluster.process_new_entries();
+        table.save(cluster.world.log.put_snapshot(horizon, epoch)?, horizon)?;
+        cluster.world.log.trim(horizon)?;
+        cluster.world.history.continue_from(table);
+        cluster.checkers.on_tail_lost();
+        cluster.world.registry.leave(session)?;
+        cluster.process_new_entries();
         Ok(())
     }
 }

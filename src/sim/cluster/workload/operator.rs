@@ -55,45 +55,44 @@ impl<'a> Operator<'a> {
 
     /// Forces a bundle to move, or suspends or resumes one.
     fn intervene_once(&mut self, brokers: &[BrokerId], asked: &BrokerId) {
-        let table = &self.cluster.world.history.table;
+        let cluster = &mut *self.cluster;
+        let table = &cluster.world.history.table;
         let suspended = Destination::Suspended.name();
         let suspended = table
             .destined_to(&suspended)
             .map(|(bundle, _)| bundle)
             .min();
-        let Some((bundle, _)) = draw_bundle(&mut self.cluster.world.rng, table) else {
+        let Some((bundle, _)) = draw_bundle(&mut cluster.world.rng, table) else {
             return;
         };
-        let destination = self.cluster.world.rng.pick(brokers).cloned();
-        let (bundle, how) = match (self.cluster.world.rng.below(4), suspended, destination) {
+        let destination = cluster.world.rng.pick(brokers).cloned();
+        let (bundle, how) = match (cluster.world.rng.below(4), suspended, destination) {
             (0 | 1, Some(suspended), _) => (suspended.clone(), Intervention::Resume),
             (0, ..) => (bundle, Intervention::Suspend),
             (1 | 2, _, Some(destination)) => (bundle, Intervention::Transfer(destination)),
             _ => (bundle, Intervention::Unload),
         };
-        let ticket = self.cluster.intervene(asked, &bundle, how);
-        self.cluster.requests.remove(&ticket);
+        let ticket = cluster.intervene(asked, &bundle, how);
+        cluster.requests.remove(&ticket);
     }
 
     /// Drains a broker, kills its process, and starts it again later.
     fn drain_one(&mut self, brokers: &[BrokerId], broker: BrokerId) {
-        let Some(id) = self.cluster.world.running(&broker) else {
+        let cluster = &mut *self.cluster;
+        let Some(id) = cluster.world.running(&broker) else {
             return;
         };
-        if let Some(operator) = self.cluster.world.rng.pick(brokers).cloned() {
+        if let Some(operator) = cluster.world.rng.pick(brokers).cloned() {
             let request = Request::Drain {
                 broker: broker.clone(),
                 expected: None,
             };
-            self.cluster.ask_and_forget(&operator, request);
+            cluster.ask_and_forget(&operator, request);
         }
-        let end = self.cluster.world.rng.between(Span::millis(100, 30_000));
-        self.cluster.world.queue.schedule(end, Event::Kill(id));
-        let back = end + self.cluster.world.rng.between(Span::millis(0, 30_000));
-        self.cluster
-            .world
-            .queue
-            .schedule(back, Event::Start(broker));
+        let end = cluster.world.rng.between(Span::millis(100, 30_000));
+        cluster.world.queue.schedule(end, Event::Kill(id));
+        let back = end + cluster.world.rng.between(Span::millis(0, 30_000));
+        cluster.world.queue.schedule(back, Event::Start(broker));
     }
 
     /// Closes a broker, and starts it again later.
@@ -119,51 +118,51 @@ impl<'a> Operator<'a> {
 
     /// Upgrades the next broker, and schedules the one after it.
     pub(in crate::sim) fn upgrade_next(&mut self) {
-        let Some(every) = self.cluster.world.upgrade.every else {
+        let cluster = &mut *self.cluster;
+        let Some(every) = cluster.world.upgrade.every else {
             return;
         };
-        let interval = self.cluster.world.rng.between(every);
-        self.cluster.world.queue.schedule(interval, Event::Upgrade);
-        let older: Vec<BrokerId> = self.cluster.world.upgrade.older.iter().cloned().collect();
-        let Some(broker) = self.cluster.world.rng.pick(&older).cloned() else {
+        let interval = cluster.world.rng.between(every);
+        cluster.world.queue.schedule(interval, Event::Upgrade);
+        let older: Vec<BrokerId> = cluster.world.upgrade.older.iter().cloned().collect();
+        let Some(broker) = cluster.world.rng.pick(&older).cloned() else {
             return;
         };
-        self.cluster.world.upgrade.older.remove(&broker);
-        self.cluster
+        cluster.world.upgrade.older.remove(&broker);
+        cluster
             .world
             .trace_operator(format_args!("upgrades {broker}"));
-        if self.cluster.world.rng.per_mille(300) {
-            return self.cluster.restart(&broker);
+        if cluster.world.rng.per_mille(300) {
+            return cluster.restart(&broker);
         }
-        let limit = self.cluster.world.rng.between(every);
-        self.cluster.close(&broker, limit);
-        self.cluster
-            .world
-            .queue
-            .schedule(limit, Event::Start(broker));
+        let limit = cluster.world.rng.between(every);
+        cluster.close(&broker, limit);
+        cluster.world.queue.schedule(limit, Event::Start(broker));
     }
 
     /// Upgrades the brokers that are too old for the log's protocol version. Others may stay older:
     /// brokers of two versions must work together for any length of time.
     pub(in crate::sim) fn end_upgrade(&mut self) {
-        self.cluster.world.upgrade.every = None;
-        if !self.cluster.world.rules_are_raised() {
+        let cluster = &mut *self.cluster;
+        cluster.world.upgrade.every = None;
+        if !cluster.world.rules_are_raised() {
             return;
         }
-        self.cluster.world.upgrade.older.clear();
-        for id in self.cluster.world.node_ids() {
-            if self.cluster.world.is_outdated(id) {
-                self.cluster.end_node(id, "is killed");
+        cluster.world.upgrade.older.clear();
+        for id in cluster.world.node_ids() {
+            if cluster.world.is_outdated(id) {
+                cluster.end_node(id, "is killed");
             }
         }
     }
 
     /// Replaces the constraints of all brokers, also of those that start later.
     pub(in crate::sim) fn constrain_all(&mut self, constraints: &Constraints) {
-        self.cluster.world.config.constraints = constraints.clone();
-        for id in self.cluster.world.node_ids() {
+        let cluster = &mut *self.cluster;
+        cluster.world.config.constraints = constraints.clone();
+        for id in cluster.world.node_ids() {
             let constrain = crate::protocol::Event::Constrain(Box::new(constraints.clone()));
-            self.cluster.deliver(id, constrain);
+            cluster.deliver(id, constrain);
         }
     }
 
