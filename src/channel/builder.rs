@@ -10,12 +10,14 @@ use super::routing::open_bundles::{OpenBundles, Ownerships, TrackingHandler};
 use super::routing::router::Router;
 use super::routing::served::Served;
 use super::settings::{Settings, StartError};
+use super::witness::WitnessSetting;
 use crate::balance::{LeaderBalancer, Splitter};
 use crate::compactor::Policy;
 use crate::ids::{BrokerId, Namespace};
 use crate::protocol::{Config, Placement};
 use crate::state::RULES_VERSION;
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// Configures and starts a broker. Created by [`Channel::join`].
@@ -354,12 +356,45 @@ impl<T> Builder<T> {
         self
     }
 
+    /// Sets the directory of this process's witness: an empty file that it keeps locked until it
+    /// exits. A broker with the same directory, or this one after a restart, can then prove that
+    /// the process has crashed, and ends its session without waiting for the lease. A process that
+    /// is paused or cut off keeps its lock, and so its whole lease. `docs/failover.md` has the
+    /// details.
+    ///
+    /// `None` turns this off. Do so if the process may be restored from a checkpoint, or its
+    /// virtual machine cloned with its memory. Default: `deedbook-UID` in [`std::env::temp_dir`],
+    /// or `None` with [`predecessor_is_gone`](Self::predecessor_is_gone).
+    ///
+    /// The directory is created if necessary. It must belong to the user, have mode 0700, and be on
+    /// a local file system of Linux. Otherwise the broker runs without a witness, which is a
+    /// [problem](crate::Status::problems) if the directory was set here. Guests and in-process
+    /// clusters ignore this setting.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::channel::Builder;
+    ///
+    /// fn with_witness(builder: Builder) -> Builder {
+    ///     builder.witness_dir(Some("/run/broker/witness".into()))
+    /// }
+    /// ```
+    pub fn witness_dir(mut self, directory: Option<PathBuf>) -> Self {
+        self.settings.witness = directory.map_or(WitnessSetting::Off, WitnessSetting::Directory);
+        self
+    }
+
     /// Declares that every earlier process with this name has exited, for example because a
     /// supervisor saw it exit. The broker then reclaims its bundles without waiting for the old
     /// lease to expire.
     ///
     /// This is not verified. If it is wrong, two processes may serve a bundle until the earlier one
-    /// notices, and only the fencing token protects the data. Default: the broker waits.
+    /// notices, and only the fencing token protects the data. Default: the broker waits, unless a
+    /// [witness](Self::witness_dir) proves the exit.
+    ///
+    /// This turns the default witness off, so that other brokers do not take the bundles during the
+    /// restart.
     pub const fn predecessor_is_gone(mut self) -> Self {
         self.settings.startup.replaces_predecessor = true;
         self

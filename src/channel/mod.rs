@@ -45,7 +45,7 @@
 // | `Spreader::balancer` | the loop that spreads jobs | to begin or end a round or a move; never by the driver | `protocol`, `Spreader::moves` |
 // | `Spreader::moves` | a copy of that loop's moves | to replace or copy it | |
 // | `Core::balancer_memory` | noise and cool-downs, for `plan` | to replace or copy a pointer | |
-// | `Problems::by_source` | the problems of balancing and measuring | to replace or copy them | |
+// | `Problems::by_source` | the problems that other threads have found | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |
 // | `TrafficCounters::added` | the counters of newly opened bundles | to add one or take all | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
@@ -72,6 +72,7 @@ mod observe;
 mod routing;
 mod runtime;
 mod settings;
+mod witness;
 
 // After `builder`, so that rustdoc shows `Channel::join` first.
 mod api;

@@ -28,6 +28,7 @@ use super::runtime::effects::Effects;
 use super::runtime::health_check::{Check, HealthCheck};
 use super::runtime::spawn::spawn;
 use super::runtime::threads::Threads;
+use super::witness::WitnessSetting;
 use crate::balance::{LeaderBalancer, LoadStore, Schedule, Splitter};
 use crate::clock::Clock;
 use crate::compactor::Policy;
@@ -80,6 +81,7 @@ pub(super) struct Settings {
     pub(super) startup: Startup,
     pub(super) health_check: Option<Check>,
     pub(super) metadata: Metadata,
+    pub(super) witness: WitnessSetting,
     pub(super) has_handler: bool,
     pub(super) jobs: Vec<Job>,
     pub(super) claims: Vec<Claim>,
@@ -101,6 +103,7 @@ impl Settings {
             startup: Startup::default(),
             health_check: None,
             metadata: Metadata::default(),
+            witness: WitnessSetting::Default,
             has_handler: false,
             jobs: Vec::new(),
             claims: Vec::new(),
@@ -117,8 +120,10 @@ impl Settings {
         let (placement, kind) =
             load_reports::placement(self.placement.take(), self.balancer.as_ref());
         let hooks = Arc::new(self.hooks(handler, open));
-        let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), cluster.clock));
-        let (log, loads) = (cluster.log, cluster.loads);
+        let clock = Arc::clone(&cluster.clock);
+        let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), clock));
+        let log = Arc::clone(&cluster.log);
+        let loads = Arc::clone(&cluster.loads);
         let (reporter, meter) =
             self.start_reporting(&core, Arc::clone(&loads), kind, &*hooks, cluster.log_use)?;
         Spreader::start(&core, &loads, self.balancer.as_ref()).map_err(|source| {
@@ -150,7 +155,7 @@ impl Settings {
             });
             let threads = Threads {
                 log,
-                registry: cluster.registry,
+                registry: self.witness.apply(&cluster, self.startup, &core)?,
                 registry_calls,
                 health_check: health_check.map(|check| HealthCheck::new(check, config.session_ttl)),
                 handler: hooks,

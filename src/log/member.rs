@@ -60,8 +60,9 @@ pub struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
-    /// Its TTL has elapsed since the last renewal arrived. The broker's own lease expired earlier,
-    /// one TTL after it sent that renewal.
+    /// Its broker has stopped serving without closing it. Either its TTL has elapsed since the last
+    /// renewal arrived, which is after the end of the broker's own lease, or its process is
+    /// [known to have exited](crate::registry::Registry::expire).
     Expired,
     /// Its broker closed it after it stopped serving.
     Closed,
@@ -196,6 +197,21 @@ impl Members {
     pub(crate) fn metadata_of(&self, broker: &BrokerId) -> &Metadata {
         static NONE: LazyLock<Metadata> = LazyLock::new(Metadata::default);
         self.metadata.get(broker).unwrap_or_else(|| &NONE)
+    }
+
+    /// The live sessions that have a witness, each with the id of that witness.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn witnesses(&self) -> impl Iterator<Item = (SessionToken, &str)> {
+        self.sessions.iter().filter_map(|(session, info)| {
+            let witness = self.metadata_of(&info.broker).witness.as_deref()?;
+            Some((*session, witness))
+        })
+    }
+
+    /// Whether a session has expired so recently that the registry still lists its end.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn has_expired_session(&self) -> bool {
+        self.ended.values().any(|end| *end == SessionEnd::Expired)
     }
 
     /// How a dead session ended.

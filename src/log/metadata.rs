@@ -7,6 +7,7 @@
 //! | `version 1` | comes first. A member that announces nothing has an empty text |
 //! | `guest` | it is not a broker |
 //! | `address ADDRESS` | where it listens |
+//! | `witness NAME BOOT_ID DEVICE INODE` | the file that its process locks until it exits |
 //! | `namespaces A B ...` | it serves only these, which may be none |
 //! | `job NAME COUNT` | it runs the partitions below `COUNT` of this job |
 //! | `spreads` | it spreads its jobs over their workers, so the leader need not |
@@ -25,6 +26,8 @@ pub(crate) struct Metadata {
     pub(crate) is_guest: bool,
     /// Without whitespace.
     pub(crate) address: Option<String>,
+    /// The id of its process's witness: the rest of that line.
+    pub(crate) witness: Option<String>,
     /// `None` means all namespaces, except those of jobs.
     pub(crate) namespaces: Option<BTreeSet<Namespace>>,
     /// The number of partitions of each job.
@@ -48,6 +51,7 @@ impl Metadata {
                 ["guest"] => metadata.is_guest = true,
                 ["spreads"] => metadata.spreads_jobs = true,
                 ["address", address] => metadata.address = Some((*address).to_owned()),
+                ["witness", id @ ..] => metadata.witness = Some(id.join(" ")),
                 ["namespaces", names @ ..] => {
                     let names = names.iter().filter_map(|name| name.parse().ok());
                     metadata.namespaces = Some(names.collect());
@@ -83,6 +87,9 @@ impl fmt::Display for Metadata {
         }
         if let Some(address) = &self.address {
             write!(f, "\naddress {address}")?;
+        }
+        if let Some(id) = &self.witness {
+            write!(f, "\nwitness {id}")?;
         }
         if let Some(names) = &self.namespaces {
             f.write_str("\nnamespaces")?;

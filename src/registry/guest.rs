@@ -48,6 +48,8 @@ impl Registry for GuestRegistry {
     ) -> Result<SessionToken, Error> {
         let mut metadata = Metadata::parse(metadata);
         metadata.is_guest = true;
+        // A guest has no bundles, so nothing is gained by ending its session early.
+        metadata.witness = None;
         self.0
             .register_with_metadata(broker, registration.as_guest(), &metadata.to_string())
     }
@@ -75,5 +77,9 @@ impl Registry for GuestRegistry {
 
     fn leave(&self, session: SessionToken) -> Result<(), Error> {
         self.0.leave(session)
+    }
+
+    fn expire(&self, session: SessionToken) -> Result<(), Error> {
+        self.0.expire(session)
     }
 }

@@ -7,9 +7,13 @@
 
 mod guest;
 mod log_registry;
+#[cfg(target_os = "linux")]
+mod witness;
 
 pub use guest::GuestRegistry;
 pub use log_registry::LogRegistry;
+#[cfg(target_os = "linux")]
+pub(crate) use witness::WitnessRegistry;
 
 use crate::ids::{BrokerId, Epoch, SessionToken};
 use crate::log::{AppendError, Members};
@@ -91,7 +95,7 @@ impl Registration {
 /// - give each registration a token greater than any before it, and end earlier sessions of the
 ///   same broker;
 /// - keep a session alive for at least [`ttl`](Registry::ttl) after the last accepted renewal was
-///   *sent*;
+///   *sent*, unless it is asked to end it;
 /// - never revive a session that it has reported as ended;
 /// - give each election an epoch greater than any before it, and have only one leader at a time.
 ///
@@ -196,5 +200,24 @@ pub trait Registry: Send + Sync + Debug {
     /// [`Error::Unavailable`].
     fn close_session(&self, session: SessionToken) -> Result<(), Error> {
         self.leave(session)
+    }
+
+    /// Ends a session and its leadership as if its lease had run out, so that other brokers take
+    /// over at once. The caller must have proof that the session's process has exited, as a
+    /// [witness](crate::channel::Builder::witness_dir) gives. Otherwise two brokers may serve the
+    /// same keys.
+    ///
+    /// Member lists must then show the session as [`Expired`](crate::log::SessionEnd::Expired), and
+    /// should do so for six TTLs: no other session is ended early during that time. Succeeds if the
+    /// session has already ended, and never affects a newer session of the same broker.
+    ///
+    /// The default does nothing, so the session ends with its lease.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unavailable`].
+    fn expire(&self, session: SessionToken) -> Result<(), Error> {
+        let _ = session;
+        Ok(())
     }
 }

@@ -16,6 +16,8 @@ pub(crate) use error::advice;
 pub use fs::FsStorage;
 #[cfg(target_os = "linux")]
 pub(crate) use fs::read_kernel_file;
+#[cfg(target_os = "linux")]
+pub(crate) use fs::witness::{Witness, WitnessDir};
 pub use memory::{MemoryStorage, Unsynced};
 
 use std::fmt::Debug;

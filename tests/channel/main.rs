@@ -34,5 +34,7 @@ mod stepping_aside;
 mod stopping_tasks;
 mod stress;
 mod subscriptions;
+#[cfg(target_os = "linux")]
+mod witness;
 mod write_back;
 mod write_back_stress;

@@ -131,6 +131,15 @@ impl EtcdRegistry {
         Ok(self.connection.request(grant).await?.id())
     }
 
+    /// Succeeds if the lease has already ended.
+    async fn revoke_lease(&self, lease: i64) -> Result<(), Fault> {
+        let revoke = |client: Client| async move { client.lease_client().revoke(lease).await };
+        match self.connection.request(revoke).await {
+            Ok(_) | Err(Fault::NoLease) => Ok(()),
+            Err(fault) => Err(fault),
+        }
+    }
+
     /// Lists the members as soon as a lease expires, so that all brokers learn of it from the log.
     /// Otherwise they would learn of it at their next periodic listing.
     async fn watch_leases(self) {
@@ -375,6 +384,16 @@ impl EtcdRegistry {
         Ok(write_member(&self.connection, &self.keys, &name, member, txn_guard).await?)
     }
 
+    async fn expire_session(self, session: SessionToken) -> Result<(), RegistryFault> {
+        match self.find_session(session).await {
+            Ok((_, alive)) => self.revoke_lease(alive.lease()).await?,
+            Err(RegistryFault::Lost(_)) => {}
+            Err(registry_fault) => return Err(registry_fault),
+        }
+        // A revoked lease looks like one that has run out, so the listing records an expiry.
+        self.list_members().await.map(drop)
+    }
+
     async fn end_session(
         self,
         session: SessionToken,
@@ -385,13 +404,10 @@ impl EtcdRegistry {
                 let left = self
                     .record_session_end(&broker, session, session_end)
                     .await?;
-                let lease = alive.lease();
-                let revoke =
-                    |client: Client| async move { client.lease_client().revoke(lease).await };
                 // A successor may have put a key on the lease, whose end tells all brokers that
                 // the process has stopped serving. A lease that is not revoked expires by itself.
                 if session_end.proves_silence() {
-                    let _ = self.connection.request(revoke).await;
+                    let _ = self.revoke_lease(alive.lease()).await;
                 }
                 Ok(left)
             }
@@ -482,5 +498,9 @@ impl Registry for EtcdRegistry {
     fn close_session(&self, session: SessionToken) -> Result<(), Error> {
         self.call(|registry| registry.end_session(session, SessionEnd::Closed))
             .map(drop)
+    }
+
+    fn expire(&self, session: SessionToken) -> Result<(), Error> {
+        self.call(|registry| registry.expire_session(session))
     }
 }

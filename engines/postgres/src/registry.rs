@@ -205,7 +205,7 @@ impl PostgresRegistry {
         self.change(&format!("resign({})", sql::number(epoch.get())))
     }
 
-    /// `how` is SQL: `null` or `'closed'`.
+    /// `how` is SQL: `null`, `'closed'` or `'expired'`.
     pub(crate) fn end(&self, session: SessionToken, how: &str) -> Result<Option<Position>, Error> {
         let session = sql::number(session.get());
         self.change(&format!("leave({session}, {how}, null)"))
@@ -308,5 +308,9 @@ impl Registry for PostgresRegistry {
 
     fn close_session(&self, session: SessionToken) -> Result<(), registry::Error> {
         Ok(self.end(session, "'closed'").map(drop)?)
+    }
+
+    fn expire(&self, session: SessionToken) -> Result<(), registry::Error> {
+        Ok(self.end(session, "'expired'").map(drop)?)
     }
 }

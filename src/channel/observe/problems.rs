@@ -22,6 +22,8 @@ pub(crate) enum Source {
     Splitter,
     /// The leader ignores this broker's measurements.
     Leader,
+    /// The witness directory cannot be used.
+    Witness,
 }
 
 /// Finds what is wrong with this broker's setup or its application.
@@ -58,7 +60,11 @@ impl Problems {
         problems.extend(protocol.log_problem());
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
         for (source, problem) in &*self.by_source.lock() {
-            if balances || matches!(source, Source::Meter | Source::Splitter | Source::Leader) {
+            let is_from_balancer = matches!(
+                source,
+                Source::Strategy | Source::Reports | Source::Imbalance
+            );
+            if balances || !is_from_balancer {
                 problems.push(problem.clone());
             }
         }

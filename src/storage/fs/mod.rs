@@ -15,6 +15,8 @@ mod direct;
 mod unix;
 #[cfg(windows)]
 mod windows;
+#[cfg(target_os = "linux")]
+pub(super) mod witness;
 
 #[cfg(unix)]
 use unix as os;

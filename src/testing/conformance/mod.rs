@@ -50,9 +50,9 @@ pub use log::{
     the_horizon_only_moves_forward, what_is_too_large_is_refused_and_the_largest_is_taken,
 };
 pub use registry::{
-    a_session_lives_while_it_is_renewed_and_never_again, members_stand_in_the_log,
-    members_that_drain_or_leave_are_listed_so, there_is_one_leader_at_a_time,
-    tokens_grow_and_a_new_session_ends_the_earlier_one,
+    a_session_lives_while_it_is_renewed_and_never_again, expire_ends_only_the_given_session,
+    members_stand_in_the_log, members_that_drain_or_leave_are_listed_so,
+    there_is_one_leader_at_a_time, tokens_grow_and_a_new_session_ends_the_earlier_one,
 };
 pub use shared::{
     an_outage_longer_than_a_session_loses_nothing, writers_on_separate_connections_share_one_order,
@@ -145,6 +145,11 @@ macro_rules! conformance_tests {
         #[test]
         fn expired_session_is_never_revived() {
             conformance_suite::a_session_lives_while_it_is_renewed_and_never_again(&$expiring());
+        }
+
+        #[test]
+        fn expire_ends_only_the_given_session() {
+            conformance_suite::expire_ends_only_the_given_session(&$subject());
         }
 
         #[test]

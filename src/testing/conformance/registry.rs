@@ -3,8 +3,8 @@
 use super::assertions::{expect_ok, violated};
 use super::entries::broker;
 use super::subject::Subject;
-use crate::ids::{Position, SessionToken};
-use crate::log::{Member, Members, Payload};
+use crate::ids::{Holder, Position, SessionToken};
+use crate::log::{Member, Members, Payload, SessionEnd};
 use crate::registry::{Error, Registration};
 
 fn members(subject: &Subject) -> Members {
@@ -67,6 +67,53 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     let campaign = subject.registry.campaign(expired);
     assert_eq!(campaign, Err(Error::SessionLost { session: expired }));
     assert!(subject.register(&broker(2)) > kept_alive);
+}
+
+/// `expire` ends a session and its leadership, and lists it as expired. It is idempotent, and spares
+/// newer sessions of the same broker. A registry may instead keep the default, which does nothing.
+pub fn expire_ends_only_the_given_session(subject: &Subject) {
+    let expire = |session| {
+        expect_ok(
+            "any session can be expired",
+            subject.registry.expire(session),
+        )
+    };
+    let (dead, _) = subject.lead(&broker(1));
+    let other = Holder::new(broker(2), subject.register(&broker(2)));
+    let before = members(subject);
+
+    expire(dead.session);
+    let after = members(subject);
+    if after == before {
+        assert!(!after.end_of(&dead).proves_silence());
+        return expect_ok(
+            "a listed session is alive",
+            subject.registry.renew(dead.session),
+        );
+    }
+    assert!(after.sessions().keys().eq([&other.session]));
+    assert_eq!(after.end_of(&dead), SessionEnd::Expired);
+    assert_eq!(after.leader(), None);
+    assert!(has_ended(subject, dead.session));
+
+    expire(dead.session);
+    assert_eq!(members(subject), after, "expiring is idempotent");
+
+    let replaced = subject.register(&broker(1));
+    let newest = subject.register(&broker(1));
+    expire(dead.session);
+    expire(replaced);
+    expect_ok("a newer session is spared", subject.registry.renew(newest));
+    assert_eq!(members(subject).end_of(&dead), SessionEnd::Expired);
+
+    // A graceful exit must not turn into a crash.
+    expect_ok(
+        "a session can close",
+        subject.registry.close_session(other.session),
+    );
+    let end = members(subject).end_of(&other);
+    expire(other.session);
+    assert_eq!(members(subject).end_of(&other), end);
 }
 
 /// No session is elected while there is a leader, and each election has a greater epoch.

@@ -37,7 +37,9 @@ impl Guest {
         let registry = GuestRegistry::new(Arc::clone(cluster.registry()));
         let log = Arc::clone(cluster.log());
         let as_guest = Cluster::on(log, Arc::new(registry), Arc::new(BootClock));
-        let channel = Channel::join(as_guest, name.clone()).start()?;
+        let channel = Channel::join(as_guest, name.clone())
+            .witness_dir(None)
+            .start()?;
         let guest = Self { channel, cluster };
         if guest.channel.wait_ready(TIMEOUT) {
             return Ok(guest);

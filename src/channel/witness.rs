@@ -1,0 +1,82 @@
+//! Decides whether a broker has a witness, and where (docs/failover.md).
+
+use super::cluster::{Cluster, LogUse};
+use super::observe::problems::Source;
+use super::runtime::core::Core;
+use crate::protocol::Startup;
+use crate::registry::Registry;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// What [`Builder::witness_dir`](super::Builder::witness_dir) has set.
+#[derive(Debug)]
+pub(super) enum WitnessSetting {
+    Default,
+    Directory(PathBuf),
+    Off,
+}
+
+impl WitnessSetting {
+    /// Returns the registry that the broker should use. Fails if a thread cannot be spawned.
+    pub(super) fn apply(
+        &self,
+        cluster: &Cluster,
+        startup: Startup,
+        core: &Arc<Core>,
+    ) -> io::Result<Arc<dyn Registry>> {
+        // A guest has no bundles to take over, and an exclusive log has no other processes. Shuttle
+        // cannot replay a schedule that depends on real files.
+        let is_useful = !startup.is_guest && cluster.log_use == LogUse::Shared && !cfg!(shuttle);
+        // Earlier releases promised these brokers their own bundles after a quick restart. With a
+        // witness, the bundles would be reassigned or freed before that.
+        let expects_its_bundles = startup.replaces_predecessor || startup.is_legacy;
+        match self {
+            Self::Directory(path) if is_useful => wrap(cluster, Some(path.clone()), core),
+            Self::Default if is_useful && !expects_its_bundles => wrap(cluster, None, core),
+            _ => Ok(Arc::clone(&cluster.registry)),
+        }
+    }
+}
+
+#[cfg(target_os = "linux")]
+fn wrap(
+    cluster: &Cluster,
+    chosen: Option<PathBuf>,
+    core: &Arc<Core>,
+) -> io::Result<Arc<dyn Registry>> {
+    use crate::registry::WitnessRegistry;
+    use crate::storage::WitnessDir;
+
+    let registry = Arc::clone(&cluster.registry);
+    let Some(path) = chosen.clone().or_else(WitnessDir::default_path) else {
+        return Ok(registry);
+    };
+    let core = Arc::clone(core);
+    let report = move |error: Option<&io::Error>| report(&core, chosen.as_deref(), error);
+    let registry = WitnessRegistry::start(registry, cluster.log.id(), path, report)?;
+    Ok(Arc::new(registry))
+}
+
+#[cfg(not(target_os = "linux"))]
+fn wrap(
+    cluster: &Cluster,
+    chosen: Option<PathBuf>,
+    core: &Arc<Core>,
+) -> io::Result<Arc<dyn Registry>> {
+    let error = io::Error::other("witnesses need Linux");
+    report(core, chosen.as_deref(), Some(&error));
+    Ok(Arc::clone(&cluster.registry))
+}
+
+/// Only a directory that the application has chosen can be a problem. Otherwise every container
+/// with a read-only file system would raise an alert for a feature that it has not asked for.
+fn report(core: &Core, chosen: Option<&Path>, error: Option<&io::Error>) {
+    let problem = chosen.zip(error).map(|(path, error)| {
+        format!(
+            "cannot use the witness directory {path:?}: {error}; after a crash, this broker's \
+             bundles wait for its lease"
+        )
+    });
+    core.problems.set(Source::Witness, problem);
+}
