@@ -122,6 +122,7 @@ enum Victim {
     Restarted,
 }
 
+/// Only the first kill can end a session early. The brake makes the others wait for the lease.
 fn kill(program: Program, seconds: u64, victim: Victim) {
     let session = Duration::from_secs(seconds);
     let mut world = World::start(Settings {
@@ -188,6 +189,28 @@ fn upgrade(leader: Program) {
     afterwards.print(Current, "planned transfer after the upgrade");
 }
 
+/// A new broker ends the session of a killed one, and the old leader reassigns its bundles.
+fn crash_during_upgrade() {
+    let mut world = World::start(Settings::for_program(Released));
+    let leader = world.leader();
+    let [neighbour, victim] = [1, 2].map(|step| (leader + step) % BROKERS);
+    // These sessions outlast the test, so only the witness can end one.
+    world.settings = Settings {
+        session: Duration::from_secs(3600),
+        ..Settings::for_program(Current)
+    };
+    for index in [neighbour, victim] {
+        assert!(world.processes[index].terminate().success());
+        world.start_again(index);
+    }
+    world.spread();
+    let mut pauses = Pauses::default();
+    pauses.measure_broker_event(&mut world, victim, |world| world.processes[victim].kill());
+    assert_eq!(world.leader(), leader);
+    world.check();
+    pauses.print(Released, "leads while a new broker is killed");
+}
+
 /// An ignored test for each measurement.
 macro_rules! measurements {
     ($($name:ident: $run:expr;)*) => {$(
@@ -219,4 +242,5 @@ measurements! {
     axum_kill_follower: kill(Axum, 10, Victim::Follower);
     rolling_upgrade_under_an_old_leader: upgrade(Released);
     rolling_upgrade_under_a_new_leader: upgrade(Current);
+    rolling_upgrade_with_a_crash: crash_during_upgrade();
 }
