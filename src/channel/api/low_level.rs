@@ -195,7 +195,7 @@ impl<T> Channel<T> {
     /// jump to a snapshot it gets one net change for each row.
     ///
     /// Listeners run on the channel's threads, one at a time. Keep them short, and never wait for
-    /// this channel in one.
+    /// this channel in one. A listener that panics is removed, and the broker continues.
     pub fn listen(&self, mut listener: impl FnMut(&BundleId, Option<&Row>) + Send + 'static) {
         self.core().listeners.add(move |change| {
             listener(&change.bundle, change.after.as_ref());

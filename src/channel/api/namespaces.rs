@@ -120,7 +120,8 @@ impl<T> Channel<T> {
     }
 
     /// Moves all bundles off a broker and keeps new ones away. Completes when other brokers serve
-    /// them, and fails at once if a bundle has nowhere to go.
+    /// them, and fails at once if a bundle has nowhere to go. The broker remains the last resort
+    /// for bundles that no other broker can serve.
     ///
     /// # Examples
     ///

@@ -89,7 +89,7 @@ impl BrokerCommand<'_> {
     /// take one of them. Completes when the broker has none left; after a timeout,
     /// [`NotEmpty`](crate::channel::CommandError::NotEmpty) lists the rest.
     ///
-    /// The broker stays empty until its process exits or
+    /// The broker stays drained until its process exits or
     /// [ends the drain](crate::Channel::end_drain). It still answers lookups and may be the leader.
     /// A broker of [`Channel::join`](crate::Channel::join) also remains the last resort for bundles
     /// that no other broker can serve.

@@ -20,11 +20,14 @@ pub type HookTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// embedder needs no map of its own.
 ///
 /// For any key, the old owner's `release` ends before the new owner's `acquire` or `activate`
-/// begins. Hooks of different bundles run concurrently. One that returns an error or panics has
+/// begins, unless that `release` is overdue or its broker's session has ended.
+///
+/// Hooks of different bundles run concurrently. One that returns an error or panics has
 /// failed, and the [status](crate::channel::Status::failed_hooks) shows why. One that is not woken for
 /// [`Config::hook_limit`](crate::protocol::Config::hook_limit), or runs for longer than
 /// [`Config::prepare_limit`](crate::protocol::Config::prepare_limit), is overdue: its future is
-/// dropped, and it has failed. So a hook must be safe to cancel at any `.await`.
+/// dropped, and it has failed. So a hook must be safe to cancel at any `.await`. Only an overdue
+/// `release` keeps running, until this broker needs the bundle again.
 ///
 /// # Examples
 ///

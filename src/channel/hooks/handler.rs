@@ -14,9 +14,13 @@ use std::sync::Arc;
 /// The hooks of an embedder, which run when ownership changes. An async program implements
 /// [`AsyncHandler`](crate::channel::AsyncHandler) instead.
 ///
-/// For any key, the old owner's `release` ends before the new owner's `acquire` begins. One thread
-/// of the channel calls all hooks, so return at once: pass longer work to a thread or task,
-/// together with the [`Completion`]. A hook that panics or drops its completion has failed. One
+/// For any key, the old owner's `release` ends before the new owner's `acquire` begins, unless that
+/// `release` is overdue or its broker's session has ended.
+///
+/// One thread of the channel calls all hooks, so return at once: pass longer work to a thread or
+/// task, together with the [`Completion`].
+///
+/// A hook that panics or drops its completion has failed. One
 /// that sends no [heartbeat](Completion::progress) for
 /// [`Config::hook_limit`](crate::protocol::Config::hook_limit) is overdue, and loses its bundle.
 pub trait OwnershipHandler: Send + Sync + 'static {
