@@ -1,40 +1,44 @@
-//! The smallest broker: it serves one bundle, and closes it in order.
+//! The smallest service on tokio: one broker that counts the requests to each of its bundles.
 
-use deedbook::{
-    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, OwnershipHandler,
-    Route,
-};
+use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError};
+use deedbook::{Cuts, KeyRange, Namespace, Route, Topic};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tokio::runtime::Handle;
 
-struct Topics; // what serves your keys
+struct Counters;
 
-impl OwnershipHandler for Topics {
-    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
-        println!("serving {bundle}; write with fence {fence}");
-        done.done(); // here, or later, on any thread
-    }
-    fn release(&self, bundle: &BundleId, _: Fence, next: Option<&BrokerId>, done: Completion) {
-        println!("closing {bundle}; clients go to {next:?}");
-        done.done();
+impl AsyncHandler for Counters {
+    type Value = AtomicU64;
+
+    // Runs when this broker becomes the owner of a bundle.
+    async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<AtomicU64, HookError> {
+        println!("opening {bundle} with fencing token {fence}");
+        Ok(AtomicU64::new(0))
     }
 }
 
-pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let limit = Duration::from_secs(10);
-    let cluster = Cluster::memory(); // or Cluster::file("data/ownership")?
-    let broker = Channel::join(cluster, "broker-1:8080".parse()?)
-        .handler(Topics)
+#[tokio::main]
+pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let timeout = Duration::from_secs(30);
+    let channel = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
+        .async_handler(Counters, Handle::current())
         .start()?;
-    assert!(broker.wait_ready(limit));
-    let (namespace, four) = ("acme/orders".parse()?, Cuts::even(KeyRange::FULL, 4));
-    broker.ensure_namespace(&namespace, four).wait_result()?;
+    channel.ready().await?;
 
-    let topic = "persistent://acme/orders/eu".parse()?;
-    match broker.route_within(&topic, limit).wait() {
-        Route::Here(bundle) => println!("mine; write with fence {}", bundle.fence()),
-        Route::Elsewhere { broker } => println!("ask {broker}"),
+    // Divide the keys into 16 bundles. Each gets an owner at its first request.
+    let namespace = Namespace::new("shop/carts")?;
+    let cuts = Cuts::even(KeyRange::FULL, 16);
+    channel.ensure_namespace(&namespace, cuts).result().await?;
+
+    // For each request, ask who owns the thing that it is about.
+    let cart = Topic::in_namespace(&namespace, "alice")?;
+    match channel.route_within(&cart, timeout).await {
+        Route::Here(counter) => println!("request {}", counter.fetch_add(1, Ordering::Relaxed)),
+        Route::Elsewhere { broker } => println!("redirect to {broker}"),
         Route::NotYet { why, .. } => println!("try again later: {why}"),
     }
-    broker.close(limit).wait()?;
+
+    channel.close(timeout).await?;
     Ok(())
 }

@@ -23,33 +23,35 @@ impl OwnershipHandler for Topics {
 }
 
 pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let names: [BrokerId; 2] = ["a:8080".parse()?, "b:8080".parse()?];
+    let seed = 1;
+    let timeout = Duration::from_secs(120);
+    let a = BrokerId::new("a")?;
+    let b = BrokerId::new("b")?;
+
+    // Let the first lookup create the namespace, with one bundle.
     let mut config = Config::default();
     config.bundles_on_demand = Some(1);
-    // The version that `Channel::join` runs. The default is 1, which has no prepared handovers.
-    let mut builder = SimulatedCluster::builder(1)
+
+    // Without `rules`, the brokers would behave as in release 0.1.0.
+    let mut builder = SimulatedCluster::builder(seed)
         .rules(RULES_VERSION)
         .config(config);
-    for name in names.clone() {
+    for name in [a.clone(), b.clone()] {
         builder = builder.handled_by(name.clone(), move || Topics(name.clone()));
     }
     let mut cluster = builder.build()?;
-    assert!(cluster.advance_until_ready(Duration::from_secs(10))?);
-    let is_current =
-        |cluster: &SimulatedCluster| cluster.table().facts().rules_version == RULES_VERSION;
-    assert!(cluster.advance_until(Duration::from_secs(120), is_current)?);
 
-    let (namespace, key) = ("acme/orders".parse()?, 0);
-    let owner = cluster.look_up(&names[0], Request::Locate { namespace, key })??;
-    let dead = owner.broker.ok_or("the bundle has no owner")?;
-    cluster.crash(&dead);
+    // Time passes only when the test asks for it.
+    assert!(cluster.advance_until_ready(timeout)?);
 
-    let other = names
-        .iter()
-        .find(|name| **name != dead)
-        .ok_or("no other broker")?;
-    let serves = |cluster: &SimulatedCluster| cluster.is_mine(other, &owner.bundle).is_some();
-    assert!(cluster.advance_until(Duration::from_secs(120), serves)?);
-    println!("{dead} died, and {other} serves");
+    let namespace = "acme/orders".parse()?;
+    let found = cluster.look_up(&a, Request::Locate { namespace, key: 0 })??;
+    let owner = found.broker.ok_or("the bundle has no owner")?;
+    cluster.crash(&owner);
+
+    let other = if owner == a { b } else { a };
+    let serves = |cluster: &SimulatedCluster| cluster.is_mine(&other, &found.bundle).is_some();
+    assert!(cluster.advance_until(timeout, serves)?);
+    println!("{owner} died, and {other} serves");
     Ok(())
 }

@@ -1,134 +1,185 @@
-//! The whole job in one process: assign, balance uneven load with `AvgShedder`, transfer, split,
-//! compact, rebuild and compare.
+//! A tour of the library in one process. Three brokers share a log in files. Their bundles are
+//! assigned, balanced, transferred and split, and then the log is compacted and read again.
 
-use deedbook::balance::{Balancer, LeaderBalancer, Schedule, Switch};
-use deedbook::compactor::{Attempt, Config, End};
+use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Switch};
+use deedbook::clock::{BootClock, Clock};
+use deedbook::compactor::{self, Attempt, End};
 use deedbook::planner::avg::AvgShedder;
-use deedbook::table::Reader;
-use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange};
-use std::error::Error;
+use deedbook::table::{Reader, Table};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange, Namespace};
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// How many of 40 connections belong to a bundle. The low keys are the most popular.
-fn connections(bundle: &BundleId) -> f64 {
-    let keys = (0..40).map(|client| client * client * (u32::MAX / 1600));
-    keys.filter(|key| bundle.range().contains(*key)).count() as f64
+/// The load of the cluster: each of these clients has one connection, to the owner of its key.
+const CLIENTS: u32 = 40;
+
+/// The tour continues once no broker has more connections than this. Bundles move whole, and the
+/// balancer tolerates small differences, so the brokers will not have exactly a third each.
+const BALANCED_CONNECTIONS_MAX: usize = 17;
+
+/// The time between two rounds of balancing. The default is a minute.
+const ROUND: Duration = Duration::from_millis(200);
+
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+#[allow(dead_code, reason = "a test includes this file")]
+fn main() -> Result<()> {
+    run(&mut io::stdout())
 }
 
-/// Starts a broker that balances by connections, in rounds of 200 ms instead of a minute.
-fn start(cluster: &Cluster, name: &str) -> Result<Channel, Box<dyn Error>> {
+pub(crate) fn run(out: &mut impl Write) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let cluster = Cluster::file(directory.path())?;
+
+    // The first broker becomes the leader, which balances the cluster.
+    let a = start_broker(&cluster, "a")?;
+    assign_all_bundles(&a)?;
+    writeln!(out, "assign    {}", a.read(describe))?;
+
+    // A broker runs until its handle is dropped.
+    let _b = start_broker(&cluster, "b")?;
+    let _c = start_broker(&cluster, "c")?;
+    wait_for_balance(&a)?;
+    writeln!(out, "balance   {}", a.read(describe))?;
+
+    let bundle = transfer_one_bundle(&a, &BrokerId::new("b")?)?;
+    writeln!(out, "transfer  {}", a.read(describe))?;
+
+    split_in_half(&a, &bundle)?;
+    writeln!(out, "split     {}", a.read(describe))?;
+
+    let rows = compact_log(&cluster, &a)?.rows_after;
+    writeln!(out, "compact   the log becomes a snapshot of {rows} rows")?;
+
+    rebuild_table(&cluster, &a)?;
+    writeln!(out, "rebuild   the snapshot yields the same owners")?;
+    Ok(())
+}
+
+/// Starts a broker that reports the connections of its bundles as their load.
+fn start_broker(cluster: &Cluster, name: &str) -> Result<Channel> {
     let mut schedule = Schedule::default();
-    schedule.interval = Duration::from_millis(200);
-    let balancer = Balancer::new(Box::<AvgShedder>::default(), Default::default());
+    schedule.interval = ROUND;
+    // By default a bundle rests for 30 minutes after a move, which is too long for a tour.
+    let mut limits = balance::Config::default();
+    limits.cool_down = 5 * ROUND;
+    let balancer = Balancer::new(Box::<AvgShedder>::default(), limits);
+
     let broker = Channel::join(cluster.clone(), name.parse()?)
         .balance(LeaderBalancer::new(balancer, schedule))
-        .balance_by(|served| connections(served.bundle()))
+        .balance_by(|served| bundle_connections(served.bundle()) as f64)
         .start()?;
-    broker.switch_balancing(Switch::Off);
     broker.ready().wait()?;
     Ok(broker)
 }
 
-/// The connections of each broker, according to one broker's table.
-fn loads(broker: &Channel) -> [f64; 3] {
-    broker.read(|table| {
-        ["a", "b", "c"].map(|name| {
-            let holders = table
-                .holders()
-                .filter(|holder| holder.broker.as_str() == name);
-            let bundles = holders.flat_map(|holder| table.held_by(holder));
-            bundles.fold(0.0, |sum, (bundle, _)| sum + connections(bundle))
-        })
-    })
-}
+fn assign_all_bundles(broker: &Channel) -> Result<()> {
+    // Divide the keys into 12 bundles. A bundle is the unit that a broker owns.
+    let namespace = Namespace::new("acme/orders")?;
+    let cuts = Cuts::even(KeyRange::FULL, 12);
+    broker.ensure_namespace(&namespace, cuts).wait_result()?;
 
-fn describe(broker: &Channel) -> String {
-    let ([a, b, c], bundles) = (
-        loads(broker),
-        broker.read(|table| {
-            table
-                .rows()
-                .filter(|(_, row)| row.record.holder().is_some())
-                .count()
-        }),
-    );
-    format!("a has {a} connections, b {b}, c {c}; {bundles} bundles")
-}
-
-pub(crate) fn run(out: &mut impl Write) -> Result<(), Box<dyn Error>> {
-    let directory = tempfile::tempdir()?;
-    let cluster = Cluster::file(directory.path())?;
-    let (a, namespace) = (start(&cluster, "a")?, "acme/orders".parse()?);
-    a.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 12))
-        .wait_result()?;
-    a.place_namespace(&namespace).wait()?;
-    writeln!(out, "assign    {}", describe(&a))?;
-
-    let changes = a.subscribe();
-    let _others = [start(&cluster, "b")?, start(&cluster, "c")?];
-    // Balancing begins when the reports of all three brokers are in.
-    while a
-        .plan_balancing()
-        .wait()?
-        .brokers
-        .values()
-        .map(|broker| broker.bundles)
-        .ne([12, 0, 0])
-    {
-        changes.next_for(Duration::from_millis(10))?;
-    }
-    a.switch_balancing(Switch::On);
-    let is_idle = || a.read(|table| table.in_flight().count() + table.offers().count() == 0);
-    while loads(&a).iter().any(|load| *load < 12.0) || !is_idle() {
-        changes
-            .next_for(TIMEOUT)?
-            .ok_or("the balancer did nothing")?;
-    }
-    a.switch_balancing(Switch::Off);
-    writeln!(out, "balance   {}", describe(&a))?;
-
-    let bundle = a
-        .served()
-        .first()
-        .ok_or("a serves nothing")?
-        .bundle()
-        .clone();
-    a.transfer(&bundle, &BrokerId::new("b")?).wait_result()?;
-    writeln!(out, "transfer  {}", describe(&a))?;
-
-    let halves = Cuts::even(bundle.range(), 2).ok_or("the bundle is too small")?;
-    a.split(&bundle, halves).wait_result()?;
-    writeln!(out, "split     {}", describe(&a))?;
-
-    // The leader also does this by itself, once the log has grown.
-    let epoch = a.status().epoch.ok_or("a does not lead")?;
-    let report = Attempt::new(
-        cluster.log().clone(),
-        epoch,
-        End::CaughtUp,
-        Config::default(),
-    )
-    .run()?;
-    writeln!(
-        out,
-        "compact   the log becomes a snapshot of {} rows",
-        report.rows_after
-    )?;
-
-    let mut reader = Reader::new(cluster.log().clone());
-    while reader.poll()?.is_some() {}
-    let is_equal = reader.table().digest() == a.read(|table| table.digest());
-    writeln!(
-        out,
-        "rebuild   the table from the snapshot equals the live one: {is_equal}"
-    )?;
+    // A bundle normally gets its owner at the first request. Assign all of them now, while there
+    // is one broker, so that the balancer has work to do later.
+    broker.place_namespace(&namespace).wait()?;
     Ok(())
 }
 
-#[allow(dead_code, reason = "a test includes this file")]
-fn main() -> Result<(), Box<dyn Error>> {
-    run(&mut io::stdout())
+/// Waits until the leader has spread the load, and then stops balancing.
+fn wait_for_balance(leader: &Channel) -> Result<()> {
+    let is_idle = || {
+        let balancing = leader.balancing();
+        balancing.is_some_and(|balancing| balancing.under_way.is_empty())
+    };
+    let is_even = || {
+        let loads = leader.read(connections_by_owner);
+        // A bundle in flight may have no owner, which would make the load look lower than it is.
+        let is_complete = loads.values().sum::<usize>() == CLIENTS as usize;
+        is_complete && loads.values().all(|load| *load <= BALANCED_CONNECTIONS_MAX)
+    };
+    wait_until(leader, || is_even() && is_idle())?;
+
+    // The next steps move a bundle by hand, and the balancer might move it back.
+    leader.switch_balancing(Switch::Off);
+    wait_until(leader, is_idle)
+}
+
+/// Moves a bundle. The command completes when the destination serves it.
+fn transfer_one_bundle(owner: &Channel, destination: &BrokerId) -> Result<BundleId> {
+    let bundle = owner.owned().pop().ok_or("the broker has no bundle")?;
+    owner.transfer(&bundle, destination).wait_result()?;
+    Ok(bundle)
+}
+
+/// Replaces a bundle with two that can move separately. Any broker may ask for that.
+fn split_in_half(broker: &Channel, bundle: &BundleId) -> Result<()> {
+    let halves = Cuts::even(bundle.range(), 2).ok_or("the bundle is too small")?;
+    broker.split(bundle, halves).wait_result()?;
+    Ok(())
+}
+
+/// Replaces the history with a snapshot. The leader does this by itself once the log has grown.
+///
+/// The snapshot has a row for each bundle, including the one that was split.
+fn compact_log(cluster: &Cluster, leader: &Channel) -> Result<compactor::Report> {
+    let epoch = leader.status().epoch.ok_or("the broker does not lead")?;
+    let config = compactor::Config::default();
+    let attempt = Attempt::new(cluster.log().clone(), epoch, End::CaughtUp, config);
+    Ok(attempt.run()?)
+}
+
+/// Reads the compacted log as a new broker would, and compares the result with the table of a
+/// broker that has seen every change.
+fn rebuild_table(cluster: &Cluster, broker: &Channel) -> Result<()> {
+    let mut reader = Reader::new(cluster.log().clone());
+    while reader.poll()?.is_some() {}
+
+    let live_digest = broker.read(|table| table.digest());
+    if reader.table().digest() != live_digest {
+        return Err("the rebuilt table differs from the live one".into());
+    }
+    Ok(())
+}
+
+/// Counts the clients of a bundle. Low keys are the most popular, so bundles differ in load.
+fn bundle_connections(bundle: &BundleId) -> usize {
+    let step = u32::MAX / CLIENTS.pow(2);
+    let keys = (0..CLIENTS).map(|client| client.pow(2) * step);
+    keys.filter(|key| bundle.range().contains(*key)).count()
+}
+
+/// Sums the connections of each owner. Every broker has a copy of the table, so any can tell.
+fn connections_by_owner(table: &Table) -> BTreeMap<BrokerId, usize> {
+    let mut connections = BTreeMap::new();
+    for (bundle, row) in table.rows() {
+        if let Some(owner) = row.record.holder() {
+            *connections.entry(owner.broker.clone()).or_default() += bundle_connections(bundle);
+        }
+    }
+    connections
+}
+
+fn describe(table: &Table) -> String {
+    let owners = table.rows().filter_map(|(_, row)| row.record.holder());
+    let mut text = format!("{} bundles; connections:", owners.count());
+    for (broker, connections) in connections_by_owner(table) {
+        text += &format!(" {broker}={connections}");
+    }
+    text
+}
+
+/// Checks a condition after each change of ownership, and at least once in each round.
+fn wait_until(broker: &Channel, condition: impl Fn() -> bool) -> Result<()> {
+    let changes = broker.subscribe();
+    let deadline = BootClock.now().after(TIMEOUT);
+    while !condition() {
+        if BootClock.now() > deadline {
+            return Err("the balancer did not finish in time".into());
+        }
+        changes.next_for(ROUND)?;
+    }
+    Ok(())
 }

@@ -121,7 +121,18 @@ pub use pulsar::reports;
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-/// So are those of the page about embedding.
+/// So are those of the manual.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/embedding.md")]
-struct Embedding;
+mod manual {
+    #[doc = include_str!("../docs/embedding.md")]
+    struct Services;
+
+    #[doc = include_str!("../docs/jobs.md")]
+    struct Jobs;
+
+    #[doc = include_str!("../docs/gateways.md")]
+    struct Gateways;
+
+    #[doc = include_str!("../docs/planner.md")]
+    struct Balancing;
+}

@@ -6,9 +6,10 @@ use deedbook::log::file;
 use deedbook::planner::{Constraints, Mode, Strategy, split};
 use deedbook::protocol::signals;
 use deedbook::table::Destination;
-use deedbook::{ids, log, receive, reports, state};
+use deedbook::{balance, ids, log, protocol, receive, reports, state};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -196,6 +197,7 @@ fn anchors(page: &str) -> Vec<String> {
 #[test]
 fn links_resolve() {
     let mut links = 0;
+    let mut broken = Vec::new();
     for path in documents() {
         for (number, line) in (1..).zip(read(&path).lines()) {
             let targets = line.split("](").skip(1);
@@ -209,15 +211,114 @@ fn links_resolve() {
                     "" => path.clone(),
                     file => path.parent().unwrap().join(file),
                 };
-                assert!(destination.exists(), "{place}");
-                let has_anchor =
-                    anchor.is_empty() || anchors(&read(&destination)).contains(&anchor.into());
-                assert!(has_anchor, "{place}");
+                let resolves = destination.exists()
+                    && (anchor.is_empty() || anchors(&read(&destination)).contains(&anchor.into()));
+                if !resolves {
+                    broken.push(place);
+                }
                 links += 1;
             }
         }
     }
     assert!(links > 0, "no link was found at all");
+    assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+#[test]
+fn every_page_is_in_the_book() {
+    let folder = root().join("docs");
+    let summary = read(&folder.join("SUMMARY.md"));
+    let settings = read(&root().join("book.toml"));
+    let mut pages = Vec::new();
+    collect(&folder, true, &mut pages);
+    pages.retain(|page| !page.ends_with("SUMMARY.md"));
+    for page in pages {
+        let name = page.strip_prefix(&folder).unwrap().with_extension("");
+        let name = name.to_str().unwrap().replace('\\', "/");
+        let is_listed = summary.contains(&format!("]({name}.md)"));
+        let is_redirected = settings.contains(&format!("\"/{name}.html\" ="));
+        assert!(is_listed || is_redirected, "SUMMARY.md lacks {name}.md");
+    }
+}
+
+/// Error messages of released commands send their users to these pages, for these subjects.
+#[test]
+fn pages_that_released_messages_name_lead_to_their_subject() {
+    let promises = [
+        ("import.md", "## Rule sets"),
+        ("inputs.md", "(pulsar.md#load-topics)"),
+        ("inputs.md", "(pulsar.md#settings)"),
+        ("payback.md", "(strategies.md#"),
+        ("planner.md", "## Constraints"),
+        ("planner.md", "## Splits"),
+        ("planner.md", "(strategies.md#settings)"),
+        ("pulsar.md", "## Load topics"),
+        ("pulsar.md", "## Settings"),
+        ("pulsar.md", "(import.md#rule-sets)"),
+        ("scenarios.md", "# Scenario files"),
+        ("simulating.md", "(scenarios.md)"),
+        ("strategies.md", "## Settings"),
+    ];
+    for (page, subject) in promises {
+        let text = read(&root().join("docs").join(page));
+        assert!(text.contains(subject), "{page} lacks {subject}");
+    }
+}
+
+/// A code block after the comment `<!-- PATH -->` is a copy of that example, without its header.
+#[test]
+fn copied_programs_equal_their_examples() {
+    let mut copies = 0;
+    for path in documents() {
+        for marked in read(&path).split("<!-- ").skip(1) {
+            let Some((example, rest)) = marked.split_once(" -->\n```rust\n") else {
+                continue;
+            };
+            let (copy, _) = rest.split_once("```").unwrap();
+            // Some examples make `main` visible to the test that runs them.
+            let source = read(&root().join(example))
+                .replace("pub(crate) fn main", "fn main")
+                .replace("pub(crate) async fn main", "async fn main");
+            let (_header, program) = source.split_once("\n\n").unwrap();
+            assert_eq!(copy, program, "{} and {example} differ", path.display());
+            copies += 1;
+        }
+    }
+    assert!(copies > 0, "no page has a copy of an example");
+}
+
+/// The fields of a struct with their values, as `Debug` prints them. Nested values are left empty.
+fn fields(settings: &dyn Debug) -> BTreeMap<String, String> {
+    let mut fields = BTreeMap::new();
+    for line in format!("{settings:#?}").lines() {
+        let is_nested = line.starts_with("        ");
+        if !is_nested && let Some((name, value)) = line.trim().split_once(": ") {
+            let value = value.strip_suffix(',').unwrap_or_default();
+            fields.insert(name.to_owned(), value.to_owned());
+        }
+    }
+    fields
+}
+
+#[test]
+fn every_setting_is_listed_with_its_default() {
+    let sections = [
+        ("\n## Brokers\n", fields(&protocol::Config::default())),
+        ("\n## Moves\n", fields(&balance::Config::default())),
+        ("\n## Rounds\n", fields(&balance::Schedule::default())),
+    ];
+    for (heading, defaults) in sections {
+        let mut listed = BTreeMap::new();
+        for row in rows_of("docs/settings.md", heading) {
+            let default = match row[1].as_str() {
+                "no limit" => usize::MAX.to_string(),
+                "0 s" => "0ns".to_owned(),
+                text => text.replace([' ', ',', '`'], ""),
+            };
+            listed.insert(quoted(&row[0]).unwrap().to_owned(), default);
+        }
+        assert_eq!(listed, defaults);
+    }
 }
 
 /// Folders whose files documents name in backticks.
@@ -350,7 +451,7 @@ fn reserved_names_are_in_the_format() {
 #[test]
 fn quoted_errors_match_the_code() {
     let sources = sources(&root().join("src"));
-    let page = read(&root().join("docs/operations.md"));
+    let page = read(&root().join("docs/troubleshooting.md"));
     let mut quoted = 0;
     for section in page.split("| the error says |").skip(1) {
         let rows = section.lines().skip(2).map_while(cells);
@@ -395,9 +496,9 @@ fn every_mutant_applies() {
     }
 }
 
-/// The rows of one section of docs/operations.md, without its heading.
-fn rows_of(heading: &str) -> Vec<Vec<String>> {
-    let document = read(&root().join("docs/operations.md"));
+/// The rows in one section of a page that begin with a name in backticks.
+fn rows_of(page: &str, heading: &str) -> Vec<Vec<String>> {
+    let document = read(&root().join(page));
     let (_, section) = document.split_once(heading).unwrap();
     let section = section.split("\n## ").next().unwrap();
     let rows = section.lines().filter_map(cells);
@@ -409,7 +510,7 @@ fn rows_of(heading: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn metrics_table_matches_the_code() {
-    let rows = rows_of("\n## Metrics\n");
+    let rows = rows_of("docs/metrics.md", "\n## Metrics\n");
     let expected = METRICS.iter().map(|metric| {
         let label = metric.label.unwrap_or_default();
         let name = format!("`{}`", metric.name);
@@ -448,7 +549,7 @@ fn events() -> BTreeSet<[String; 3]> {
 
 #[test]
 fn events_table_matches_the_code() {
-    let rows = rows_of("\n## Events\n").into_iter();
+    let rows = rows_of("docs/metrics.md", "\n## Events\n").into_iter();
     let rows = rows.map(|row| [row[0].clone(), row[1].clone(), row[2].clone()]);
     assert_eq!(rows.collect::<BTreeSet<_>>(), events());
 }

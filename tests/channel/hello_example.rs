@@ -1,5 +1,6 @@
-//! The README's examples and their output are up to date.
+//! Runs the examples that the README and the manual show. `tests/docs.rs` compares their code.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::process::Command;
 
@@ -16,12 +17,12 @@ const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_HELLO";
 
 /// The example runs in a process of its own, so that all it prints can be read.
 #[test]
-fn hello_serves_a_bundle_and_closes_it() {
+fn hello_opens_a_bundle_before_its_first_request() {
     if env::var_os(RUN_EXAMPLE).is_some() {
         hello::main().unwrap();
         return;
     }
-    let name = "hello_example::hello_serves_a_bundle_and_closes_it";
+    let name = "hello_example::hello_opens_a_bundle_before_its_first_request";
     let output = Command::new(env::current_exe().unwrap())
         .args(["--exact", name, "--nocapture", "--quiet"])
         .env(RUN_EXAMPLE, "1")
@@ -29,34 +30,66 @@ fn hello_serves_a_bundle_and_closes_it() {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let printed = String::from_utf8(output.stdout).unwrap();
-    let lines: Vec<&str> = printed.lines().collect();
-    let serving = lines.iter().find_map(|line| line.strip_prefix("serving "));
-    let (bundle, fence) = serving.unwrap().split_once("; write with fence ").unwrap();
-    let mine = format!("mine; write with fence {fence}");
-    let closing = format!("closing {bundle}; clients go to None");
-    let at = |wanted: &str| lines.iter().position(|line| *line == wanted);
-    assert!(at(&mine).is_some() && at(&mine) < at(&closing), "{printed}");
+    let (_, after_opening) = printed.split_once("opening shop/carts/").expect(&printed);
+    assert!(after_opening.contains("\nrequest 0\n"), "{printed}");
+}
+
+/// The cluster after one step of the tour.
+struct Step {
+    bundles: usize,
+    connections: BTreeMap<String, usize>,
+}
+
+impl Step {
+    fn parse(output: &str, name: &str) -> Self {
+        let line = output.lines().find_map(|line| line.strip_prefix(name));
+        let (bundles, brokers) = line.unwrap().split_once("bundles; connections:").unwrap();
+        let connections = brokers.split_whitespace().map(|pair| {
+            let (broker, count) = pair.split_once('=').unwrap();
+            (broker.to_owned(), count.parse().unwrap())
+        });
+        Self {
+            bundles: bundles.trim().parse().unwrap(),
+            connections: connections.collect(),
+        }
+    }
+}
+
+/// Which bundles move depends on when the load reports arrive. This checks what holds in any run.
+fn check_tour(output: &str) {
+    let steps = ["assign", "balance", "transfer", "split"].map(|name| Step::parse(output, name));
+    for step in &steps {
+        assert_eq!(step.connections.values().sum::<usize>(), 40, "{output}");
+    }
+    let [assigned, balanced, transferred, split] = steps;
+    assert_eq!(assigned.connections["a"], 40, "{output}");
+
+    let busiest = balanced.connections.values().max().unwrap();
+    assert!(*busiest < 20, "a broker has half of the load: {output}");
+
+    assert!(transferred.connections["b"] > balanced.connections["b"]);
+    assert_eq!(transferred.connections["c"], balanced.connections["c"]);
+    assert_eq!(transferred.bundles, assigned.bundles);
+
+    assert_eq!(split.connections, transferred.connections);
+    assert_eq!(split.bundles, transferred.bundles + 1);
+
+    // The parent of the split still has a row.
+    let snapshot = format!("a snapshot of {} rows\n", split.bundles + 1);
+    assert!(output.contains(&snapshot), "{output}");
+    assert!(output.contains("the snapshot yields the same owners"));
 }
 
 #[test]
-fn readme_contains_the_hello_example() {
-    let example = include_str!("../../examples/hello.rs");
-    let (_, code) = example.split_once("\n\n").unwrap();
-    let code = code.replace("pub(crate) fn main", "fn main");
-    let readme = include_str!("../../README.md");
-    assert!(readme.contains(&format!("```rust\n{code}```\n")));
-}
-
-#[test]
-fn tour_output_matches_the_readme() {
+fn tour_spreads_the_load_and_loses_no_key() {
     let mut printed = Vec::new();
     tour::run(&mut printed).unwrap();
-    let printed = String::from_utf8(printed).unwrap();
-    let readme = include_str!("../../README.md");
-    assert!(
-        readme.contains(&format!("```text\n{printed}```\n")),
-        "{printed}"
-    );
+    check_tour(&String::from_utf8(printed).unwrap());
+}
+
+#[test]
+fn readme_shows_a_possible_run_of_the_tour() {
+    check_tour(include_str!("../../README.md"));
 }
 
 /// The example asserts its own results.

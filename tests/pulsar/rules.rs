@@ -63,7 +63,7 @@ fn owned_record_names_a_broker() {
 /// The manual has the table of the system topic, and says how that of the metadata store differs.
 #[test]
 fn documented_tables_match_the_code() {
-    let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/pulsar.md");
+    let page = read(Path::new(env!("CARGO_MANIFEST_DIR")), "docs/import.md");
     let table = PULSAR_SYSTEM_TOPIC.to_markdown();
     assert!(page.contains(&table), "the table is to be:\n{table}");
 

@@ -288,7 +288,7 @@ fn long_list_ends_with_the_number_of_rows_left() {
 
 #[test]
 fn limits_are_documented() {
-    let page = fs::read_to_string(root().join("docs/pulsar.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/import.md")).unwrap();
     let line = format!("more than {} MiB", deedbook_cli::LINE_BYTES_MAX >> 20);
     assert!(page.contains(&line), "{line}");
     assert_eq!(deedbook_cli::LISTED_MAX, 100_000);

@@ -33,7 +33,6 @@ mod plan_strategies;
 #[cfg(unix)]
 mod pulsar_recipes;
 mod queue;
-mod readme_plot;
 mod reference;
 mod rows;
 mod scenarios;

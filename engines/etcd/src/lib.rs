@@ -33,3 +33,8 @@ pub use address::{Address, NotAnAddress};
 pub use cluster::{Error, EtcdCluster};
 pub use options::Options;
 pub use tls::{Tls, TlsFault};
+
+/// The example in the manual is a test.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/etcd.md")]
+struct Manual;

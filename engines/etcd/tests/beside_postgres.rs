@@ -141,7 +141,7 @@ fn format_spread(mut times: Vec<Duration>) -> String {
     format!("{median} ms ({longest} ms)")
 }
 
-/// Prints rows of the table in docs/postgres.md: what is measured, on PostgreSQL, and on etcd.
+/// Prints rows of a table: what is measured, on PostgreSQL, and on etcd.
 fn print_rows<const N: usize>(
     labels: [&str; N],
     measure: impl Fn(Engine<'_>) -> [Vec<Duration>; N],

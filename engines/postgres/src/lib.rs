@@ -49,3 +49,8 @@ pub use pool::Connection;
 pub use store::FencedStore;
 pub use tokio_postgres;
 pub use transaction::Transaction;
+
+/// The example in the manual is a test.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/postgres.md")]
+struct Manual;

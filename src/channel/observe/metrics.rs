@@ -24,7 +24,7 @@ impl fmt::Display for MetricKind {
     }
 }
 
-/// A metric: its name and what it measures. docs/operations.md lists them all.
+/// A metric: its name and what it measures. docs/metrics.md lists them all.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metric {

@@ -1,7 +1,7 @@
 //! Events of a channel for the crate `tracing` (feature `tracing`). Without the feature none is
 //! emitted.
 //!
-//! The names are stable; docs/operations.md lists them with their fields. The channel's own
+//! The names are stable; docs/metrics.md lists them with their fields. The channel's own
 //! threads emit them, outside locks that others wait for.
 
 use crate::channel::hooks::failed_hooks::FailedHooks;

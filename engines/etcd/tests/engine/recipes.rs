@@ -220,11 +220,13 @@ fn every_recipe_of_the_operations_pages_works_on_three_servers() {
     let machines = Machines::start(&all.remove(0));
     let _brokers = ["brokers/", "try/", "deedbook/"].map(|prefix| machines.brokers(prefix));
     machines.run("deedbook log generate data/ownership --bundles 8 --changes 20");
-    all.extend(recipes("operations.md"));
-    let restarts = page("operations.md");
+    for name in ["operations.md", "upgrading.md", "troubleshooting.md"] {
+        all.extend(recipes(name));
+    }
+    let restarts = page("deploying.md");
     let (_, pre_stop) = restarts.split_once("command: [sh, -c, '").unwrap();
     all.push(pre_stop.split_once("']").unwrap().0.to_owned());
-    assert!(all.len() >= 12);
+    assert!(all.len() >= 11);
     for recipe in all {
         if recipe.contains("etcdctl compact") {
             machines.fill_and_free_space(&recipe);

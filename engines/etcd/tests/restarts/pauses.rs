@@ -1,4 +1,4 @@
-//! Measures for how long topics are not served. Each test prints rows of docs/etcd.md.
+//! Measures for how long topics are not served. Each test prints rows of a table.
 
 use crate::clients::Client;
 use crate::process::Program::{self, Axum, Current, Released};

@@ -1,4 +1,4 @@
-//! What docs/operations.md tells a supervisor: signals, timeouts and exit statuses.
+//! What docs/deploying.md tells a supervisor: signals, timeouts and exit statuses.
 
 use crate::process::{Program, Settings};
 use crate::world::World;

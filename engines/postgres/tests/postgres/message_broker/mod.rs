@@ -10,3 +10,4 @@ mod process;
 mod recipes;
 mod replay;
 mod trace;
+mod tutorial;

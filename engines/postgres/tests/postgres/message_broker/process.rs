@@ -20,6 +20,14 @@ async fn example_process() {
     }
 }
 
+pub(super) fn example_command(arguments: &[&str]) -> Command {
+    let mut command = Command::new(env::current_exe().unwrap());
+    command.args(["--exact", "message_broker::process::example_process"]);
+    command.args(["--ignored", "--nocapture"]);
+    command.env(ARGUMENTS, arguments.join("\n"));
+    command
+}
+
 /// A child process whose output can be read while it runs.
 pub(super) struct Running {
     pub(super) process: Process,
@@ -36,10 +44,7 @@ impl Running {
     }
 
     pub(super) fn example(arguments: &[&str]) -> Self {
-        let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", "message_broker::process::example_process"]);
-        command.args(["--ignored", "--nocapture"]);
-        Self::spawn(command.env(ARGUMENTS, arguments.join("\n")))
+        Self::spawn(&mut example_command(arguments))
     }
 
     pub(super) fn output(&self) -> String {
@@ -83,7 +88,11 @@ impl Broker {
     }
 
     pub(super) fn with_arguments(arguments: &[&str]) -> Self {
-        let mut running = Running::example(arguments);
+        Self::spawn(&mut example_command(arguments))
+    }
+
+    pub(super) fn spawn(command: &mut Command) -> Self {
+        let mut running = Running::spawn(command);
         let [url] = running.urls();
         Self { running, url }
     }

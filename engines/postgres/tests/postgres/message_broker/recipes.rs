@@ -1,13 +1,14 @@
 //! Runs the commands that the manual gives for the example, on local addresses.
 
 use super::curl::{consume, metric, publish, retry};
-use super::process::{Broker, Running};
+use super::process::{Broker, Running, example_command};
 use crate::command::succeeds;
 use crate::server::{Postgres, free_port, output, until};
 use std::path::Path;
 use std::process::Command;
+use tempfile::TempDir;
 
-fn page(name: &str) -> String {
+pub(super) fn page(name: &str) -> String {
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
     std::fs::read_to_string(docs.join(name)).unwrap()
 }
@@ -17,35 +18,81 @@ fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     rest.split_once(end).expect(end).0
 }
 
-/// Starts a broker with the arguments of a recipe, after expanding them as its supervisor would.
-fn start(server: &Postgres, arguments: &str) -> Broker {
-    let arguments = arguments
-        .replace(":8080", &format!(":{}", free_port()))
-        .replace("0.0.0.0", "127.0.0.1")
-        .replace("$(POD_IP)", "127.0.0.1")
-        .replace("$(BROKER)", "broker-0")
-        .replace("$(MILLICORES)", "500")
-        .replace("$(ADDRESS)", &server.url())
-        .replace("${ADDRESS}", &server.url())
-        .replace("%H", "localhost");
-    Broker::with_arguments(&Vec::from_iter(arguments.split_whitespace()))
+/// Stands in for the kubelet or for systemd, on one host.
+struct Supervisor {
+    arguments: String,
+    /// The directory that the recipe keeps across restarts, and names in `TMPDIR`.
+    preserved: TempDir,
+}
+
+impl Supervisor {
+    fn kubernetes(page: &str) -> Self {
+        let volume = between(page, "volumes: [{ name: ", ", emptyDir");
+        let mount = between(page, &format!("name: {volume}, mountPath: "), " }");
+        assert_eq!(between(page, "name: TMPDIR, value: ", " }"), mount);
+        Self::new(&between(page, "args:", "env:").replace(" - ", " "))
+    }
+
+    fn systemd(page: &str) -> Self {
+        let directory = between(page, "\nRuntimeDirectory=", "\n");
+        assert_eq!(between(page, "=TMPDIR=/run/", "\n"), directory);
+        assert!(page.contains("\nRuntimeDirectoryPreserve=restart\n"));
+        let arguments = between(page, "ExecStart=/usr/local/bin/message_broker", "\n");
+        Self::new(arguments)
+    }
+
+    fn new(arguments: &str) -> Self {
+        Self {
+            arguments: arguments.replace(":8080", &format!(":{}", free_port())),
+            preserved: tempfile::tempdir().unwrap(),
+        }
+    }
+
+    /// Starts a broker whose lease outlasts the test, so that no step can succeed by its expiry.
+    fn start(&self, server: &Postgres) -> Broker {
+        let arguments = format!("{} --session-ttl=10min", self.arguments)
+            .replace("0.0.0.0", "127.0.0.1")
+            .replace("$(POD_IP)", "127.0.0.1")
+            .replace("$(BROKER)", "broker-0")
+            .replace("$(MILLICORES)", "500")
+            .replace("$(ADDRESS)", &server.url())
+            .replace("${ADDRESS}", &server.url())
+            .replace("%H", "localhost");
+        let mut command = example_command(&Vec::from_iter(arguments.split_whitespace()));
+        Broker::spawn(command.env("TMPDIR", self.preserved.path()))
+    }
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn recipes_restart_a_killed_broker_without_waiting_for_its_lease() {
+    let page = page("deploying.md");
+    for supervisor in [Supervisor::kubernetes(&page), Supervisor::systemd(&page)] {
+        // Each needs its own cluster, because a second crash in a row does wait for the lease.
+        let server = Postgres::start();
+        let killed = supervisor.start(&server);
+        publish(&killed.url, "a", "first");
+        killed.running.process.end("KILL");
+
+        let restarted = supervisor.start(&server);
+        publish(&restarted.url, "b", "second");
+        assert_eq!(consume(&restarted.url, "orders", 0), ["first", "second"]);
+    }
 }
 
 #[test]
 fn kubernetes_and_systemd_recipes_run_the_example() {
-    let page = page("operations.md");
+    let page = page("deploying.md");
     let server = Postgres::start();
 
-    let mut pod = start(
-        &server,
-        &between(&page, "args:", "env:").replace(" - ", " "),
-    );
+    let kubelet = Supervisor::kubernetes(&page);
+    let mut pod = kubelet.start(&server);
     let probe = between(&page, "httpGet: { path: ", ",");
     retry(&format!("{}{probe}", pod.url), &[]);
     publish(&pod.url, "a", "first");
 
-    let exec_start = between(&page, "ExecStart=/usr/local/bin/message_broker", "\n");
-    let mut unit = start(&server, exec_start);
+    let systemd = Supervisor::systemd(&page);
+    let mut unit = systemd.start(&server);
     // The pod's name is not a host, so the redirect must use its advertised address.
     assert_eq!(publish(&unit.url, "b", "second"), 1);
 
