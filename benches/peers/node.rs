@@ -15,25 +15,43 @@ use std::time::{Duration, UNIX_EPOCH};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The time of each bundle's `acquire`, until the broker serves it; otherwise 0.
+/// In place of a time: the log already shows this broker as the owner, and `acquire` comes next.
+const RECLAIMED: u64 = u64::MAX;
+
 #[derive(Clone)]
-struct Acquisitions(Arc<[AtomicU64]>);
+struct Acquisitions {
+    /// The time of each bundle's `acquire`, until the broker serves it; otherwise 0.
+    times: Arc<[AtomicU64]>,
+    arrivals: mpsc::Sender<Arrival>,
+}
 
 impl Acquisitions {
     /// The bundles divide the keys evenly, so the lower bound gives the index.
     fn index(&self, bundle: &BundleId) -> usize {
-        ((u64::from(bundle.range().lower()) * self.0.len() as u64 + (1 << 31)) >> 32) as usize
+        ((u64::from(bundle.range().lower()) * self.times.len() as u64 + (1 << 31)) >> 32) as usize
     }
 
     fn replace(&self, bundle: &BundleId, time: u64) -> u64 {
-        let slot = self.0.get(self.index(bundle));
+        let slot = self.times.get(self.index(bundle));
         slot.map_or(0, |slot| slot.swap(time, Relaxed))
+    }
+
+    fn record_arrival(&self, bundle: &BundleId, acquired_at: u64) {
+        self.replace(bundle, 0);
+        let _ = self.arrivals.send(Arrival {
+            index: self.index(bundle),
+            served_at: now_micros(),
+            acquired_at,
+        });
     }
 }
 
 impl OwnershipHandler for Acquisitions {
     fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
-        self.replace(bundle, now_micros());
+        let now = now_micros();
+        if self.replace(bundle, now) == RECLAIMED {
+            self.record_arrival(bundle, now);
+        }
         done.done();
     }
 
@@ -56,25 +74,41 @@ fn connect(address: &str) -> Result<Cluster, Box<dyn Error>> {
     })
 }
 
-/// Reports each bundle when the broker reads its own confirmation, from which on it serves.
-fn report_arrivals(broker: &Channel, name: BrokerId, acquisitions: Acquisitions) {
-    let (sender, arrivals) = mpsc::channel();
+/// A bundle that the broker has begun to serve. The times are in microseconds.
+struct Arrival {
+    index: usize,
+    served_at: u64,
+    acquired_at: u64,
+}
+
+/// Records each bundle when the broker reads its own confirmation, from which on it serves.
+fn record_arrivals(broker: &Channel, name: BrokerId, acquisitions: Acquisitions) {
     broker.listen(move |bundle, row| {
         let holder = row.and_then(|row| row.record.holder());
         let is_mine = holder.is_some_and(|holder| holder.broker == name);
         if Row::state_of(row) == State::Owned && is_mine {
-            // An offer also changes the row of a bundle that is served.
-            let acquired_at = acquisitions.replace(bundle, 0);
-            if acquired_at > 0 {
-                let _ = sender.send((acquisitions.index(bundle), now_micros(), acquired_at));
+            // A restarted broker takes a bundle back with one entry, which also sets its fence.
+            let is_reclaimed = row.is_some_and(|row| row.fence.get() == row.version.get());
+            match acquisitions.replace(bundle, if is_reclaimed { RECLAIMED } else { 0 }) {
+                // An offer also changes the row of a bundle that is served.
+                0 | RECLAIMED => {}
+                acquired_at => acquisitions.record_arrival(bundle, acquired_at),
             }
         }
     });
+}
+
+fn report_arrivals(arrivals: mpsc::Receiver<Arrival>) {
     thread::spawn(move || -> io::Result<()> {
         let mut output = BufWriter::new(io::stdout());
         loop {
             thread::sleep(REPORT_INTERVAL);
-            for (index, served_at, acquired_at) in arrivals.try_iter() {
+            for arrival in arrivals.try_iter() {
+                let Arrival {
+                    index,
+                    served_at,
+                    acquired_at,
+                } = arrival;
                 writeln!(output, "own {index} {served_at} {acquired_at}")?;
             }
             output.flush()?;
@@ -87,9 +121,15 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err("usage: peer-node ADDRESS NAME BUNDLES".into());
     };
     let (name, count): (BrokerId, u32) = (name.parse()?, count.parse()?);
-    let acquisitions = Acquisitions((0..count).map(|_| AtomicU64::new(0)).collect());
+    let (sender, arrivals) = mpsc::channel();
+    let acquisitions = Acquisitions {
+        times: (0..count).map(|_| AtomicU64::new(0)).collect(),
+        arrivals: sender,
+    };
     let builder = Channel::join(connect(address)?, name.clone());
     let broker = builder.handler(acquisitions.clone()).start()?;
+    // A restarted broker may get bundles before it has reported that it is ready.
+    record_arrivals(&broker, name.clone(), acquisitions);
     if !broker.wait_ready(Duration::from_secs(60)) {
         return Err("the broker did not become ready".into());
     }
@@ -99,7 +139,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let created = broker.ensure_namespace(whole.namespace(), Some(cuts));
     created.wait_result()?;
     println!("ready {name}");
-    report_arrivals(&broker, name, acquisitions);
+    report_arrivals(arrivals);
 
     for line in io::stdin().lines() {
         let mut commands = Vec::new();
