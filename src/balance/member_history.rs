@@ -1,37 +1,11 @@
-//! Who joined and left recently. Distinguishes a deploy from a scale-out, and both from a crash
-//! loop.
+//! Who joined and left recently. Distinguishes a deploy from a scale-out.
 
-use super::prefer_stable::UnstableBrokers;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Holder, SessionToken};
-use crate::log::{MemberInfo, SessionEnd};
-use crate::protocol::Protocol;
+use crate::log::MemberInfo;
+use crate::protocol::{ABSENCE_MAX, CrashLoops, Exit, Protocol, STABLE_AFTER};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-/// After this many consecutive failures, a broker is in a crash loop.
-const CRASH_LOOP_FAILURES: u32 = 2;
-
-/// A session that lasts this long ends a series of failures.
-const STABLE_AFTER: Duration = Duration::from_secs(10 * 60);
-
-/// How long a broker is remembered after it has left.
-const ABSENCE_MAX: Duration = Duration::from_secs(60 * 60);
-
-/// A broker in a crash loop gets no bundles until it is up for this many times its longest recent
-/// session.
-const TRUST_BEGINS: f64 = 2.0;
-
-/// It may have its whole share after this many times that session.
-const TRUST_COMPLETE: f64 = 6.0;
-
-/// How a session ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exit {
-    /// It was drained or closed.
-    Graceful,
-    Crash,
-}
 
 /// The recent sessions of all brokers, by name. Every broker keeps it, because any may lead next.
 #[derive(Debug, Default)]
@@ -43,7 +17,8 @@ pub(crate) struct MemberHistory {
     last_arrival: Option<(BrokerId, Tick)>,
     /// The last broker that left, outside a crash loop.
     last_departure: Option<Departure>,
-    unstable: UnstableBrokers,
+    /// A copy of what the protocol knows. A simulation without a protocol keeps it up to date.
+    pub(crate) crash_loops: CrashLoops,
 }
 
 #[derive(Debug, Default)]
@@ -53,9 +28,6 @@ struct Sessions {
     is_new: bool,
     /// When it last joined or left.
     since: Tick,
-    failures: u32,
-    /// The longest of the failed sessions.
-    longest: Duration,
 }
 
 #[derive(Debug)]
@@ -68,44 +40,7 @@ struct Departure {
     after_restart: Option<Duration>,
 }
 
-impl Sessions {
-    const fn is_in_crash_loop(&self) -> bool {
-        self.failures >= CRASH_LOOP_FAILURES
-    }
-
-    /// The part of its share of bundles that the broker may have, from 0 to 1.
-    fn trust(&self, now: Tick) -> f64 {
-        if !self.is_in_crash_loop() {
-            return 1.0;
-        }
-        let uptime = now.since(self.since).as_secs_f64();
-        let sessions = uptime / self.longest.as_secs_f64().max(1.0);
-        let trust = (sessions - TRUST_BEGINS) / (TRUST_COMPLETE - TRUST_BEGINS);
-        if self.is_present {
-            trust.clamp(0.0, 1.0)
-        } else {
-            0.0
-        }
-    }
-}
-
 impl MemberHistory {
-    /// The brokers that placement should use last, as of the last update.
-    pub(crate) fn unstable(&self) -> UnstableBrokers {
-        self.unstable.clone()
-    }
-
-    /// The part of its share of bundles that a broker may have, from 0 to 1.
-    pub(super) fn trust(&self, now: Tick, broker: &BrokerId) -> f64 {
-        let sessions = self.brokers.get(broker);
-        sessions.map_or(1.0, |sessions| sessions.trust(now))
-    }
-
-    /// Whether any broker is in a crash loop, or was until recently.
-    pub(super) fn has_crash_loop(&self) -> bool {
-        self.brokers.values().any(Sessions::is_in_crash_loop)
-    }
-
     /// When a broker last left that is not in a crash loop.
     pub(super) fn last_departure(&self) -> Option<Tick> {
         self.last_departure.as_ref().map(|departure| departure.at)
@@ -149,7 +84,9 @@ impl MemberHistory {
         if !protocol.is_caught_up() || !members.is_alive(own.session) {
             return;
         }
-        let (table, sessions) = (protocol.table(), members.sessions());
+        let table = protocol.table();
+        let sessions = members.sessions();
+        self.crash_loops.clone_from(protocol.crash_loops());
         // If this broker lost its session, the others may have lost theirs to the same outage.
         let seen = self
             .seen
@@ -163,14 +100,8 @@ impl MemberHistory {
                     self.extend_departure(now, &member.broker);
                 }
                 _ if member.draining => {}
-                Some(present) if present.draining => {
-                    self.leave(now, &member.broker, Exit::Graceful)
-                }
-                Some(_) => {}
-                None if members.end_of(&holder) == SessionEnd::Closed => {
-                    self.leave(now, &member.broker, Exit::Graceful);
-                }
-                None => self.leave(now, &member.broker, Exit::Crash),
+                Some(present) if !present.draining => {}
+                _ => self.leave(now, &member.broker, Exit::of(&holder, members)),
             }
         }
         if before.is_empty() {
@@ -208,8 +139,12 @@ impl MemberHistory {
         let is_new = !self.brokers.contains_key(broker);
         let sessions = self.brokers.entry(broker.clone()).or_default();
         if !sessions.is_present {
-            (sessions.is_present, sessions.is_new, sessions.since) = (true, is_new, now);
-            if !sessions.is_in_crash_loop() {
+            *sessions = Sessions {
+                is_present: true,
+                is_new,
+                since: now,
+            };
+            if !self.crash_loops.contains(broker) {
                 self.last_arrival = Some((broker.clone(), now));
             }
         }
@@ -219,57 +154,41 @@ impl MemberHistory {
     pub(crate) fn join(&mut self, now: Tick, broker: &BrokerId) {
         let sessions = self.brokers.entry(broker.clone()).or_default();
         if !sessions.is_present {
-            (sessions.is_present, sessions.since) = (true, now);
+            sessions.is_present = true;
+            sessions.since = now;
         }
     }
 
-    /// A session ends. A graceful end is a failure too if the same broker was the last to leave, as
-    /// when a supervisor keeps stopping it.
+    /// A session ends.
     pub(crate) fn leave(&mut self, now: Tick, broker: &BrokerId, exit: Exit) {
-        let is_repeated = self
-            .last_departure
-            .as_ref()
-            .is_some_and(|last| last.broker == *broker);
-        let sessions = self.brokers.entry(broker.clone()).or_default();
-        let uptime = now.since(sessions.since);
-        if uptime >= STABLE_AFTER {
-            *sessions = Sessions::default();
-        } else if sessions.failures > 0 || is_repeated {
-            // How long it ran before the first failure says nothing about the loop.
-            sessions.longest = sessions.longest.max(uptime);
+        let absent = Sessions {
+            since: now,
+            ..Sessions::default()
+        };
+        self.brokers.insert(broker.clone(), absent);
+        // Its exits would otherwise pause balancing for as long as the loop lasts.
+        if self.crash_loops.contains(broker) {
+            return;
         }
-        if exit == Exit::Crash || is_repeated && uptime < STABLE_AFTER {
-            sessions.failures = sessions.failures.saturating_add(1);
-        }
-        (sessions.is_present, sessions.is_new, sessions.since) = (false, false, now);
-        if !sessions.is_in_crash_loop() {
-            let (arrival, previous) = (self.last_arrival.as_ref(), self.last_departure());
-            let restart = previous.filter(|left| arrival.is_some_and(|(_, at)| at >= left));
-            let arrival = arrival.filter(|(other, _)| other != broker && exit == Exit::Graceful);
-            self.last_departure = Some(Departure {
-                broker: broker.clone(),
-                at: now,
-                after_arrival: arrival.map(|(_, at)| now.since(*at)),
-                after_restart: restart.map(|left| now.since(left)),
-            });
-        }
-        self.update(now);
+        let arrival = self.last_arrival.as_ref();
+        // A rolling restart alternates between departures and arrivals.
+        let previous = self
+            .last_departure()
+            .filter(|left| arrival.is_some_and(|(_, at)| at >= left));
+        // A deploy with surge starts another broker, and then closes this one.
+        let successor = arrival.filter(|(other, _)| other != broker && exit == Exit::Graceful);
+        self.last_departure = Some(Departure {
+            broker: broker.clone(),
+            at: now,
+            after_arrival: successor.map(|(_, at)| now.since(*at)),
+            after_restart: previous.map(|left| now.since(left)),
+        });
     }
 
-    /// Forgets what is too old to matter, and publishes the unstable brokers.
+    /// Forgets what is too old to matter.
     pub(super) fn update(&mut self, now: Tick) {
-        self.brokers.retain(|_, sessions| {
-            let time = now.since(sessions.since);
-            if time >= STABLE_AFTER && sessions.trust(now) >= 1.0 && sessions.is_present {
-                sessions.failures = 0;
-            }
-            sessions.is_present || time < ABSENCE_MAX
-        });
-        let unstable = self
-            .brokers
-            .iter()
-            .filter(|(_, sessions)| sessions.trust(now) < 1.0);
-        self.unstable
-            .replace(unstable.map(|(broker, _)| broker.clone()).collect());
+        self.crash_loops.expire(now);
+        self.brokers
+            .retain(|_, sessions| sessions.is_present || now.since(sessions.since) < ABSENCE_MAX);
     }
 }

@@ -22,14 +22,12 @@ mod by_count;
 mod command;
 mod config;
 mod counted_load;
-mod failed_moves;
 mod hourly_budget;
 mod in_flight;
 mod leader;
 mod load_store;
 mod member_history;
 mod merger;
-mod prefer_stable;
 mod recent_moves;
 #[doc(hidden)]
 pub mod remote_loads;
@@ -48,11 +46,7 @@ pub use config::Config;
 pub(crate) use leader::PlannedRound;
 pub use leader::{LeaderBalancer, RoundInput};
 pub use load_store::{LoadStore, MemoryLoadStore, Reported};
-#[cfg(feature = "sim")]
-pub(crate) use member_history::{Exit, MemberHistory};
 pub use merger::{MergeConfig, MergeStep};
-#[cfg(feature = "sim")]
-pub(crate) use prefer_stable::UnstableBrokers;
 pub use recent_moves::{Departure, RecentMoves};
 pub use round::{LoadView, Round};
 pub use schedule::Schedule;
@@ -77,8 +71,21 @@ pub use round::LoadView as Picture;
 pub use schedule::Schedule as Pace;
 
 use crate::ids::{BrokerId, BundleId};
+use crate::planner::{Emptiest, Placement, Shedder};
 use crate::state::{Record, Row};
 use crate::table::Table;
+
+/// The placement of a broker that balances with `shedder`: the strategy's own, else the `given`
+/// one, else the emptiest broker by traffic. Reference mode keeps the placement of Apache Pulsar.
+pub(crate) fn placement_for(
+    shedder: &dyn Shedder,
+    given: Option<Box<dyn Placement>>,
+) -> Option<Box<dyn Placement>> {
+    match shedder.placement(given) {
+        None if !shedder.is_reference() => Some(Box::new(Emptiest::by_traffic())),
+        chosen => chosen,
+    }
+}
 
 /// Returns the row of a bundle, if this broker owns it and nothing is prepared for it.
 fn owned<'a>(table: &'a Table, broker: &BrokerId, bundle: &BundleId) -> Option<&'a Row> {

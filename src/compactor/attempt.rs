@@ -3,7 +3,7 @@
 use super::error::Error;
 use crate::ids::{BundleId, Epoch, Position};
 use crate::log::EventLog;
-use crate::snapshot::{BLOCK_BYTES, Sealed, Writer};
+use crate::snapshot::{BLOCK_BYTES, FORMAT_VERSION, Sealed, Writer};
 use crate::table::{Feed, Replay, Table};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,6 +17,10 @@ pub struct Config {
     pub step_items: usize,
     /// The approximate size of a snapshot block, in bytes. Default [`BLOCK_BYTES`].
     pub block_bytes: usize,
+    /// The newest snapshot format that all readers of the log know. Default [`FORMAT_VERSION`]. Set
+    /// it to 2 while brokers of release 0.3.0 or older run; snapshots then omit failed attempts. A
+    /// channel does that by itself.
+    pub format_max: u32,
 }
 
 impl Default for Config {
@@ -24,6 +28,7 @@ impl Default for Config {
         Self {
             step_items: 1_024,
             block_bytes: BLOCK_BYTES,
+            format_max: FORMAT_VERSION,
         }
     }
 }
@@ -97,12 +102,18 @@ pub struct Attempt {
 
 #[derive(Debug)]
 enum Stage {
-    Replay(Box<(Feed, Table)>),
+    Replay(Box<LogReplay>),
     Write(Box<SnapshotWrite>),
     Publish(Sealed),
     Trim,
     Done,
     Failed(Error),
+}
+
+#[derive(Debug)]
+struct LogReplay {
+    feed: Feed,
+    table: Table,
 }
 
 #[derive(Debug)]
@@ -124,7 +135,7 @@ impl Attempt {
             epoch,
             end,
             config,
-            stage: Stage::Replay(Box::new((feed, table))),
+            stage: Stage::Replay(Box::new(LogReplay { feed, table })),
             report: Report::default(),
         }
     }
@@ -132,7 +143,7 @@ impl Attempt {
     /// Leaves one CPU to the broker in the same process, so that its appends are not delayed.
     pub(super) fn in_background(mut self) -> Self {
         if let Stage::Replay(replay) = &mut self.stage {
-            replay.0.reserved_cpus = 1;
+            replay.feed.reserved_cpus = 1;
         }
         self
     }
@@ -188,8 +199,8 @@ impl Attempt {
         }
     }
 
-    fn replay(&mut self, mut replay: Box<(Feed, Table)>, wait: Duration) -> Result<Stage, Error> {
-        let (feed, table) = replay.as_mut();
+    fn replay(&mut self, mut replay: Box<LogReplay>, wait: Duration) -> Result<Stage, Error> {
+        let LogReplay { feed, table } = replay.as_mut();
         let end = match self.end {
             End::CaughtUp => Position::new(u64::MAX),
             End::At(end) => end,
@@ -197,7 +208,7 @@ impl Attempt {
         let read_before = self.report.entries_read;
         while self.report.entries_read - read_before < self.config.step_items.max(1) as u64 {
             if table.next() >= end {
-                return self.begin_snapshot(replay.1);
+                return self.begin_snapshot(replay.table);
             }
             match feed.replay(table, end, wait)? {
                 Replay::Nothing => break,
@@ -210,7 +221,7 @@ impl Attempt {
                     };
                     break;
                 }
-                Replay::CaughtUp => return self.begin_snapshot(replay.1),
+                Replay::CaughtUp => return self.begin_snapshot(replay.table),
             }
         }
         Ok(Stage::Replay(replay))
@@ -226,7 +237,12 @@ impl Attempt {
             return Ok(Stage::Trim);
         }
         let sink = self.log.put_snapshot(horizon, self.epoch)?;
-        let writer = Writer::begin(sink, horizon, table.facts(), self.config.block_bytes)?;
+        let writer = table.begin_snapshot(
+            sink,
+            horizon,
+            self.config.block_bytes,
+            self.config.format_max,
+        )?;
         self.report.horizon_after = horizon;
         Ok(Stage::Write(Box::new(SnapshotWrite {
             table,
@@ -251,8 +267,8 @@ impl Attempt {
             *last = written;
             return Ok(Stage::Write(writing));
         }
-        writer.write_offers(table.stored().offers())?;
-        Ok(Stage::Publish(writing.writer.seal()?))
+        let sealed = writing.table.seal_snapshot(writing.writer)?;
+        Ok(Stage::Publish(sealed))
     }
 
     fn publish(&mut self, sealed: Sealed) -> Result<Stage, Error> {

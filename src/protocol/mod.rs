@@ -45,7 +45,7 @@
 // | `io` | events, commands, timers, configuration and result types |
 // | `session` | this broker's session, the member list, and `BrokerView` |
 // | `appends` | entries from their creation until they are read back |
-// | `destinations` | the ranking of brokers, and the failure tracker behind it |
+// | `destinations` | the ranking of brokers, and the windows behind it |
 // | `ownership` | hooks, and this broker's next step with each bundle |
 // | `requests` | commands and lookups, until they are answered |
 // | `leader` | elections, takeovers and cleanup |
@@ -65,8 +65,10 @@ pub mod signals;
 
 pub use crate::planner::{AtRandom, Placement};
 pub use appends::ENTRIES_UNDER_WAY_MAX;
+pub(crate) use destinations::crash_loops::{ABSENCE_MAX, CrashLoops, Exit, STABLE_AFTER};
 #[doc(hidden)]
 pub use destinations::handovers::Handovers;
+pub(crate) use destinations::windows::{Window, Windows, window_backoff};
 pub use io::answer::{Answer, Refused};
 #[doc(hidden)]
 pub use io::ask::Intervention;

@@ -3,7 +3,7 @@
 //!
 //! Signals are ordinary log entries, so they work on every engine, reach brokers that start later,
 //! and record their author. A broker treats an unknown signal as an unused namespace. A signal has no
-//! bundles: it appears only among the [namespaces](crate::state::Facts::namespaces) of a table.
+//! bundles: a table lists it nowhere, and only [`View::namespace`] finds it by its name.
 
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::Members;
@@ -59,7 +59,6 @@ pub(crate) enum SessionSignal {
 }
 
 impl SessionSignal {
-    /// In the order of their declaration.
     const ALL: [Self; 3] = [Self::Undrained, Self::Standby, Self::Forgotten];
 
     const fn prefix(self) -> &'static str {
@@ -84,11 +83,9 @@ impl SessionSignal {
 
     pub(crate) fn is_set(self, table: &Table, session: SessionToken) -> bool {
         // Usually no session has the signal, and checking that costs less than building the name.
-        static PREFIXES: LazyLock<[Namespace; 3]> =
-            LazyLock::new(|| SessionSignal::ALL.map(|signal| valid(signal.prefix())));
-        let prefix = PREFIXES.get(self as usize);
-        let first = prefix.and_then(|prefix| table.facts().namespaces.range(prefix..).next());
-        first.is_some_and(|(name, _)| name.as_str().starts_with(self.prefix()))
+        table
+            .signals()
+            .any(|name| name.as_str().starts_with(self.prefix()))
             && table.namespace(&self.namespace(session)) == Some(Phase::Live)
     }
 }

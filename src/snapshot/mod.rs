@@ -12,8 +12,9 @@
 //! missing, repeated and reordered blocks. The bodies come in this order: global values,
 //! namespaces, sessions, rows, and finally the row count. Lists are sorted and take as many blocks
 //! as they need; empty ones are omitted. A name is defined in the first block that uses it. Version
-//! 2 may have offers after the rows.
+//! 2 may have offers after the rows, and version 3 has failed attempts after those.
 
+mod attempts;
 mod error;
 mod format;
 mod reader;
@@ -23,6 +24,7 @@ mod writer;
 mod tests;
 
 pub use error::Error;
+pub(crate) use format::{ATTEMPTS_SINCE, version_for};
 pub use format::{BLOCK_BYTES, BLOCK_BYTES_MAX, FORMAT_VERSION};
 pub use reader::{Rows, Snapshot};
 pub use writer::{Sealed, Writer};

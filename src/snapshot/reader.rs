@@ -1,11 +1,14 @@
 //! Reads a snapshot block by block, and checks everything before using it.
 
+use super::attempts::{self, Item, Key};
 use super::error::Error;
-use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
+use super::format::{
+    ATTEMPTS_SINCE, FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum,
+};
 use crate::ids::{BundleId, Epoch, Position, SessionToken};
 use crate::log::SnapshotSource;
 use crate::log::codec::{self, Dictionary};
-use crate::state::{Facts, Offer, Row};
+use crate::state::{Attempts, Facts, Offer, Row};
 use std::collections::BTreeMap;
 use std::vec;
 
@@ -69,6 +72,7 @@ pub struct Rows {
     buffered: vec::IntoIter<StoredRow>,
     last: Option<BundleId>,
     offers: BTreeMap<BundleId, Offer>,
+    attempts: BTreeMap<Key, Item>,
     count: u64,
     ended: bool,
 }
@@ -80,6 +84,7 @@ impl Rows {
             buffered: Vec::new().into_iter(),
             last: None,
             offers: BTreeMap::new(),
+            attempts: BTreeMap::new(),
             count: 0,
             ended: false,
         };
@@ -91,6 +96,12 @@ impl Rows {
     #[must_use]
     pub fn into_offers(self) -> BTreeMap<BundleId, Offer> {
         self.offers
+    }
+
+    /// The failed attempts, if the format version has them. Read all rows first.
+    pub(crate) fn take_attempts(&mut self) -> Option<Attempts> {
+        let items = std::mem::take(&mut self.attempts);
+        (self.blocks.version >= ATTEMPTS_SINCE).then(|| attempts::from_items(items))
     }
 
     fn read(&mut self) -> Result<Option<(BundleId, Row)>, Error> {
@@ -108,14 +119,22 @@ impl Rows {
 
     fn load_part(&mut self, part: StoredPart) -> Result<(), Error> {
         match part {
-            StoredPart::Rows(rows) if !rows.is_empty() && self.offers.is_empty() => {
+            StoredPart::Rows(rows)
+                if !rows.is_empty() && self.offers.is_empty() && self.attempts.is_empty() =>
+            {
                 self.buffered = rows.into_iter();
                 Ok(())
             }
-            StoredPart::Offers(list) => {
+            StoredPart::Offers(list) if self.attempts.is_empty() => {
                 self.blocks
                     .extend(&mut self.offers, list, |names, offer| offer.load(names))
             }
+            StoredPart::Attempts(list) if self.blocks.version >= ATTEMPTS_SINCE => self
+                .blocks
+                .extend(&mut self.attempts, list, |names, stored| {
+                    let item = stored.load(names)?;
+                    Ok((item.key(), item))
+                }),
             StoredPart::End { rows } => {
                 self.ended = true;
                 if rows != self.count {
@@ -160,6 +179,7 @@ impl Iterator for Rows {
 struct BlockReader {
     source: Box<dyn SnapshotSource>,
     dictionary: Dictionary,
+    version: u32,
     chain: u32,
     /// The number of the next block.
     next: u64,
@@ -171,6 +191,7 @@ impl BlockReader {
         let mut blocks = Self {
             source,
             dictionary: Dictionary::default(),
+            version: 0,
             chain: 0,
             next: 0,
         };
@@ -187,6 +208,7 @@ impl BlockReader {
         if version == 0 {
             return Err(Error::NotASnapshot);
         }
+        blocks.version = version;
         let (horizon, found) = rest.split_first_chunk().ok_or(Error::NotASnapshot)?;
         let found = u32::from_le_bytes(found.try_into().map_err(|_| Error::NotASnapshot)?);
         let covered = header.split_last_chunk::<4>().ok_or(Error::NotASnapshot)?.0;

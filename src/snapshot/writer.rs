@@ -1,14 +1,15 @@
 //! Writes a snapshot block by block.
 
+use super::attempts::{self, StoredItem};
 use super::error::Error;
 use super::format::{
-    BLOCK_BYTES_MAX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers, StoredOffer,
-    StoredPart, StoredRow, chain_checksum, version_for,
+    ATTEMPTS_SINCE, BLOCK_BYTES_MAX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers,
+    StoredOffer, StoredPart, StoredRow, chain_checksum, version_for,
 };
 use crate::ids::{BundleId, Position};
 use crate::log::codec::{self, Dictionary};
 use crate::log::{SnapshotError, SnapshotSink};
-use crate::state::{Facts, Offer, Row};
+use crate::state::{Attempts, Facts, Offer, Row};
 
 /// A snapshot that is being written. Dropping it removes it.
 ///
@@ -22,6 +23,7 @@ pub struct Writer {
     buffered_bytes: usize,
     pub(super) row_count: u64,
     block_bytes: usize,
+    version: u32,
 }
 
 /// A snapshot that is written completely but not yet visible. Dropping it removes it.
@@ -48,8 +50,26 @@ impl Writer {
         facts: &Facts,
         block_bytes: usize,
     ) -> Result<Self, Error> {
+        Self::begin_version(
+            sink,
+            horizon,
+            facts,
+            block_bytes,
+            version_for(facts.rules_version),
+        )
+    }
+
+    /// Like [`begin`](Self::begin), in this format version.
+    pub(crate) fn begin_version(
+        sink: Box<dyn SnapshotSink>,
+        horizon: Position,
+        facts: &Facts,
+        block_bytes: usize,
+        version: u32,
+    ) -> Result<Self, Error> {
         let mut writer = Self {
-            blocks: BlockWriter::begin(sink, horizon, version_for(facts.rules_version))?,
+            blocks: BlockWriter::begin(sink, horizon, version)?,
+            version,
             rows: Vec::new(),
             buffered_bytes: 0,
             row_count: 0,
@@ -87,6 +107,20 @@ impl Writer {
     ) -> Result<(), Error> {
         self.write_rows()?;
         self.write_list(StoredPart::Offers, offers, StoredOffer::store)
+    }
+
+    /// Adds the failed attempts after the offers, if the format version has them.
+    pub(crate) fn write_attempts(&mut self, attempts: &Attempts) -> Result<(), Error> {
+        if self.version < ATTEMPTS_SINCE {
+            return Ok(());
+        }
+        let items = attempts::to_items(attempts).into_iter();
+        self.write_sized_list(
+            StoredPart::Attempts,
+            items,
+            StoredItem::store,
+            StoredItem::bytes_max,
+        )
     }
 
     /// Writes the buffered rows and the last block.
@@ -140,12 +174,25 @@ impl Writer {
         items: impl Iterator<Item = T>,
         store: impl Fn(&mut Dictionary, T) -> S,
     ) -> Result<(), Error> {
-        let (mut list, mut buffered_bytes) = (Vec::new(), 0);
+        self.write_sized_list(part, items, store, |_| 2 * NUMBER_BYTES_MAX)
+    }
+
+    /// Writes a list in as many blocks as it needs. `bytes` estimates the size of an item.
+    fn write_sized_list<T, S>(
+        &mut self,
+        part: fn(Vec<S>) -> StoredPart,
+        items: impl Iterator<Item = T>,
+        store: impl Fn(&mut Dictionary, T) -> S,
+        bytes: impl Fn(&S) -> usize,
+    ) -> Result<(), Error> {
+        let mut list = Vec::new();
+        let mut buffered_bytes = 0;
         for item in items {
             let dictionary = &mut self.blocks.dictionary;
             let known = dictionary.introduced_count();
-            list.push(store(dictionary, item));
-            buffered_bytes += 2 * NUMBER_BYTES_MAX + dictionary.introduced_bytes_max(known);
+            let stored = store(dictionary, item);
+            buffered_bytes += bytes(&stored) + dictionary.introduced_bytes_max(known);
+            list.push(stored);
             if buffered_bytes >= self.block_bytes {
                 self.blocks.write(part(std::mem::take(&mut list)))?;
                 buffered_bytes = 0;

@@ -52,6 +52,7 @@
 //! | Owned | Assigning | any broker | the namespace is not being deleted |
 //! | Owned | Deleted | the session that holds it | the namespace is not being deleted |
 
+mod attempts;
 mod effect;
 mod entry;
 mod facts;
@@ -63,6 +64,12 @@ pub mod rules;
 mod transition;
 mod view;
 
+#[doc(hidden)]
+pub use attempts::Attempts;
+pub(crate) use attempts::{
+    AttemptState, BrokerAttempts, BundleAttempts, FAILURES_MAX, FailureKind, Recovery, Scope,
+    Streak,
+};
 pub use effect::{Accepted, Fact, Verdict};
 pub use entry::{Body, CHANGES_MAX, Change, Entry, PARTS_MAX, Signature};
 pub(crate) use facts::FORGET_SESSIONS;

@@ -248,6 +248,11 @@ impl Row {
         self.fence == Fence::at(self.version)
     }
 
+    /// The position of the entry that chose its owner.
+    pub(crate) const fn chosen_at(&self) -> Position {
+        Position::new(self.fence.get())
+    }
+
     /// The version of a row; zero if the row is absent.
     #[must_use]
     pub fn version_of(row: Option<&Self>) -> Position {

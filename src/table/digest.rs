@@ -12,6 +12,17 @@ use std::hash::{Hash, Hasher};
 pub struct Digest(u128);
 
 impl Digest {
+    /// Adds items in any order. The result is comparable only within one process.
+    #[cfg(feature = "sim")]
+    pub(super) fn with(self, items: impl IntoIterator<Item = impl Hash>) -> Self {
+        let hashes = items.into_iter().map(|item| {
+            let mut hasher = DigestHasher::new(4);
+            item.hash(&mut hasher.0);
+            hasher.finish()
+        });
+        Self(hashes.fold(self.0, u128::wrapping_add))
+    }
+
     /// The digest of the facts, rows and offers together.
     pub(super) fn compute<'a>(
         facts: &Facts,

@@ -37,6 +37,12 @@ pub enum Error {
         /// The bundle.
         bundle: BundleId,
     },
+    /// A snapshot has failed attempts for a bundle that does not have to be served.
+    #[error("the snapshot has failed attempts for {bundle}, which is not in service")]
+    StrayAttempts {
+        /// The bundle.
+        bundle: BundleId,
+    },
     /// A row of a snapshot has a version at or after the snapshot's horizon.
     #[error("the snapshot has {bundle} with a version beyond its horizon")]
     FromTheFuture {

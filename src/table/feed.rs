@@ -9,6 +9,7 @@ use crate::log::{
     EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotSink, Tail, TailItem,
 };
 use crate::snapshot::{self, BLOCK_BYTES, Snapshot, Writer};
+use crate::state::OFFERS_SINCE;
 use crate::state::Row;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -39,7 +40,9 @@ impl Table {
         let table = Self::from_snapshot(horizon, facts, valid_rows);
         match failure {
             Some(error) => Err(error.into()),
-            None => table?.with_offers(rows.into_offers()),
+            None => table?
+                .with_attempts(rows.take_attempts())?
+                .with_offers(rows.into_offers()),
         }
     }
 
@@ -51,12 +54,43 @@ impl Table {
         sink: Box<dyn SnapshotSink>,
         horizon: Position,
     ) -> Result<(), snapshot::Error> {
-        let mut writer = Writer::begin(sink, horizon, self.facts(), BLOCK_BYTES)?;
+        let mut writer =
+            self.begin_snapshot(sink, horizon, BLOCK_BYTES, snapshot::FORMAT_VERSION)?;
         for (bundle, row) in self.stored().rows_after(None) {
             writer.write_row(bundle, row)?;
         }
+        Ok(self.seal_snapshot(writer)?.commit()?)
+    }
+
+    /// Writes what precedes the rows of a snapshot, in the oldest format that holds the table. The
+    /// failed attempts are left out if they need a newer one than `format_max`.
+    pub(crate) fn begin_snapshot(
+        &self,
+        sink: Box<dyn SnapshotSink>,
+        horizon: Position,
+        block_bytes: usize,
+        format_max: u32,
+    ) -> Result<Writer, snapshot::Error> {
+        let rules_version = self.facts().rules_version;
+        // Under protocol version 1, any reader may be of the first release.
+        let may_store_attempts =
+            rules_version >= OFFERS_SINCE && format_max >= snapshot::ATTEMPTS_SINCE;
+        let version = if may_store_attempts && !self.attempts().is_empty() {
+            snapshot::ATTEMPTS_SINCE
+        } else {
+            snapshot::version_for(rules_version)
+        };
+        Writer::begin_version(sink, horizon, &self.stored().facts(), block_bytes, version)
+    }
+
+    /// Writes what follows the rows of a snapshot.
+    pub(crate) fn seal_snapshot(
+        &self,
+        mut writer: Writer,
+    ) -> Result<snapshot::Sealed, snapshot::Error> {
         writer.write_offers(self.stored().offers())?;
-        Ok(writer.seal()?.commit()?)
+        writer.write_attempts(self.attempts())?;
+        writer.seal()
     }
 }
 

@@ -6,13 +6,14 @@
 //! same table and the same [`Digest`], whichever snapshot it starts from. A [`Reader`] keeps a
 //! table up to date with a log. A [`Feed`] is for readers that apply entries themselves.
 
-mod crashes;
+mod attempts;
 mod destination;
 mod digest;
 mod error;
 mod feed;
 mod fold;
 mod index;
+mod notice;
 mod reader;
 mod rows;
 mod slots;
@@ -25,6 +26,8 @@ pub use digest::Digest;
 pub use error::Error;
 pub use feed::{Feed, FeedItem, Replay};
 pub use fold::{Applied, RowChange, Table, Tally};
+#[doc(hidden)]
+pub use notice::Notice;
 pub use reader::{Reader, ReaderEvent};
 pub use times::Times;
 #[doc(hidden)]

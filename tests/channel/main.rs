@@ -29,6 +29,7 @@ mod runtimes;
 mod serving;
 mod setup;
 mod skipped_entries;
+mod snapshot_format;
 mod spreading;
 mod stepping_aside;
 mod stopping_tasks;

@@ -89,3 +89,4 @@ mod system;
 mod takeover;
 mod transfer;
 mod versions;
+mod windows;

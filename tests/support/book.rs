@@ -30,7 +30,19 @@ pub(crate) fn compacted(table: &Table) -> Table {
     }
     writer.write_offers(table.offers()).unwrap();
     writer.seal().unwrap().commit().unwrap();
-    let blocks: Vec<Vec<u8>> = written.iter().collect();
+    load(table, written.iter().collect())
+}
+
+/// Like [`compacted`], with all that a compactor stores: also signals and failed attempts.
+pub(crate) fn saved(table: &Table) -> Table {
+    let (sender, written) = mpsc::channel();
+    table
+        .save(Box::new(ChannelSink(sender)), table.next())
+        .unwrap();
+    load(table, written.iter().collect())
+}
+
+fn load(table: &Table, blocks: Vec<Vec<u8>>) -> Table {
     let source = Box::new(VecSource {
         horizon: table.next(),
         blocks: blocks.into_iter(),

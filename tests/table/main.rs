@@ -2,6 +2,7 @@
 //! without loss.
 #![cfg(test)]
 
+mod attempts;
 mod compaction;
 mod compactor;
 mod indexes;

@@ -3,11 +3,11 @@
 mod planning;
 mod rollout;
 mod slots;
+mod windows;
 
 pub(super) use planning::Planner;
 
 use super::config::Config;
-use super::failed_moves::FailedMoves;
 use super::hourly_budget::HourlyBudget;
 use super::in_flight::{self, InFlight, Projection, holder};
 use super::member_history::MemberHistory;
@@ -21,7 +21,7 @@ use crate::planner::{
     Avoided, Budget, ClusterLoad, Constrained, Constraints, Context, Findings, Placement, Plan,
     Profiles, Shedder,
 };
-use crate::protocol::Answer;
+use crate::protocol::{self, Answer, Windows};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -51,7 +51,8 @@ pub struct Balancer {
     retried: BTreeSet<BundleId>,
     /// The bundles that were being assigned in the last round, and for how many rounds.
     assigning: BTreeMap<BundleId, u32>,
-    failed_moves: FailedMoves,
+    pub(super) windows: Windows,
+    refused: BTreeMap<BundleId, windows::Refused>,
     pub(crate) members: MemberHistory,
     /// As in [`Schedule`](super::Schedule).
     pub(crate) roll_out_pause: Duration,
@@ -97,7 +98,8 @@ impl Balancer {
             withdrawing: BTreeSet::new(),
             retried: BTreeSet::new(),
             assigning: BTreeMap::new(),
-            failed_moves: FailedMoves::default(),
+            windows: Windows::new(protocol::Config::default().retry_interval),
+            refused: BTreeMap::new(),
             members: MemberHistory::default(),
             roll_out_pause: Duration::ZERO,
             paused_since: None,
@@ -156,6 +158,7 @@ impl Balancer {
         avoided: BTreeMap<BrokerId, Avoided>,
         retried: BTreeSet<BundleId>,
     ) {
+        self.windows.follow(self.now, table);
         self.retried = retried;
         self.in_table = in_flight::in_table(table, &avoided, &self.retried);
         if !avoided.is_empty() && !self.shedder.is_reference() {
@@ -184,6 +187,7 @@ impl Balancer {
     /// Brings the context up to date for a round.
     fn update_context(&mut self, now: Tick, table: &Table, load: &ClusterLoad) {
         self.advance(now);
+        self.windows.follow(now, table);
         let each = self.config.moves_per_broker_hour_max;
         let hourly = Budget {
             moves: self.config.moves_per_hour_max,
@@ -226,7 +230,6 @@ impl Balancer {
 
     /// Ages what is measured in rounds. A dry run does not count.
     pub(super) fn count_round(&mut self, table: &Table) {
-        self.failed_moves.begin_round(table);
         let assigned = table
             .in_flight()
             .filter(|(_, row)| row.record.holder().is_none());
@@ -273,9 +276,8 @@ impl Balancer {
             }
         } else {
             self.project(now, table, &mut load);
-            load.recently_moved
-                .extend(self.failed_moves.backing_off().cloned());
-            self.context.barred = self.failed_moves.barred();
+            load.recently_moved.extend(self.refused_bundles(table));
+            self.context.barred = self.barred(table);
             self.limit_destinations(now, &load);
         }
         load
@@ -340,8 +342,6 @@ impl Balancer {
         let mut seen = BTreeSet::new();
         let all = still_there.chain(kept);
         let all = all.filter(|transfer| seen.insert(transfer.bundle.clone()));
-        let mut is_trial = self.failed_moves.one_trial_each();
-        let all = all.filter(move |transfer| is_trial(transfer));
         let mut budget = self.context.budget.clone();
         let paid = all.filter(|transfer| budget.spend(&transfer.from, transfer.to.as_ref()));
         // Each destination gets its first move early, so one that hangs cannot take all slots.
@@ -437,12 +437,6 @@ impl Balancer {
             self.context
                 .hand_overs
                 .insert(bundle.clone(), now.since(began));
-        }
-        match answer {
-            _ if self.shedder.is_reference() => {}
-            Answer::Done { .. } => self.failed_moves.on_done(&transfer),
-            Answer::Superseded { .. } => self.failed_moves.on_failed(&transfer),
-            _ => {}
         }
         // A move that may have happened counts: the load of the bundle is unsettled either way.
         if !matches!(answer, Answer::Refused(_) | Answer::Conflict { .. }) {

@@ -28,9 +28,10 @@ impl Balancer {
         protocol: Option<&Protocol>,
         settled: Tick,
     ) -> Option<Tick> {
-        let (pause, history) = (self.roll_out_pause, &self.members);
+        let pause = self.roll_out_pause;
+        let history = &self.members;
         let protocol =
-            protocol.filter(|_| !history.has_crash_loop() || self.shedder.is_reference());
+            protocol.filter(|_| history.crash_loops.is_empty() || self.shedder.is_reference());
         let (departure, is_rolling) = match protocol {
             Some(protocol) => (
                 protocol.last_departure(),
@@ -42,10 +43,15 @@ impl Balancer {
         if self.shedder.ignores_load() && !is_rolling && !history.is_deploy(pause) {
             until = until.min(Some(settled));
         }
-        let until = until.filter(|until| now < *until);
-        self.paused_since = until.and(self.paused_since.or(Some(now)));
-        let paused_for = now.since(self.paused_since?);
-        until.filter(|_| paused_for < pause.saturating_mul(PAUSES_MAX))
+        let Some(pause_end) = until.filter(|end| now < *end) else {
+            self.paused_since = None;
+            return None;
+        };
+
+        // Each departure extends the pause. Without a cap, a cluster whose brokers keep leaving would
+        // never be balanced.
+        let paused_since = *self.paused_since.get_or_insert(now);
+        (now.since(paused_since) < pause.saturating_mul(PAUSES_MAX)).then_some(pause_end)
     }
 
     /// Limits the moves to brokers that may be the surge of a deploy, and to those in a crash loop.
@@ -62,8 +68,9 @@ impl Balancer {
         let surge_fill = self.surge_fill(now, total, waits.len(), load.brokers.len());
         self.surge_ends = surge_fill.and(waits.into_iter().min());
         for (broker, report) in &load.brokers {
-            let (trust, held) = (self.members.trust(now, broker), report.bundles.len());
-            let earned = (trust < 1.0).then_some((share * trust) as usize);
+            let held = report.bundles.len();
+            let window = self.members.crash_loops.window(now, broker);
+            let earned = (window < 1.0).then_some((share * window) as usize);
             let limit = earned.or(self.surge_ends(now, broker).and(surge_fill));
             let Some(limit) = limit.filter(|_| (held as f64) < share) else {
                 continue;

@@ -62,6 +62,10 @@ impl Balancer {
         while !slots.is_full(&self.config)
             && let Some(transfer) = self.queue.pop_front()
         {
+            if slots.is_free(&transfer, &self.config) && !self.take_window(&transfer) {
+                // The next round plans it again if the window has opened by then.
+                continue;
+            }
             if slots.admit(&transfer, &self.config) {
                 let bundle = &transfer.bundle;
                 self.requested.insert(bundle.clone(), transfer.clone());

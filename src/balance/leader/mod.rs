@@ -12,7 +12,6 @@ use super::command::BalanceCommand;
 use super::config::Config;
 use super::load_store::Reported;
 use super::merger::{MergeConfig, MergeStep, Merger};
-use super::prefer_stable::UnstableBrokers;
 use super::recent_moves::RecentMoves;
 use super::round::{LoadView, Round};
 use super::schedule::Schedule;
@@ -178,9 +177,11 @@ impl LeaderBalancer {
         if is_balancing_off(protocol.table()) {
             self.drop_planned();
         }
+        self.balancer.windows.retry_interval = protocol.retry_interval();
         let avoided = protocol.avoided(now);
         let mut usable = destinations(protocol);
-        let is_stable = |broker: &BrokerId| self.balancer.members.trust(now, broker) >= 1.0;
+        let is_stable =
+            |broker: &BrokerId| self.balancer.members.crash_loops.window(now, broker) >= 1.0;
         usable.retain(|broker| !avoided.contains_key(broker) && is_stable(broker));
         let has_changed = self
             .tracked
@@ -206,11 +207,6 @@ impl LeaderBalancer {
         if let Some(merger) = &mut self.merger {
             merger.drop_planned();
         }
-    }
-
-    /// The brokers that the placement of this broker should use last.
-    pub(crate) fn unstable_brokers(&self) -> UnstableBrokers {
-        self.balancer.members.unstable()
     }
 
     /// Plans like the next round, without changing anything.

@@ -4,20 +4,25 @@ use super::runner::{Failing, Runner};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
 use crate::clock::Tick;
-use crate::ids::BundleId;
-use crate::protocol::{Ask, Protocol, Request};
-use crate::state::Record;
+use crate::ids::{BundleId, Fence};
+use crate::protocol::{Ask, Mine, Protocol, Request};
+use crate::state::{AttemptState, Record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// After this many failures in a row, a partition is given to another broker that runs its job.
+/// After this many failures in a row, a partition has failed on this broker, as if in `acquire`.
 const FAILURES_MAX: u32 = 5;
+
+/// After earlier failures, a task has to run for this many retry intervals to count as a success.
+const PROOF_INTERVALS: u32 = 32;
 
 /// Checks all partitions once in each retry interval. Every broker that runs a job does this, so it
 /// does not depend on the leader; of conflicting requests the first one wins.
 #[derive(Debug, Default)]
 pub(crate) struct Keeper {
     due: Tick,
+    /// When each ownership whose outcome the cluster waits for counts as a success.
+    proven_at: BTreeMap<(BundleId, Fence), Tick>,
 }
 
 impl Keeper {
@@ -35,13 +40,49 @@ impl Keeper {
         self.due = now.after(jobs.retry_interval);
         let partitions = jobs.partitions.keys();
         let repairs = partitions.filter_map(|bundle| repair(protocol, bundle));
-        let exhausted = jobs.failing(now).into_iter().filter(|failing| {
-            failing.is_in_backoff
+        let mut requests = Vec::from_iter(repairs);
+        let failing = jobs.failing(now);
+        for bundle in self.proven(jobs, protocol, now) {
+            if failing.iter().all(|failing| failing.bundle != bundle) {
+                requests.push(Ask::ReportTask {
+                    bundle,
+                    outcome: Ok(()),
+                });
+            }
+        }
+        for failing in failing {
+            // Without another broker, the task is simply restarted here.
+            if failing.is_in_backoff
                 && failing.failures >= FAILURES_MAX
-                && has_other_broker(protocol, &failing.bundle)
-        });
-        let moves = exhausted.map(|failing| move_away(failing.bundle));
-        repairs.chain(moves).collect()
+                && protocol.has_other_destination(&failing.bundle)
+            {
+                requests.push(Ask::ReportTask {
+                    bundle: failing.bundle,
+                    outcome: Err(failing.error),
+                });
+            }
+        }
+        requests
+    }
+
+    /// The unproven partitions that this broker has served for long enough.
+    fn proven(&mut self, jobs: &Runner, protocol: &Protocol, now: Tick) -> Vec<BundleId> {
+        let known = std::mem::take(&mut self.proven_at);
+        let from_now = now.after(jobs.retry_interval.saturating_mul(PROOF_INTERVALS));
+        let mut proven = Vec::new();
+        for bundle in jobs.partitions.keys() {
+            if protocol.table().attempts().current(bundle) == Some(AttemptState::Unproven)
+                && let Mine::Yes { fence } = protocol.is_mine(now, bundle)
+            {
+                let ownership = (bundle.clone(), fence);
+                let proven_at = known.get(&ownership).copied().unwrap_or(from_now);
+                self.proven_at.insert(ownership, proven_at);
+                if now >= proven_at {
+                    proven.push(bundle.clone());
+                }
+            }
+        }
+        proven
     }
 
     /// Checks the partitions of a channel, and submits the requests. Returns the next check.
@@ -98,17 +139,6 @@ fn repair(protocol: &Protocol, bundle: &BundleId) -> Option<Ask> {
 fn move_away(bundle: BundleId) -> Ask {
     let expected = None;
     Ask::MoveAway { bundle, expected }
-}
-
-fn has_other_broker(protocol: &Protocol, bundle: &BundleId) -> bool {
-    protocol.members().is_some_and(|members| {
-        let mut brokers = members.sessions().values().map(|member| &member.broker);
-        brokers.any(|broker| {
-            broker != protocol.broker()
-                && protocol.is_destination(broker)
-                && members.serves(broker, bundle.namespace())
-        })
-    })
 }
 
 impl Runner {

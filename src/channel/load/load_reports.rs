@@ -1,7 +1,7 @@
 //! Publishes load reports, and passes them to placement.
 
 use super::guarded_placement::GuardedPlacement;
-use crate::balance::{LeaderBalancer, LoadStore, Reported};
+use crate::balance::{LeaderBalancer, LoadStore, Reported, placement_for};
 use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
@@ -40,7 +40,7 @@ pub(crate) fn placement(
     balancer: Option<&LeaderBalancer>,
 ) -> (Box<dyn Placement>, PlacementKind) {
     let chosen = match balancer {
-        Some(balancer) => (balancer.unstable_brokers()).placement(balancer.shedder(), given),
+        Some(balancer) => placement_for(balancer.shedder(), given),
         None => given,
     };
     match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {

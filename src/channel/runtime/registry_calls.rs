@@ -6,6 +6,7 @@ use super::health_check::HealthCheck;
 use super::queue::Message;
 use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall};
 use crate::registry::{Error, Registry};
+use crate::snapshot;
 use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
 
@@ -58,7 +59,9 @@ fn call_registry(
     let (sent_at, health) = (core.clock.now(), core.problems.health());
     match *call {
         RegistryCall::Register(registration) => {
-            let metadata = core.problems.metadata.to_string();
+            let mut metadata = core.problems.metadata.clone();
+            metadata.snapshot_format = Some(snapshot::FORMAT_VERSION);
+            let metadata = metadata.to_string();
             let register =
                 |()| registry.register_with_metadata(&core.broker, registration, &metadata);
             let result = health.and_then(register);

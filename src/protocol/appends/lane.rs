@@ -14,6 +14,8 @@ pub(crate) struct OperationId(pub(crate) u64);
 pub(crate) enum Purpose {
     /// This broker's next step with a bundle.
     Step(BundleId),
+    /// A notice about a bundle.
+    Notice(BundleId),
     /// A command.
     Operation(OperationId),
     /// The leader's change of a bundle.

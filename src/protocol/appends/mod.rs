@@ -38,6 +38,8 @@ pub(crate) struct Appends {
     steps: IdMap<BundleId, Position>,
     /// The bundles for which a change of the leader is in flight: one each.
     overridden: IdMap<BundleId, ()>,
+    /// The bundles for which a notice is in flight: one each, so that they keep their order.
+    notices: IdMap<BundleId, ()>,
     /// The namespaces whose end is in flight, and the signals whose change is.
     namespaces: IdMap<Namespace, ()>,
     raises_rules: bool,
@@ -57,7 +59,7 @@ enum Kind {
     Finishing,
     /// Changes that start a handover or a split.
     Beginning,
-    /// Namespaces and merges.
+    /// Namespaces, merges and notices. Only notices share an entry, which is always rejected.
     Single,
 }
 
@@ -191,6 +193,14 @@ impl Appends {
     /// Appends the change of a command.
     pub(crate) fn append_change(&mut self, change: Change, purpose: Purpose) {
         self.push(Kind::Beginning, Content::Change(change), None, purpose);
+    }
+
+    /// Appends a [notice](crate::table::Notice), unless one for its bundle is in flight.
+    pub(crate) fn append_notice(&mut self, notice: Change) {
+        if self.notices.insert(notice.bundle.clone(), ()).is_none() {
+            let purpose = Purpose::Notice(notice.bundle.clone());
+            self.push(Kind::Single, Content::Change(notice), None, purpose);
+        }
     }
 
     /// Appends a change of the leader.
@@ -398,6 +408,7 @@ impl Appends {
         for (purpose, _) in &ended {
             match purpose {
                 Purpose::Step(bundle) => _ = self.steps.remove(bundle),
+                Purpose::Notice(bundle) => _ = self.notices.remove(bundle),
                 Purpose::Override { bundle, .. } => _ = self.overridden.remove(bundle),
                 Purpose::End(name) | Purpose::Signal(name) => _ = self.namespaces.remove(name),
                 Purpose::Rules => self.raises_rules = false,

@@ -6,32 +6,51 @@
 //! every broker once before it returns to the one at which it failed longest ago. Brokers that have
 //! joined since its first failure come after the others: they may be replacements of broken ones.
 
-pub(super) mod failures;
+pub(super) mod crash_loops;
 pub(super) mod handovers;
+pub(super) mod offers;
+pub(super) mod windows;
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, DenyReason, Placement};
+use crate::protocol::destinations::crash_loops::CrashLoops;
 use crate::protocol::destinations::handovers::Handovers;
+use crate::protocol::destinations::offers::OpenOffer;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
-use crate::state::Row;
+use crate::state::{BundleAttempts, Row};
 use crate::table::{Destination, RowChange};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 /// How good a destination a broker is, the best first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
-    /// It is not avoided, or is due for a probe.
+    /// Its windows admit the bundle.
     Healthy,
-    /// It is avoided because of its `prepare` hook. An offer to it interrupts nothing.
+    /// A window is closed because of its `prepare` hook. An offer to it interrupts nothing.
     CannotPrepare,
-    /// It is avoided because of its `acquire` hook.
+    /// A window is closed because of its `acquire` hook.
     CannotAcquire,
     /// It is drained.
     Standby,
+}
+
+/// Orders the destinations of a bundle, the best first. Fields are compared from the top.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Preference {
+    /// An unserved bundle tries every broker once (`None`) before it returns to the one where it
+    /// failed longest ago.
+    retry_order: Option<usize>,
+    /// A broker that joined after the first failure may only replace a broken one.
+    is_newcomer: bool,
+    rank: Rank,
+    /// A broker in a crash loop can open the bundle, but would soon lose it again.
+    is_unstable: bool,
+    /// While the bundle is served, the brokers that did not take it only lose ties.
+    refusal_order: Option<usize>,
 }
 
 /// Chooses brokers for bundles, and checks those that a command names.
@@ -39,6 +58,9 @@ pub(crate) enum Rank {
 pub(crate) struct Destinations {
     placement: Constrained,
     pub(crate) tracker: Handovers,
+    pub(crate) crash_loops: CrashLoops,
+    /// The brokers whose window a crash loop has narrowed, as of the last member list.
+    unstable: BTreeSet<BrokerId>,
     /// The recent choices, oldest first. Placement counts them, but they may never reach the log.
     chosen: VecDeque<(Tick, BundleId)>,
 }
@@ -48,6 +70,8 @@ impl Destinations {
         Self {
             placement: Constrained::new(placement, config.constraints.clone()),
             tracker: Handovers::new(config.clone()),
+            crash_loops: CrashLoops::default(),
+            unstable: BTreeSet::new(),
             chosen: VecDeque::new(),
         }
     }
@@ -64,23 +88,29 @@ impl Destinations {
         self.placement.observe(load);
     }
 
-    /// Follows a change of the table, with its author if that is known.
+    /// Follows a change of the table, with its author if that is known. Returns the stalled offer
+    /// that it gives up.
     pub(crate) fn on_change(
         &mut self,
         view: &BrokerView,
         author: Option<&BrokerId>,
         change: &RowChange,
-    ) {
+    ) -> Option<OpenOffer> {
         self.follow(view, &change.bundle, change.after.as_ref());
         // A replay does not show how long its handovers took.
         let author = author.filter(|_| view.caught_up);
-        (self.tracker).on_change(view.now, author, change, &view.table);
+        self.tracker.follow(view.now, author, change, &view.table)
     }
 
     /// Follows a new member list, and replaces old choices with the table's state.
     pub(crate) fn on_members(&mut self, view: &BrokerView) {
         if let Some(members) = view.members.list() {
             self.tracker.on_members(view.now, members, &view.table);
+            if let Some(own) = view.session.token().filter(|own| members.is_alive(*own)) {
+                self.crash_loops
+                    .on_members(view.now, own, members, &view.table);
+                self.unstable = self.crash_loops.unstable(view.now);
+            }
         }
         while let Some((at, _)) = self.chosen.front()
             && view.now.since(*at) >= view.config.in_flight_limit
@@ -100,14 +130,11 @@ impl Destinations {
     }
 
     /// The rank of a broker that is not drained.
-    pub(crate) fn rank(&self, view: &BrokerView, broker: &BrokerId) -> Rank {
-        let avoided = self.tracker.verdict(view.now, broker);
-        match avoided.filter(|avoided| !avoided.is_probe_due()) {
+    pub(crate) fn rank(&self, view: &BrokerView, broker: &BrokerId, bundle: &BundleId) -> Rank {
+        match self.tracker.objection(view.now, broker, bundle) {
             None => Rank::Healthy,
-            Some(avoided) => match avoided.fault {
-                AvoidReason::PrepareFails | AvoidReason::PrepareHangs => Rank::CannotPrepare,
-                AvoidReason::AcquireFails | AvoidReason::AcquireHangs => Rank::CannotAcquire,
-            },
+            Some(AvoidReason::PrepareFails | AvoidReason::PrepareHangs) => Rank::CannotPrepare,
+            Some(AvoidReason::AcquireFails | AvoidReason::AcquireHangs) => Rank::CannotAcquire,
         }
     }
 
@@ -121,7 +148,7 @@ impl Destinations {
     ) -> impl Iterator<Item = (Rank, &'a BrokerId)> {
         let staying = view.members.destinations().iter();
         let staying = staying.filter(|broker| !view.leaving.is_leaving() || **broker != view.me);
-        let staying = staying.map(|broker| (self.rank(view, broker), broker));
+        let staying = staying.map(|broker| (self.rank(view, broker, bundle), broker));
         let standbys = (worst == Rank::Standby).then(|| view.standbys());
         let standbys = standbys.into_iter().flatten().map(|it| (Rank::Standby, it));
         staying.chain(standbys).filter(move |(rank, broker)| {
@@ -137,17 +164,59 @@ impl Destinations {
         except: Option<&BrokerId>,
         worst: Rank,
     ) -> Option<BrokerId> {
+        self.choose_with(
+            view,
+            bundle,
+            view.table.attempts().of(bundle),
+            except,
+            worst,
+        )
+    }
+
+    /// The next broker to try for a bundle that has just failed on this one. The log shows that
+    /// failure only once the bundle is passed on.
+    pub(crate) fn choose_after_failure(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        except: Option<&BrokerId>,
+    ) -> Option<BrokerId> {
+        let mut attempts = view
+            .table
+            .attempts()
+            .of(bundle)
+            .cloned()
+            .unwrap_or_default();
+        attempts.count_failure(&view.me, view.table.get(bundle)?.chosen_at());
+        self.choose_with(view, bundle, Some(&attempts), except, Rank::Standby)
+    }
+
+    fn choose_with(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        attempts: Option<&BundleAttempts>,
+        except: Option<&BrokerId>,
+        worst: Rank,
+    ) -> Option<BrokerId> {
         // Usually all destinations are equally good, and need no ranking.
         let all = view.members.destinations();
-        let are_equal = self.tracker.failures.get(bundle).is_none()
+        let are_equal = attempts.is_none()
+            && self.unstable.is_empty()
             && self.candidates(view, bundle, except, Rank::Healthy).count() == all.len();
-        let chosen = match are_equal {
-            true => self
-                .place(bundle, all)
-                .or_else(|| self.choose_by_rank(view, bundle, except, Rank::Standby..=worst)),
-            false => self.choose_by_rank(view, bundle, except, Rank::Healthy..=worst),
-        }?;
-        self.tracker.on_chosen(view.now, bundle, &chosen);
+        let chosen = if are_equal {
+            self.place(bundle, all).or_else(|| {
+                self.choose_by_rank(view, bundle, None, except, Rank::Standby..=worst)
+            })?
+        } else {
+            self.choose_by_rank(view, bundle, attempts, except, Rank::Healthy..=worst)?
+        };
+        // A broken bundle tells nothing about its broker, so it does not use up a probe.
+        if !attempts.is_some_and(BundleAttempts::is_broken) {
+            self.tracker
+                .windows
+                .on_chosen(view.now, &chosen, bundle.namespace());
+        }
         self.chosen.push_back((view.now, bundle.clone()));
         Some(chosen)
     }
@@ -156,25 +225,29 @@ impl Destinations {
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
+        attempts: Option<&BundleAttempts>,
         except: Option<&BrokerId>,
         ranks: RangeInclusive<Rank>,
     ) -> Option<BrokerId> {
-        let failure = self.tracker.failures.get(bundle);
-        let unserved = failure.filter(|failure| failure.is_unserved());
+        let unserved = attempts.filter(|attempts| attempts.is_unserved());
         let candidates = self.candidates(view, bundle, except, *ranks.end());
-        let candidates = candidates.filter(|(rank, _)| ranks.contains(rank));
-        let mut ranked = Vec::from_iter(candidates.map(|(rank, broker)| {
-            let failed =
-                failure.and_then(|failure| failure.brokers.iter().position(|at| at == broker));
-            let is_newcomer = unserved.is_some_and(|failure| {
-                let list = view.members.list();
-                list.and_then(|list| list.session_of(broker)) >= Some(failure.newcomers_from)
-            });
-            ((unserved.and(failed), is_newcomer, rank, failed), broker)
-        }));
-        ranked.sort_unstable();
-        ranked.chunk_by(|a, b| a.0 == b.0).find_map(|equals| {
-            let equals = Vec::from_iter(equals.iter().map(|&(_, broker)| broker.clone()));
+        let mut ranked: BTreeMap<Preference, Vec<BrokerId>> = BTreeMap::new();
+        for (rank, broker) in candidates.filter(|(rank, _)| ranks.contains(rank)) {
+            let order = attempts
+                .and_then(|attempts| attempts.tried.iter().position(|tried| tried == broker));
+            let session = || view.members.list()?.session_of(broker);
+            let preference = Preference {
+                retry_order: unserved.and(order),
+                is_newcomer: unserved
+                    .is_some_and(|attempts| session() >= Some(SessionToken::at(attempts.began))),
+                rank,
+                is_unstable: self.unstable.contains(broker),
+                refusal_order: order,
+            };
+            ranked.entry(preference).or_default().push(broker.clone());
+        }
+        ranked.into_values().find_map(|mut equals| {
+            equals.sort_unstable();
             self.place(bundle, &equals)
         })
     }
@@ -234,7 +307,13 @@ impl Destinations {
         // An avoided primary makes room for a secondary, as it does in plans.
         let barred = || {
             let peers = self.candidates(view, bundle, Some(&broker), Rank::CannotAcquire);
-            let peers = peers.filter(|(_, peer)| self.tracker.verdict(view.now, peer).is_none());
+            let peers = peers.filter(|(_, peer)| {
+                self.tracker.verdict(view.now, peer).is_none()
+                    && self
+                        .tracker
+                        .namespace_verdict(view.now, peer, bundle)
+                        .is_none()
+            });
             let usable = Vec::from_iter(peers.map(|(_, peer)| peer).chain([&broker]).cloned());
             self.placement.bar(bundle, &broker, &usable)
         };

@@ -13,6 +13,12 @@ pub(crate) enum Ask {
         bundle: BundleId,
         expected: Option<Position>,
     },
+    /// The task of a job's partition has failed for good on this broker, which counts like a failed
+    /// `acquire`, or has run for long enough to count as a success.
+    ReportTask {
+        bundle: BundleId,
+        outcome: Result<(), String>,
+    },
     /// A command that works in every state of the bundle.
     Intervene {
         bundle: BundleId,
@@ -58,7 +64,7 @@ impl Ask {
             }
             Self::Request(request) => matches!(request, Request::Drain { .. }),
             Self::Merge(_) | Self::MoveAway { .. } => true,
-            Self::Intervene { .. } => false,
+            Self::Intervene { .. } | Self::ReportTask { .. } => false,
         }
     }
 
@@ -84,6 +90,7 @@ impl Ask {
         match self {
             Self::Request(Request::Bundle { bundle, .. })
             | Self::Merge(Merge { bundle, .. })
+            | Self::ReportTask { bundle, .. }
             | Self::MoveAway { bundle, .. }
             | Self::Intervene { bundle, .. } => Some(bundle),
             Self::Request(_) => None,

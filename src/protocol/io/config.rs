@@ -190,12 +190,6 @@ impl Config {
         since.after(self.in_flight_limit / 2)
     }
 
-    /// Whether an assignment that took this long may have been confirmed before it was served. It
-    /// allows for an observer that has seen the assignment later than its broker.
-    pub(crate) fn may_have_confirmed_early(&self, took: Duration) -> bool {
-        took >= self.in_flight_limit / 5 * 2
-    }
-
     /// The backoff after this many failed attempts. The second attempt follows at once, because one
     /// broken broker is the common case. The longest backoff ends before the leader would reassign
     /// the bundle.

@@ -13,11 +13,13 @@ use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
+use crate::protocol::leader::pacing::Restart;
 use crate::protocol::ownership::{assigning, releasing};
+use crate::protocol::requests::operations::Operations;
+use crate::protocol::requests::waiting_lookups::WaitingLookups;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Body, Change, Phase, Record, Row, State, View};
 use crate::table::Destination;
-use siphasher::sip::SipHasher13;
 use std::time::Duration;
 
 /// The minimum time between two scans of the tombstones.
@@ -26,6 +28,9 @@ const TOMBSTONE_SCAN_PAUSE: Duration = Duration::from_secs(1);
 /// One cleanup round: appends what the leader changes.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
+    pub(crate) restart: Option<Restart>,
+    pub(crate) lookups: &'a WaitingLookups,
+    pub(crate) operations: &'a Operations,
     pub(crate) leadership: &'a mut Leadership,
     pub(crate) destinations: &'a mut Destinations,
     pub(crate) appends: &'a mut Appends,
@@ -52,6 +57,7 @@ impl<'a> Cleanup<'a> {
         if !self.leadership.acts || !view.is_ready() {
             return;
         }
+        self.leadership.awaits_restart = false;
         // Changes beyond the limit are left to the round that runs when one of these completes.
         let in_flight = self.appends.override_count();
         let room = view.config.overrides_max.saturating_sub(in_flight);
@@ -92,7 +98,7 @@ impl<'a> Cleanup<'a> {
     fn orphans(&mut self, room: usize) -> Vec<Override<'a>> {
         let view = self.view;
         let mut due = Vec::new();
-        for (holder, since) in &self.leadership.dead_since {
+        for (holder, since) in &self.leadership.dead_since.clone() {
             let delay = view.takeover_delay(holder);
             let last = !view.holds_ordinary(holder);
             for (bundle, row) in view.table.held_by(holder) {
@@ -111,7 +117,7 @@ impl<'a> Cleanup<'a> {
                 let wait = delay.saturating_add(grace);
                 if view.now.since(*since) < wait {
                     self.output.set(since.after(wait), Timer::Cleanup);
-                } else if !self.appends.overrides(bundle) {
+                } else if !self.appends.overrides(bundle) && !self.awaits_restart(bundle, row) {
                     due.push((bundle, row));
                 }
             }
@@ -138,7 +144,9 @@ impl<'a> Cleanup<'a> {
                 destination: None, ..
             } => Record::Free,
             _ if self.view.table.is_ending(bundle.namespace()) => Record::Free,
-            _ if view.is_opening(bundle) => assigning(view.after_crash(bundle)),
+            Record::Owned { .. } if view.may_have_killed_owner(bundle) => {
+                assigning(view.after_crash(bundle))
+            }
             _ => match Destination::from_row(&view.table, bundle, row) {
                 Some(Destination::Broker(next)) if view.is_destination(next) => {
                     assigning(Some(next.clone()))
@@ -181,12 +189,15 @@ impl<'a> Cleanup<'a> {
             })
             .collect();
         let mut overrides = Vec::new();
+        let probe = self.outage_probe();
         for (bundle, row) in without_holder {
             if overrides.len() == room {
                 break;
             }
             let next = match &row.record {
-                Record::Assigning { destination } => self.replacement_for(bundle, row, destination),
+                Record::Assigning { destination } => {
+                    self.replacement_for(bundle, row, destination, probe == Some(bundle))
+                }
                 Record::Splitting { cuts, .. } => {
                     let source = self.new_source(bundle, None);
                     source.map(|source| Record::Splitting {
@@ -209,6 +220,7 @@ impl<'a> Cleanup<'a> {
         bundle: &BundleId,
         row: &Row,
         destination: &BrokerId,
+        is_probe: bool,
     ) -> Option<Record> {
         let view = self.view;
         let config = &view.config;
@@ -218,8 +230,13 @@ impl<'a> Cleanup<'a> {
         let is_live = view.is_live(bundle.namespace());
         let wait = match Destination::from_name(destination) {
             _ if is_alive => config.in_flight_limit,
-            Destination::Unassigned { crashes } if is_live => {
-                with_jitter(config.crash_backoff(crashes), bundle, crashes)
+            Destination::Unassigned { crashes: 0 }
+                if is_live && self.awaits_restart(bundle, row) =>
+            {
+                return None;
+            }
+            Destination::Unassigned { crashes } if is_live && !is_probe => {
+                self.crash_backoff(bundle, row, crashes)
             }
             // It may have joined since the member list.
             Destination::Broker(_)
@@ -236,7 +253,9 @@ impl<'a> Cleanup<'a> {
         let next = match Destination::from_name(destination) {
             _ if !is_live => None,
             Destination::Suspended => return None,
-            Destination::Broker(_) if !is_alive && self.leadership.may_have_reached(view, row) => {
+            Destination::Broker(_)
+                if !is_alive && self.leadership.may_have_reached(destination, row) =>
+            {
                 view.after_crash(bundle)
             }
             Destination::Broker(_) if !is_alive => {
@@ -311,14 +330,4 @@ impl<'a> Cleanup<'a> {
             }
         }
     }
-}
-
-/// Adds up to half of a backoff. Bundles that were being opened together are then tried apart,
-/// which shows which of them kills its broker. There are few steps, because each needs a round.
-fn with_jitter(backoff: Duration, bundle: &BundleId, crashes: u32) -> Duration {
-    if backoff.is_zero() {
-        return backoff;
-    }
-    let step = SipHasher13::new().hash(format!("{bundle} {crashes}").as_bytes()) % 8;
-    backoff.saturating_add(backoff / 16 * step as u32)
 }

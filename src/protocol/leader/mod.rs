@@ -2,15 +2,16 @@
 
 pub(super) mod cleanup;
 pub(super) mod election;
+pub(super) mod pacing;
 mod upkeep;
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, Epoch, Holder, IdMap, Namespace, Position, SessionToken};
-use crate::log::Members;
+use crate::ids::{BrokerId, BundleId, Epoch, Holder, IdMap, Namespace, Position, SessionToken};
+use crate::log::{Members, SessionEnd};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Phase, Record, Row};
+use crate::state::{Record, Row};
 use crate::table::{Destination, RowChange};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +26,10 @@ pub(crate) struct Leadership {
     pub(crate) acts: bool,
     /// How far it had read when it was elected.
     began_at: Position,
+    /// The sessions of the last member list.
+    members: Vec<Holder>,
+    /// The dead brokers that have assignments, and how far the log was read when they left the list.
+    departed: IdMap<BrokerId, Position>,
     /// The newest ended session that the table listed at an earlier time, and that time.
     pub(crate) ended: Option<(SessionToken, Tick)>,
     /// When it first saw each version that rows in flight or deleted have, and how many have it.
@@ -33,6 +38,8 @@ pub(crate) struct Leadership {
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
     /// Those of them whose process may still serve, because their lease has not run out.
     unproven: BTreeSet<Holder>,
+    /// Whether the last round left bundles for brokers that may come back.
+    pub(crate) awaits_restart: bool,
     /// Whether the last round had no room for all that is due.
     pub(crate) has_more: bool,
     /// When the next periodic cleanup round is due.
@@ -55,7 +62,10 @@ impl Leadership {
             acts_from: None,
             acts: false,
             began_at: view.table.next(),
+            members: Vec::new(),
+            departed: IdMap::default(),
             ended: None,
+            awaits_restart: false,
             has_more: false,
             first_seen: IdMap::default(),
             dead_since: BTreeMap::new(),
@@ -125,10 +135,10 @@ impl Leadership {
 
     /// Lets the next round look at all namespaces that are being deleted.
     pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
-        let all = view.table.facts().namespaces.iter();
-        let deleted = all.filter(|(_, phase)| **phase == Phase::BeingDeleted);
+        let table = &view.table;
+        let all = table.facts().namespaces.keys().chain(table.signals());
         self.ending
-            .extend(deleted.map(|(namespace, _)| namespace.clone()));
+            .extend(all.filter(|namespace| table.is_ending(namespace)).cloned());
     }
 
     /// Records the holders that a new member list lacks. Only those that the table knew at
@@ -140,6 +150,7 @@ impl Leadership {
         list: &Members,
         read_to: Position,
     ) {
+        self.watch_departures(view, list);
         self.dead_since
             .retain(|holder, _| !list.is_alive(holder.session));
         for holder in view.table.holders() {
@@ -169,11 +180,29 @@ impl Leadership {
         self.first_seen.get(&row.version).map(|(since, _)| *since)
     }
 
-    /// Whether a broker that is gone now may have been alive when it was assigned this row. A lease
-    /// lasts at least two thirds of its TTL from any moment of its broker's life.
-    pub(crate) fn may_have_reached(&self, view: &BrokerView, row: &Row) -> bool {
-        let age = self.seen_since(row).map(|since| view.now.since(since));
-        row.version < self.began_at || age >= Some(view.config.session_ttl / 2)
+    /// Whether a broker that is gone now may have been alive when it was assigned this row. A
+    /// session may end right after its process, so the age of the row says nothing.
+    pub(crate) fn may_have_reached(&self, broker: &BrokerId, row: &Row) -> bool {
+        let was_listed = self
+            .departed
+            .get(broker)
+            .is_some_and(|read_to| row.version < *read_to);
+        row.version < self.began_at || was_listed
+    }
+
+    /// Notes how far the log had been read when brokers were found dead.
+    fn watch_departures(&mut self, view: &BrokerView, list: &Members) {
+        let alive = list
+            .sessions()
+            .iter()
+            .map(|(session, info)| Holder::new(info.broker.clone(), *session));
+        for member in std::mem::replace(&mut self.members, alive.collect()) {
+            if !list.is_alive(member.session) && list.end_of(&member) != SessionEnd::Closed {
+                self.departed.insert(member.broker, view.table.next());
+            }
+        }
+        self.departed
+            .retain(|broker, _| view.table.destined_to(broker).next().is_some());
     }
 
     /// Whether this leader has seen the row for `limit`. If not, schedules a round for when it will

@@ -13,7 +13,7 @@ impl Cleanup<'_> {
     /// Clears the signals of sessions that have ended.
     pub(super) fn clear_old_signals(&mut self) {
         let view = self.view;
-        for namespace in view.table.facts().namespaces.keys() {
+        for namespace in view.table.signals() {
             if let Some((_, session)) = SessionSignal::parse(namespace)
                 && view.has_ended(session, view.version_of(namespace))
             {

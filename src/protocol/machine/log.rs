@@ -10,7 +10,8 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::SessionSignal;
 use crate::state::{Entry, Fact, Rejection, State};
-use crate::table::{Destination, Error, Table};
+use crate::table::{Destination, Error, Notice, Table};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A leader without a backlog starts no round while more changes than this are in flight.
@@ -33,6 +34,19 @@ impl Machine {
                 }
                 Resolution::Accepted { position }
             }
+            Err(rejection)
+                if Notice::fills(entry) && !matches!(rejection, Rejection::StaleSession { .. }) =>
+            {
+                for notice in entry.changes() {
+                    self.destinations.tracker.watch(
+                        self.view.now,
+                        &notice.bundle,
+                        &self.view.table,
+                    );
+                    self.bundles.on_attempts_changed(&self.view, &notice.bundle);
+                }
+                Resolution::Rejected(rejection.clone())
+            }
             Err(rejection) => {
                 self.output.counters.count_rejection(rejection);
                 self.repeat_requests(entry);
@@ -42,6 +56,16 @@ impl Machine {
                 Resolution::Rejected(rejection.clone())
             }
         };
+        // The bundles that wait after crashes may be tried at once.
+        if self
+            .view
+            .table
+            .attempts()
+            .recovery
+            .is_some_and(|recovery| recovery.position == position)
+        {
+            self.schedule_cleanup(Duration::ZERO);
+        }
         self.on_fact(applied.fact.as_ref());
         self.output.push(Command::Applied(applied));
         self.on_resolved(entry.id(), resolution);
@@ -60,7 +84,6 @@ impl Machine {
                 continue;
             };
             if row.record.state() == State::Assigning {
-                self.destinations.tracker.excuse(&change.bundle);
                 self.view.log.requested = row.version;
             }
             let destination = row.record.destination().map(Destination::from_name);
@@ -84,6 +107,9 @@ impl Machine {
         if version > known {
             return self.stop(Error::NewerRules { version, known });
         }
+        self.destinations
+            .tracker
+            .watch_all(self.view.now, &self.view.table);
         self.requests().begin_waiting();
     }
 
@@ -173,6 +199,7 @@ impl Machine {
             self.view.caught_up = true;
             self.view.log.on_round_trip();
             self.view.members.apply_undrains(&self.view.table);
+            self.destinations.on_members(&self.view);
             if self.view.members.needs_request() {
                 self.membership().list_members_now();
             }
@@ -194,7 +221,8 @@ impl Machine {
         if goes_back && own.is_some_and(|own| own < SessionToken::at(table.next())) {
             self.end_session();
         }
-        self.view.table = table;
+        let before = std::mem::replace(&mut self.view.table, table);
+        self.follow_attempts_after_jump(&before);
         let next_list = self.view.members.next_request();
         let read_to = self.view.table.next();
         self.view.session.on_jump(read_to, next_list);
@@ -226,6 +254,41 @@ impl Machine {
         self.schedule_cleanup(Duration::ZERO);
     }
 
+    /// Notices change no row, so the difference between two tables does not show them.
+    fn follow_attempts_after_jump(&mut self, before: &Table) {
+        let view = &self.view;
+        let attempts = view.table.attempts();
+        let bundles = BTreeSet::from_iter(
+            before
+                .attempts()
+                .bundles
+                .keys()
+                .chain(attempts.bundles.keys()),
+        );
+        for bundle in bundles {
+            self.bundles.on_attempts_changed(view, bundle);
+            // A snapshot of an older format has no attempts, but other brokers still wait for the
+            // outcome of this one.
+            let was_pending = before
+                .attempts()
+                .of(bundle)
+                .is_some_and(|record| record.is_pending());
+            if let Some(row) = view.table.get(bundle)
+                && was_pending
+                && attempts.is_empty()
+            {
+                let is_assigned = row.record.destination() == Some(&view.me);
+                if is_assigned || row.is_served_by(view.holder()) {
+                    self.appends.append_notice(Notice::Unproven.to_change(
+                        bundle,
+                        &view.me,
+                        row.chosen_at(),
+                    ));
+                }
+            }
+        }
+    }
+
     /// The log contains something newer than this library, so nothing after it can be trusted.
     fn stop(&mut self, error: Error) {
         self.view.stopped = Some(error);
@@ -253,7 +316,9 @@ impl Machine {
     fn on_part_resolved(&mut self, purpose: Purpose, resolution: Resolution) {
         let fenced = matches!(resolution, Resolution::Refused(AppendRefused::Fenced));
         match purpose {
-            Purpose::Step(_) | Purpose::Operation(_) if fenced => self.on_session_lost(),
+            Purpose::Step(_) | Purpose::Notice(_) | Purpose::Operation(_) if fenced => {
+                self.on_session_lost()
+            }
             Purpose::Operation(operation) => self.requests().on_entry(operation, resolution),
             Purpose::Step(bundle) => match resolution {
                 // Its row has changed, which has touched it.
@@ -266,6 +331,12 @@ impl Machine {
                     self.output.set(again, Timer::Reconcile(bundle));
                 }
             },
+            // Reading the notice has touched its bundle.
+            Purpose::Notice(_) if matches!(resolution, Resolution::Rejected(_)) => {}
+            Purpose::Notice(bundle) => {
+                let again = self.view.now.after(self.view.config.retry_interval);
+                self.output.set(again, Timer::Reconcile(bundle));
+            }
             // The next member list retries it.
             Purpose::Signal(_) => {}
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}

@@ -20,6 +20,7 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
 use crate::protocol::leader::cleanup::Cleanup;
 use crate::protocol::leader::election::Election;
+use crate::protocol::leader::pacing::Restart;
 use crate::protocol::ownership::Ownership;
 use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Publisher;
@@ -35,7 +36,7 @@ use crate::protocol::session::leaving::Phase;
 use crate::protocol::session::membership::Membership;
 use crate::protocol::session::view::BrokerView;
 use crate::state::Entry;
-use crate::table::RowChange;
+use crate::table::{Notice, RowChange};
 use std::time::Duration;
 use std::vec::Drain;
 
@@ -186,7 +187,8 @@ impl Machine {
         self.touch_last_bundles();
         self.destinations
             .tracker
-            .admit(self.view.now, |bundle, to| {
+            .offers
+            .admit(self.view.now, &self.view.config, |bundle, to| {
                 if *to == self.view.me {
                     self.bundles.touch(bundle);
                 }
@@ -205,7 +207,7 @@ impl Machine {
                 self.operations.check_bundle(view, output, &bundle);
                 self.operations.check_served(
                     view,
-                    (&self.bundles, &self.destinations.tracker.failures),
+                    &self.bundles,
                     &mut self.appends,
                     output,
                     &bundle,
@@ -231,8 +233,17 @@ impl Machine {
     fn on_change(&mut self, entry: Option<&Entry>, change: &RowChange) {
         let view = &self.view;
         let author = entry.map(|entry| &entry.author);
-        self.destinations
-            .on_change(view, author.map(|author| &author.broker), change);
+        let stalled =
+            self.destinations
+                .on_change(view, author.map(|author| &author.broker), change);
+        // The log cannot tell this from an operator's cancellation, so the author explains it.
+        if let Some(offer) = stalled.filter(|_| author.is_some() && author == view.holder()) {
+            self.appends.append_notice(Notice::Stalled.to_change(
+                &change.bundle,
+                &offer.to,
+                offer.version,
+            ));
+        }
         let is_own_step =
             entry.is_some_and(|entry| entry.epoch.is_none()) && author == view.holder();
         self.bundles.on_change(view, is_own_step, change);
@@ -293,10 +304,10 @@ impl Machine {
             } => self.on_request(ticket, request, deadline),
             Event::HookDone { id, end } => {
                 let (view, output) = (&self.view, &mut self.output);
-                let failures = &mut self.destinations.tracker.failures;
+
                 match self.preparations.on_hook_done(view, output, id, &end) {
                     Some(cause) => self.bundles.touch(&cause),
-                    None => self.bundles.on_hook_done(view, failures, output, id, end),
+                    None => self.bundles.on_hook_done(view, output, id, end),
                 }
             }
             Event::Load(load) => self.destinations.observe(&load),
@@ -305,9 +316,7 @@ impl Machine {
             Event::Checkup(checkup) => self.on_checkup(checkup),
             Event::EndDrain => self.end_drain(),
             Event::FenceRejected { bundle, fence } => {
-                let failures = &mut self.destinations.tracker.failures;
-                self.bundles
-                    .on_fence_rejected(&self.view, failures, &bundle, fence)
+                self.bundles.on_fence_rejected(&self.view, &bundle, fence)
             }
             Event::Wake
             | Event::HookCalled(_)
@@ -327,9 +336,7 @@ impl Machine {
             Timer::Cleanup => self.cleanup(),
             Timer::Deadline(ticket) => self.requests().time_out(ticket),
             Timer::Hook(id) | Timer::Confirm(id) => {
-                let failures = &mut self.destinations.tracker.failures;
-                self.bundles
-                    .check_hook(&self.view, failures, &mut self.output, id)
+                self.bundles.check_hook(&self.view, &mut self.output, id)
             }
             Timer::GiveUp(session) if self.view.session.token() == Some(session) => {
                 self.step_aside()
@@ -345,8 +352,27 @@ impl Machine {
     fn on_request(&mut self, ticket: Ticket, request: Ask, deadline: Option<Tick>) {
         if self.view.leaving.is_closed() {
             self.requests().refuse(ticket, &request, Answer::Closed);
-        } else if self.requests().begin(ticket, request, deadline) {
-            self.membership().list_members_now();
+        } else if let Ask::ReportTask { bundle, outcome } = request {
+            self.ownership().on_task_outcome(&bundle, outcome);
+            let answer = Answer::Done {
+                position: self.view.table.next().previous(),
+                fence: None,
+            };
+            self.output.answer_command(ticket, answer);
+        } else {
+            // A bundle that a client waits for does not wait for more brokers.
+            let may_end_wait = request.is_lookup() || self.operations.waiting() == 0;
+            if self.requests().begin(ticket, request, deadline) {
+                self.membership().list_members_now();
+            }
+            if may_end_wait
+                && self
+                    .leadership
+                    .as_ref()
+                    .is_some_and(|leader| leader.awaits_restart)
+            {
+                self.schedule_cleanup(Duration::ZERO);
+            }
         }
     }
 
@@ -361,6 +387,9 @@ impl Machine {
         if let Some(leadership) = &mut self.leadership {
             let mut cleanup = Cleanup {
                 view: &self.view,
+                restart: Restart::detect(&self.view),
+                lookups: &self.lookups,
+                operations: &self.operations,
                 leadership,
                 destinations: &mut self.destinations,
                 appends: &mut self.appends,

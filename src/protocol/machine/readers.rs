@@ -6,14 +6,13 @@ use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
 use crate::protocol::destinations::Rank;
-use crate::protocol::destinations::failures::Failures;
+use crate::protocol::destinations::crash_loops::CrashLoops;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::config::Config;
 use crate::protocol::io::counters::Counters;
 use crate::protocol::io::hook::{OverdueHook, Preparation};
 use crate::protocol::io::startup::Startup;
 use crate::protocol::io::{Mine, Wait};
-use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::ownership::unserved::{self, UnservedBundle};
 use crate::protocol::requests::drain;
@@ -190,6 +189,23 @@ impl Protocol {
             .check_any(&self.machine.view, bundle, None, Rank::Standby)
     }
 
+    /// Whether a broker other than this one may take a bundle, at least as a last resort.
+    pub(crate) fn has_other_destination(&self, bundle: &BundleId) -> bool {
+        let view = &self.machine.view;
+        self.machine
+            .destinations
+            .check_any(view, bundle, Some(&view.me), Rank::Standby)
+            .is_ok()
+    }
+
+    pub(crate) const fn crash_loops(&self) -> &CrashLoops {
+        &self.machine.destinations.crash_loops
+    }
+
+    pub(crate) const fn retry_interval(&self) -> Duration {
+        self.machine.view.config.retry_interval
+    }
+
     /// Checks that other brokers may take all bundles of this one.
     pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {
         let view = &self.machine.view;
@@ -255,15 +271,10 @@ impl Protocol {
 
     /// Whether [`unserved`](Self::unserved) may list something. Cheap.
     pub(crate) fn may_have_unserved(&self) -> bool {
-        let (bundles, failures) = self.hooks();
-        let mut candidates = unserved::candidates(&self.machine.view, bundles, failures);
+        let mut candidates =
+            unserved::candidates(&self.machine.bundles, &self.machine.destinations.tracker);
         // Finding the first item of a map that once was large takes a scan.
         candidates.size_hint().0 > 0 || candidates.next().is_some()
-    }
-
-    const fn hooks(&self) -> (&Bundles, &Failures) {
-        let failures = &self.machine.destinations.tracker.failures;
-        (&self.machine.bundles, failures)
     }
 
     /// When the lease runs out unless it is renewed, if the broker may act at all.
@@ -274,12 +285,24 @@ impl Protocol {
     /// The bundles that this broker is opening, is releasing or knows to have failed, the longest
     /// unserved first.
     pub(crate) fn unserved(&self, now: Tick) -> Vec<UnservedBundle> {
-        unserved::all(&self.machine.view, self.hooks(), now)
+        unserved::all(
+            &self.machine.view,
+            &self.machine.bundles,
+            &self.machine.destinations.tracker,
+            now,
+        )
     }
 
     /// Like [`unserved`](Self::unserved), for one bundle.
     pub(crate) fn unserved_bundle(&self, now: Tick, bundle: &BundleId) -> Option<UnservedBundle> {
-        unserved::one(&self.machine.view, self.hooks(), now, bundle, None)
+        unserved::one(
+            &self.machine.view,
+            &self.machine.bundles,
+            &self.machine.destinations.tracker,
+            now,
+            bundle,
+            None,
+        )
     }
 
     /// The error that stopped the broker from applying entries, if any.

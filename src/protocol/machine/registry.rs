@@ -2,8 +2,9 @@
 
 use super::Machine;
 use crate::clock::Tick;
-use crate::ids::{Holder, SessionToken};
+use crate::ids::{Holder, Position, SessionToken};
 use crate::log::{AppendError, Members};
+use crate::planner::Stall;
 use crate::protocol::appends::Resolution;
 use crate::protocol::io::RegistryAnswer;
 use crate::protocol::io::event::RegistryCall;
@@ -11,7 +12,8 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
-use crate::table::Destination;
+use crate::state::FAILURES_MAX;
+use crate::table::{Destination, Notice};
 use std::time::Duration;
 
 impl Machine {
@@ -90,8 +92,11 @@ impl Machine {
         self.check_log();
         self.check_peers();
         self.show_progress();
-        let view = &self.view;
-        (self.preparations.arrivals.proven_to).retain(|source| view.is_standby(source));
+        if self.leadership.is_some() && self.view.has_offers() {
+            self.report_hung_prepares();
+            self.report_crash_loop();
+        }
+        self.preparations.arrivals.on_members(&self.view);
         if update.has_arrival {
             self.retry_with_arrivals();
         }
@@ -109,6 +114,13 @@ impl Machine {
         if let Some((own, info)) = own.and_then(|own| Some((own, list.sessions().get(&own)?))) {
             let is_marked = info.draining;
             self.view.leaving.is_broker |= !is_marked;
+            if let Some(session) = self.view.session.alive_mut() {
+                let mut brokers = list
+                    .sessions()
+                    .iter()
+                    .filter(|(_, info)| !list.is_guest(&info.broker));
+                session.oldest_peer = session.oldest_peer.or_else(|| Some(*brokers.next()?.0));
+            }
             let ends_doubt = self.view.session.on_listed(request);
             // The list shows how an earlier session of this broker ended.
             let is_earlier =
@@ -142,13 +154,43 @@ impl Machine {
         self.requests().begin_waiting();
     }
 
+    /// As the leader, records in the log which brokers are presumed hung in `prepare`. A broker that
+    /// starts later could not know how old their offers are.
+    fn report_hung_prepares(&mut self) {
+        let tracker = &self.destinations.tracker;
+        for (broker, avoided) in tracker.avoided(self.view.now) {
+            if avoided.stall == Some(Stall::Long)
+                && avoided.failures < FAILURES_MAX
+                && let Some((bundle, offer)) = tracker.offers.oldest_to(&broker)
+            {
+                self.appends.append_notice(Notice::Stalled.to_change(
+                    bundle,
+                    &broker,
+                    offer.version,
+                ));
+            }
+        }
+    }
+
+    /// As the leader, records in the log that a crash loop has begun or ended. A notice has to name
+    /// some bundle, and without bundles there is nothing to protect.
+    fn report_crash_loop(&mut self) {
+        if let Some((broker, longest)) = self.destinations.crash_loops.unrecorded()
+            && let Some((bundle, _)) = self.view.table.rows().next()
+        {
+            let seconds = Position::new(longest.unwrap_or_default().as_secs());
+            self.appends
+                .append_notice(Notice::CrashLoop.to_change(bundle, broker, seconds));
+        }
+    }
+
     /// A new broker may take what the others did not.
     fn retry_with_arrivals(&mut self) {
         let view = &self.view;
         for (bundle, last) in &mut self.bundles.tried {
-            let failure = self.destinations.tracker.failures.get(bundle);
+            let attempts = view.table.attempts().of(bundle);
             let is_untried =
-                |broker| failure.is_none_or(|failure| !failure.brokers.contains(broker));
+                |broker| attempts.is_none_or(|attempts| !attempts.tried.contains(broker));
             if view.members.destinations().iter().any(is_untried) {
                 last.next_at = view.now;
                 self.output.set(view.now, Timer::Reconcile(bundle.clone()));

@@ -1,56 +1,52 @@
 //! Prepared bundles take turns. If all asked to be released at once, each would pause until the
 //! brokers have worked through all the others.
 //!
-//! From a drained broker they arrive one at a time, until this broker has served one of them. So a
-//! broker that cannot acquire interrupts one bundle, which then goes back.
+//! A drained broker can wait, and can take a bundle back. So for its bundles the
+//! [windows](crate::protocol::destinations::windows) of this broker start with a probe. They are
+//! applied here and not by the source, so that all bundles are prepared during the probe.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, IdMap};
 use crate::protocol::ownership::bundles::Stage;
 use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals::SessionSignal;
-use std::collections::VecDeque;
+use crate::state::{FAILURES_MAX, Scope};
+use std::collections::{BTreeSet, VecDeque};
 
 /// The maximum number of prepared bundles in transit from one broker to this one.
 const ARRIVING_MAX: usize = 500;
 
-/// The most trials at once. Another one begins if the last is stuck, because that bundle may be at
-/// fault.
-const TRIALS_MAX: usize = 3;
-
 /// The prepared bundles, from the end of their hook until this broker owns them.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
-    /// The source of each, and whether it is its turn.
-    bundles: IdMap<BundleId, (BrokerId, bool)>,
+    bundles: IdMap<BundleId, Arrival>,
     /// A source with slow hooks blocks no other.
     sources: IdMap<BrokerId, Source>,
-    /// The drained brokers from which this one has acquired a bundle.
-    pub(crate) proven_to: Vec<BrokerId>,
+    /// The windows of this broker for each drained one.
+    drains: IdMap<BrokerId, IdMap<Scope, DrainWindow>>,
+}
+
+#[derive(Debug)]
+struct Arrival {
+    from: BrokerId,
+    has_turn: bool,
+    /// The window whose probe it is.
+    probes: Option<Scope>,
 }
 
 #[derive(Debug, Default)]
 struct Source {
     arriving: usize,
     waiting: VecDeque<BundleId>,
-    is_trial: bool,
-    /// When the last bundle got its turn.
-    admitted_at: Tick,
 }
 
-impl Source {
-    /// Gives the next waiting bundle its turn, if there is room.
-    fn admit(&mut self, view: &BrokerView) -> Option<BundleId> {
-        let trial_timeout = (view.config.hook_limit).saturating_add(view.config.in_flight_limit);
-        let most = match self.is_trial {
-            false => ARRIVING_MAX,
-            true if view.now.since(self.admitted_at) >= trial_timeout => TRIALS_MAX,
-            true => 1,
-        };
-        let next = (self.arriving < most).then(|| self.waiting.pop_front())??;
-        (self.arriving, self.admitted_at) = (self.arriving + 1, view.now);
-        Some(next)
-    }
+#[derive(Debug, Default)]
+struct DrainWindow {
+    is_open: bool,
+    /// The number of probes in flight.
+    probes: u32,
+    probed_at: Tick,
+    waiting: BTreeSet<BundleId>,
 }
 
 impl Arrivals {
@@ -61,61 +57,115 @@ impl Arrivals {
         bundle: &BundleId,
         owner: &Holder,
     ) -> bool {
-        let from = &owner.broker;
-        let (from, has_turn) = self.bundles.entry(bundle.clone()).or_insert_with(|| {
-            let source = self.sources.entry(from.clone()).or_default();
-            source.is_trial = !self.proven_to.contains(from)
-                && SessionSignal::Standby.is_set(&view.table, owner.session);
-            source.waiting.push_back(bundle.clone());
-            (from.clone(), false)
-        });
-        if let Some(source) = self.sources.get_mut(from)
-            && source.waiting.front() == Some(bundle)
-        {
-            *has_turn = source.admit(view).is_some();
+        if let Some(arrival) = self.bundles.get(bundle) {
+            return arrival.has_turn;
         }
-        *has_turn
+        let from = owner.broker.clone();
+        let mut probes = None;
+        if SessionSignal::Standby.is_set(&view.table, owner.session) {
+            let windows = self.drains.entry(from.clone()).or_default();
+            let is_open = |scope: &Scope| windows.get(scope).is_some_and(|window| window.is_open);
+            probes = Scope::covering(bundle.namespace())
+                .into_iter()
+                .find(|scope| !is_open(scope));
+            if let Some(scope) = &probes
+                && !windows
+                    .entry(scope.clone())
+                    .or_default()
+                    .try_probe(view, bundle)
+            {
+                return false;
+            }
+        }
+
+        let source = self.sources.entry(from.clone()).or_default();
+        let has_turn = source.arriving < ARRIVING_MAX;
+        if has_turn {
+            source.arriving += 1;
+        } else {
+            source.waiting.push_back(bundle.clone());
+        }
+        self.bundles.insert(
+            bundle.clone(),
+            Arrival {
+                from,
+                has_turn,
+                probes,
+            },
+        );
+        has_turn
     }
 
-    /// The bundle has arrived, or does not come. Returns those that get their turn.
+    /// The bundle has arrived, or does not come. Returns those that may get their turn now.
     pub(crate) fn end_turn(
         &mut self,
-        view: &BrokerView,
         bundle: &BundleId,
         stage: impl FnOnce() -> Option<Stage>,
     ) -> Vec<BundleId> {
-        let mut admitted = Vec::new();
-        let Some((from, has_turn)) = self.bundles.get(bundle).cloned() else {
-            return admitted;
+        let mut woken = Vec::new();
+        let Some(arrival) = self.bundles.get(bundle).filter(|arrival| arrival.has_turn) else {
+            return woken;
         };
-        let Some(source) = self.sources.get_mut(&from) else {
-            return admitted;
-        };
-        if !has_turn {
-            // Queued after a stuck trial, it would block the next one.
-            if source.is_trial {
-                source.waiting.retain(|other| other != bundle);
-                self.bundles.remove(bundle);
+        let from = arrival.from.clone();
+        if let (Some(probed), Some(windows)) = (&arrival.probes, self.drains.get_mut(&from)) {
+            let is_served = match stage() {
+                // It was confirmed early, so the probe goes on.
+                Some(Stage::Acquiring { .. }) => return woken,
+                stage => matches!(stage, Some(Stage::Acquired { .. })),
+            };
+            for scope in Scope::covering(bundle.namespace()) {
+                let ended = u32::from(scope == *probed);
+                let window = windows.entry(scope).or_default();
+                window.probes = window.probes.saturating_sub(ended);
+                window.is_open |= is_served;
+                woken.extend(std::mem::take(&mut window.waiting));
             }
-            return admitted;
-        }
-        match source.is_trial.then(stage).flatten() {
-            Some(Stage::Acquiring { .. }) => return admitted,
-            Some(Stage::Acquired { .. }) => {
-                source.is_trial = false;
-                self.proven_to.push(from.clone());
-            }
-            _ => {}
         }
         self.bundles.remove(bundle);
+        woken.extend(self.pass_turn(&from));
+        woken
+    }
+
+    /// Forgets the drains that have ended. The next one starts with a probe again.
+    pub(crate) fn on_members(&mut self, view: &BrokerView) {
+        let session_of = |broker: &BrokerId| view.members.list()?.session_of(broker);
+        self.drains.retain(|source, _| {
+            session_of(source)
+                .is_some_and(|session| SessionSignal::Standby.is_set(&view.table, session))
+        });
+    }
+
+    /// Gives a turn that has ended to the next bundle of the same source, and returns that one.
+    fn pass_turn(&mut self, from: &BrokerId) -> Option<BundleId> {
+        let source = self.sources.get_mut(from)?;
+        if let Some(next) = source.waiting.pop_front() {
+            self.bundles.get_mut(&next)?.has_turn = true;
+            return Some(next);
+        }
         source.arriving -= 1;
-        while let Some(next) = source.admit(view) {
-            self.bundles.insert(next.clone(), (from.clone(), true));
-            admitted.push(next);
-        }
         if source.arriving == 0 {
-            self.sources.remove(&from);
+            self.sources.remove(from);
         }
-        admitted
+        None
+    }
+}
+
+impl DrainWindow {
+    /// Makes the bundle a probe, or lets it wait for the one in flight.
+    fn try_probe(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
+        // A probe that is stuck may be at fault itself, and must not hold up the drain.
+        let timeout = view
+            .config
+            .hook_limit
+            .saturating_add(view.config.in_flight_limit);
+        let is_stuck = view.now.since(self.probed_at) >= timeout;
+        let has_room = self.probes == 0 || is_stuck && self.probes < FAILURES_MAX;
+        if has_room {
+            self.probes += 1;
+            self.probed_at = view.now;
+        } else {
+            self.waiting.insert(bundle.clone());
+        }
+        has_room
     }
 }

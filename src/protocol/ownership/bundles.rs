@@ -2,7 +2,6 @@
 
 use crate::clock::Tick;
 use crate::ids::{BundleId, Cuts, Fence, IdMap, KeyRange};
-use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, HookEnd, HookId};
 use crate::protocol::io::output::Output;
@@ -22,6 +21,8 @@ pub(crate) struct Bundles {
     pub(crate) runs: HookRuns,
     /// The bundles that this broker has, but must not open yet.
     pub(crate) backoffs: IdMap<BundleId, Backoff>,
+    /// The bundles that have failed on this broker, until some broker serves them.
+    pub(crate) failures: IdMap<BundleId, LocalFailure>,
     /// The reclaimed bundles that an earlier process may have died opening.
     pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last attempt to hand each bundle over.
@@ -46,6 +47,18 @@ pub(crate) struct HandoverAttempt {
     pub(crate) wait: Duration,
     /// When the next one may begin.
     pub(crate) next_at: Tick,
+}
+
+/// What the log does not show about the failures of a bundle: the error, and retries on the same
+/// broker.
+#[derive(Debug)]
+pub(crate) struct LocalFailure {
+    pub(crate) fence: Fence,
+    /// How many attempts had failed on all brokers by then.
+    pub(crate) attempts: u32,
+    /// When the first attempt on this broker began.
+    pub(crate) since: Tick,
+    pub(crate) error: String,
 }
 
 /// The wait after a failure on this broker.
@@ -142,10 +155,21 @@ impl Bundles {
         self.touched.pop_first()
     }
 
+    /// The table may have learnt how an attempt at the bundle went.
+    pub(crate) fn on_attempts_changed(&mut self, view: &BrokerView, bundle: &BundleId) {
+        self.touch(bundle);
+        if let Some(failure) = self.failures.get(bundle)
+            && !view.has_fence(bundle, failure.fence)
+            && view.table.attempts().failures(bundle) == 0
+        {
+            self.failures.remove(bundle);
+        }
+    }
+
     /// The bundle's row has changed. An own step is one of this session, and not as the leader.
     pub(crate) fn on_change(&mut self, view: &BrokerView, is_own_step: bool, change: &RowChange) {
         let bundle = &change.bundle;
-        self.touch(bundle);
+        self.on_attempts_changed(view, bundle);
         if !self.backoffs.is_empty()
             && (self.backoffs.get(bundle)).is_some_and(|last| !view.has_fence(bundle, last.fence))
         {
@@ -217,14 +241,46 @@ impl Bundles {
         backoff.filter(|backoff| backoff.fence == fence)
     }
 
-    /// Starts the backoff after this many failed attempts.
-    pub(crate) fn back_off(
+    /// Whether the current ownership or assignment of the bundle has failed on this broker.
+    pub(crate) fn has_failed_here(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        self.failures
+            .get(bundle)
+            .is_some_and(|failure| view.has_fence(bundle, failure.fence))
+    }
+
+    /// How many attempts to open the bundle have failed in a row, on any broker.
+    pub(crate) fn failed_attempts(&self, view: &BrokerView, bundle: &BundleId) -> u32 {
+        let known_here = self
+            .failures
+            .get(bundle)
+            .map_or(0, |failure| failure.attempts);
+        known_here.max(view.table.attempts().failures(bundle))
+    }
+
+    /// Counts an attempt of this broker that began at `since`.
+    pub(crate) fn count_failure(
         &mut self,
         view: &BrokerView,
         bundle: &BundleId,
         fence: Fence,
-        attempts: u32,
+        since: Tick,
+        error: String,
     ) {
+        let failure = LocalFailure {
+            fence,
+            attempts: self.failed_attempts(view, bundle).saturating_add(1),
+            since: self
+                .failures
+                .get(bundle)
+                .map_or(since, |earlier| earlier.since),
+            error,
+        };
+        self.failures.insert(bundle.clone(), failure);
+    }
+
+    /// Starts the backoff after a failed attempt.
+    pub(crate) fn back_off(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
+        let attempts = self.failed_attempts(view, bundle);
         let backoff = Backoff {
             fence,
             until: view.now.after(view.config.backoff(attempts)),
@@ -293,13 +349,7 @@ impl Bundles {
     }
 
     /// A timer of a hook is due.
-    pub(crate) fn check_hook(
-        &mut self,
-        view: &BrokerView,
-        failures: &mut Failures,
-        output: &mut Output,
-        id: HookId,
-    ) {
+    pub(crate) fn check_hook(&mut self, view: &BrokerView, output: &mut Output, id: HookId) {
         let Some(bundle) = self.runs.get(id).map(|run| run.bundle.clone()) else {
             return;
         };
@@ -313,22 +363,16 @@ impl Bundles {
                 "timed out after {:?} without a heartbeat",
                 view.config.hook_limit
             );
-            failures.on_failed(&bundle, (&view.me, fence), since, error);
+            self.count_failure(view, &bundle, fence, since, error);
         }
         self.touch_with_waiting(bundle);
     }
 
     /// Storage has rejected the fence with which the bundle is served.
-    pub(crate) fn on_fence_rejected(
-        &mut self,
-        view: &BrokerView,
-        failures: &mut Failures,
-        bundle: &BundleId,
-        fence: Fence,
-    ) {
+    pub(crate) fn on_fence_rejected(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
         if self.serves(bundle, fence) && view.has_fence(bundle, fence) {
             let error = format!("storage rejected fencing token {fence}");
-            failures.on_failed(bundle, (&view.me, fence), view.now, error);
+            self.count_failure(view, bundle, fence, view.now, error);
             let backoff = Backoff {
                 fence,
                 until: view.now.after(view.config.retry_interval),
@@ -343,7 +387,7 @@ impl Bundles {
     pub(crate) fn on_hook_done(
         &mut self,
         view: &BrokerView,
-        failures: &mut Failures,
+
         output: &mut Output,
         id: HookId,
         end: HookEnd,
@@ -363,19 +407,18 @@ impl Bundles {
             .count_hook(run.kind, view.now.since(run.since), end.is_ok());
         let next = match (self.stages.get(&bundle).cloned(), end) {
             (Some(Stage::Acquiring { fence, .. }), Ok(())) => {
-                if failures.get(&bundle).is_some() && view.has_fence(&bundle, fence) {
-                    failures.forget(&bundle);
+                if self.failures.contains_key(&bundle) && view.has_fence(&bundle, fence) {
+                    self.failures.remove(&bundle);
                 }
                 Some(Stage::Acquired { fence })
             }
             (Some(Stage::Acquiring { fence, since }), Err(error)) => {
                 if view.has_fence(&bundle, fence) {
-                    let attempts = match failures.get(&bundle) {
-                        // Its timeout was counted.
-                        Some(failure) if was_overdue => failure.attempts,
-                        _ => failures.on_failed(&bundle, (&view.me, fence), since, error),
-                    };
-                    self.back_off(view, &bundle, fence, attempts);
+                    // An overdue hook was counted at its timeout.
+                    if !was_overdue {
+                        self.count_failure(view, &bundle, fence, since, error);
+                    }
+                    self.back_off(view, &bundle, fence);
                 }
                 None
             }

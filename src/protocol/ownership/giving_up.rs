@@ -46,7 +46,8 @@ impl Ownership<'_> {
             false => Rank::CannotAcquire,
         };
         let offered = offered.filter(|broker| {
-            view.is_destination(broker) && self.destinations.rank(view, broker) == Rank::Healthy
+            view.is_destination(broker)
+                && self.destinations.rank(view, broker, bundle) == Rank::Healthy
         });
         let offered = offered.cloned();
         match offered.or_else(|| self.destinations.choose(view, bundle, None, worst)) {
@@ -72,11 +73,16 @@ impl Ownership<'_> {
     /// Sends an offer that makes no progress to a healthy broker. Offers are checked again with
     /// each member list.
     fn redirect(&mut self, bundle: &BundleId, row: &Row, offered: &BrokerId) {
-        let (view, destinations) = (self.view, &mut *self.destinations);
-        if destinations.tracker.should_redirect(view.now, bundle)
+        let view = self.view;
+        let destinations = &mut *self.destinations;
+        let is_avoided = destinations.rank(view, offered, bundle) != Rank::Healthy;
+        if destinations
+            .tracker
+            .offers
+            .should_redirect(view.now, &view.config, bundle, is_avoided)
             && let Some(next) = destinations.choose(view, bundle, Some(offered), Rank::Healthy)
         {
-            destinations.tracker.on_redirect(bundle);
+            destinations.tracker.offers.on_redirect(bundle);
             self.append_step(bundle, row, assigning(Some(next)));
         }
     }

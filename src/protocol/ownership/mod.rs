@@ -5,6 +5,7 @@
 
 pub(super) mod arrivals;
 pub(super) mod bundles;
+mod confirming;
 mod giving_up;
 pub(super) mod holdings;
 pub(super) mod hook_runs;
@@ -27,7 +28,7 @@ use crate::protocol::ownership::holdings::{Hold, Holding, Publisher};
 use crate::protocol::ownership::preparations::Preparations;
 use crate::protocol::session::Addressee;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Record, Row, State, View};
+use crate::state::{Record, Row, View};
 use crate::table::Destination;
 
 /// Reconciles bundles: changes their stages, runs hooks, appends, and publishes what is served.
@@ -166,11 +167,16 @@ impl Ownership<'_> {
                     self.bundles
                         .set_stage(bundle, Stage::Acquired { fence: row.fence });
                 }
-                if self.view.leaving.hands_over() {
+                // Giving up a bundle that seems to be still opening would count as a failure.
+                let is_in_doubt = self.report_service(bundle, row);
+                if self.view.leaving.hands_over() && !is_in_doubt {
                     self.hand_over(bundle, row);
                 }
             }
-            (Want::Split(cuts), Some(row)) => self.run_split(bundle, row, cuts, stage),
+            (Want::Split(cuts), Some(row)) => {
+                self.report_service(bundle, row);
+                self.run_split(bundle, row, cuts, stage);
+            }
             _ => self.release(bundle, row, stage),
         }
     }
@@ -262,33 +268,6 @@ impl Ownership<'_> {
         self.run_hook(hook, Stage::Acquiring { fence, since });
     }
 
-    /// Confirms an assignment before `acquire` has ended, if the leader would soon reassign it, and
-    /// then marks the bundle as still being opened.
-    fn confirm_if_due(&mut self, bundle: &BundleId, row: &Row, since: Tick) -> bool {
-        let is_due = self.view.now >= self.view.config.confirm_at(since);
-        if is_due && row.record.state() == State::Assigning {
-            self.confirm(bundle, row);
-        } else if is_due {
-            self.mark_opening(bundle, row);
-        }
-        is_due
-    }
-
-    /// Records in the log that an owned bundle is being opened. Returns whether that is possible.
-    fn mark_opening(&mut self, bundle: &BundleId, row: &Row) -> bool {
-        let (view, table) = (self.view, &self.view.table);
-        let is_possible = row.record.state() == State::Owned
-            && view.has_offers()
-            && view.needs_owner(bundle)
-            && (table.offer(bundle).is_none()
-                || table.destination(bundle) == Some(Destination::Probe))
-            && table.merge_partner(bundle).is_none();
-        if is_possible {
-            self.append_step(bundle, row, assigning(Some(Destination::Opening.name())));
-        }
-        is_possible
-    }
-
     /// Whether this broker takes bundles of this namespace.
     fn may_take(&self, bundle: &BundleId) -> bool {
         !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
@@ -310,21 +289,12 @@ impl Ownership<'_> {
 
     /// Whether this broker has confirmed a failing bundle as its last resort, but not opened it.
     fn has_returned(&self, bundle: &BundleId) -> bool {
-        let failure = self.destinations.tracker.failures.get(bundle);
-        failure.is_some_and(|failure| failure.attempts > 0) && self.may_keep(bundle)
+        self.has_failed(bundle) && self.may_keep(bundle)
     }
 
     /// Whether an attempt has failed since the bundle was last served.
     fn has_failed(&self, bundle: &BundleId) -> bool {
-        let failure = self.destinations.tracker.failures.get(bundle);
-        failure.is_some_and(|failure| failure.is_unserved())
-    }
-
-    /// Records in the log that this broker owns a bundle that was assigned to it.
-    fn confirm(&mut self, bundle: &BundleId, row: &Row) {
-        if let Some(owner) = self.view.holder().cloned() {
-            self.append_step(bundle, row, Record::Owned { owner });
-        }
+        self.bundles.failed_attempts(self.view, bundle) > 0
     }
 
     /// The process has released the bundle: it goes to its destination, or is free.
@@ -365,7 +335,7 @@ impl Ownership<'_> {
         let has_died = !view.session.was_mine(older.session) && view.needs_owner(bundle);
         let is_probed = view.table.destination(bundle) == Some(Destination::Probe);
         let next = match &row.record {
-            Record::Owned { .. } if has_died && view.is_opening(bundle) => {
+            Record::Owned { .. } if has_died && view.may_have_killed_owner(bundle) => {
                 releasing(row, view.after_crash(bundle))
             }
             // The log does not show whether it died in `acquire`. It must show that next time.

@@ -21,11 +21,7 @@ impl Ownership<'_> {
             let stage = || {
                 (self.bundles.stage(bundle).cloned()).filter(|_| !self.bundles.is_overdue(bundle))
             };
-            for next in self
-                .preparations
-                .arrivals
-                .end_turn(self.view, bundle, stage)
-            {
+            for next in self.preparations.arrivals.end_turn(bundle, stage) {
                 self.bundles.touch(&next);
             }
         }
@@ -55,7 +51,7 @@ impl Ownership<'_> {
         if !self.may_take(bundle) || self.view.leaving.stops_serving() {
             return self.cancel_change(bundle, row);
         }
-        if self.destinations.tracker.is_queued(bundle) {
+        if self.destinations.tracker.offers.is_queued(bundle) {
             return;
         }
         let source = from.broker.clone();
@@ -81,18 +77,18 @@ impl Ownership<'_> {
         let has_died = view.members.is_newer_than(row.version)
             && session
                 .is_none_or(|now| view.session.is_in_log && now > SessionToken::at(row.version));
-        if has_died && !self.appends.has_step(bundle, row) {
-            (self.destinations.tracker.failures).on_offer_failed(bundle, destination);
-            if view.leaving.is_standby() {
-                self.on_return(bundle);
-            }
+        if has_died && view.leaving.is_standby() && !self.appends.has_step(bundle, row) {
+            self.on_return(bundle);
         }
         let is_gone = has_died
             || view.members.is_newer_than(row.version) && !view.is_destination(destination);
         // A drain risks only a probe on a broker that fails to acquire.
         let is_risky = view.leaving.is_standby()
-            && self.destinations.rank(view, destination) == Rank::CannotAcquire
-            && !self.destinations.tracker.is_probe(bundle);
+            && self.destinations.rank(view, destination, bundle) == Rank::CannotAcquire
+            && !view
+                .table
+                .attempts()
+                .is_probe(destination, bundle, row.version);
         if is_gone
             || is_risky
             || self.destinations.tracker.must_yield(view.now, bundle)

@@ -11,12 +11,16 @@ use crate::protocol::ownership::bundles::{Backoff, Stage};
 use crate::state::{Row, State};
 
 impl Ownership<'_> {
-    /// `acquire` has failed, or storage has rejected the fence and the bundle is released.
+    /// `acquire` or a task has failed, or storage has rejected the fence. The bundle is not open.
     pub(super) fn after_failure(&mut self, bundle: &BundleId, row: &Row, backoff: Backoff) {
         let view = self.view;
         let is_splitting = row.record.state() == State::Splitting;
         if is_splitting && view.has_offers() {
             return self.cancel_change(bundle, row);
+        }
+        // A rejected fence is not this broker's fault.
+        if !backoff.needs_new_fence && self.report_failure(bundle, row) {
+            return;
         }
         // Under protocol version 1 a splitting bundle cannot change its holder.
         let must_go = !is_splitting && !self.may_keep(bundle);
@@ -41,9 +45,12 @@ impl Ownership<'_> {
             Some(Stage::Acquiring { fence: own, .. }) if *own == fence);
         if !has_just_hung && self.bundles.backoff(bundle, fence).is_none() {
             let error = "an earlier hook of the bundle is overdue".to_owned();
-            let failures = &mut self.destinations.tracker.failures;
-            let attempts = failures.on_failed(bundle, (&view.me, fence), view.now, error);
-            self.bundles.back_off(view, bundle, fence, attempts);
+            self.bundles
+                .count_failure(view, bundle, fence, view.now, error);
+            self.bundles.back_off(view, bundle, fence);
+        }
+        if self.report_failure(bundle, row) {
+            return;
         }
         let until = self.bundles.backoff(bundle, fence).map(|wait| wait.until);
         let may_keep = self.may_keep(bundle);
@@ -64,8 +71,14 @@ impl Ownership<'_> {
         except: Option<&BrokerId>,
     ) -> Option<BrokerId> {
         let view = self.view;
-        let is_live = view.is_live(bundle.namespace());
-        is_live.then(|| (self.destinations).choose(view, bundle, except, Rank::Standby))?
+        if !view.is_live(bundle.namespace()) {
+            None
+        } else if self.bundles.has_failed_here(view, bundle) {
+            self.destinations.choose_after_failure(view, bundle, except)
+        } else {
+            self.destinations
+                .choose(view, bundle, except, Rank::Standby)
+        }
     }
 
     /// Gives up a bundle that this broker is assigned or owns. Without a next broker it waits for

@@ -2,7 +2,7 @@
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap};
-use crate::protocol::destinations::failures::Failures;
+use crate::protocol::destinations::handovers::Handovers;
 use crate::protocol::ownership::bundles::{Bundles, Stage};
 use crate::protocol::session::view::BrokerView;
 use crate::table::Destination;
@@ -31,15 +31,16 @@ pub struct UnservedBundle {
 /// All unserved bundles that this broker knows of, the longest unserved first.
 pub(crate) fn all(
     view: &BrokerView,
-    (bundles, failures): (&Bundles, &Failures),
+    bundles: &Bundles,
+    tracker: &Handovers,
     now: Tick,
 ) -> Vec<UnservedBundle> {
-    let candidates = BTreeSet::from_iter(candidates(view, bundles, failures));
+    let candidates = BTreeSet::from_iter(candidates(bundles, tracker));
     let releases = bundles.runs.all().filter(|run| run.is_release());
     let releases: IdMap<_, _> = releases.map(|run| (&run.bundle, run.since)).collect();
     let describe = |bundle| {
         let released_since = releases.get(bundle).copied();
-        one(view, (bundles, failures), now, bundle, released_since)
+        one(view, bundles, tracker, now, bundle, released_since)
     };
     let mut all = Vec::from_iter(candidates.into_iter().filter_map(describe));
     all.sort_by_key(|unserved| Reverse(unserved.unserved_for));
@@ -48,21 +49,20 @@ pub(crate) fn all(
 
 /// The bundles that may be unserved, some of them twice.
 pub(crate) fn candidates<'a>(
-    view: &'a BrokerView,
     bundles: &'a Bundles,
-    failures: &'a Failures,
+    tracker: &'a Handovers,
 ) -> impl Iterator<Item = &'a BundleId> {
-    let is_waiting = |bundle: &&BundleId| view.table.destination(bundle).is_some();
     (bundles.runs.all().map(|run| &run.bundle))
         .chain(bundles.delayed.keys())
-        .chain(failures.unserved())
-        .chain(view.table.crashed().filter(is_waiting))
+        .chain(bundles.failures.keys())
+        .chain(tracker.unserved())
 }
 
 /// Describes a bundle if it is unserved. `released_since` is when its running `release` began.
 pub(crate) fn one(
     view: &BrokerView,
-    (bundles, failures): (&Bundles, &Failures),
+    bundles: &Bundles,
+    tracker: &Handovers,
     now: Tick,
     bundle: &BundleId,
     released_since: Option<Tick>,
@@ -74,21 +74,25 @@ pub(crate) fn one(
         _ => bundles.delayed.get(bundle).copied(),
     };
     let opening = opening.filter(|(fence, _)| *fence == row.fence);
-    let failure = failures.get(bundle);
-    let failure =
-        failure.filter(|last| last.is_unserved() || last.attempts > 0 && opening.is_some());
+    let attempts = view.table.attempts().of(bundle);
+    let is_failing = attempts.is_some_and(|attempts| attempts.is_unserved())
+        || bundles.has_failed_here(view, bundle)
+        || opening.is_some();
+    let local = bundles.failures.get(bundle).filter(|_| is_failing);
     let destination = row.record.destination().map(Destination::from_name);
     let crashes = match destination {
         Some(Destination::Suspended) => return None,
         Some(_) => view.table.crashes(bundle),
         None => 0,
     };
-    // A process that has just started cannot know since when a bundle crashes.
-    let since = (failure.map(|failure| failure.since))
-        .or(opening.map(|(_, since)| since))
-        .or(released_since.filter(|_| holder == Some(&view.me)))
-        .or(view.session.since().filter(|_| crashes > 0))?;
-    let last_failed = || failure.and_then(|failure| failure.brokers.last());
+    let sightings = [
+        local.map(|failure| failure.since),
+        tracker.failing_since(bundle).filter(|_| is_failing),
+        opening.map(|(_, since)| since),
+        released_since.filter(|_| holder == Some(&view.me)),
+    ];
+    let since = sightings.into_iter().flatten().min()?;
+    let last_failed = || attempts?.tried.last();
     let broker = holder.or(destination.and_then(Destination::broker));
     let crashed =
         (crashes > 1).then(|| format!("{crashes} brokers in a row died while opening it"));
@@ -96,7 +100,7 @@ pub(crate) fn one(
         bundle: bundle.clone(),
         broker: broker.or_else(last_failed).unwrap_or(&view.me).clone(),
         unserved_for: now.since(since),
-        failed_attempts: failure.map_or(0, |failure| failure.attempts).max(crashes),
-        error: crashed.or(failure.and_then(|failure| failure.error.clone())),
+        failed_attempts: bundles.failed_attempts(view, bundle),
+        error: crashed.or(local.map(|failure| failure.error.clone())),
     })
 }

@@ -35,6 +35,8 @@ impl<'a> Requests<'a> {
         }
         let id = match request {
             Ask::Request(request) => self.begin_request(request)?,
+            // The machine handles it.
+            Ask::ReportTask { .. } => None,
             Ask::Merge(merge) => Some(self.merge(&merge)?),
             Ask::MoveAway { bundle, expected } => {
                 self.row(&bundle, expected)?;
@@ -121,7 +123,7 @@ impl<'a> Requests<'a> {
         if let Some(id) = self.operations.find(&subject) {
             return Ok(id);
         }
-        match self.view.table.facts().namespaces.get(&namespace) {
+        match self.view.table.namespace(&namespace) {
             None => Err(Refused::UnknownNamespace { namespace }),
             Some(Phase::BeingDeleted) => Ok(self.operations.add(subject, true)),
             Some(Phase::Live) => {

@@ -156,8 +156,10 @@ fn check(
     }
     if has_nothing(&view.table, drained) && drain.outgoing.has_arrived(view) {
         let mut moved = std::mem::take(&mut drain.outgoing.arrived);
-        if !drain.is_repeated && !operations.is_slow(view, id) {
-            moved.clear();
+        if !drain.is_repeated {
+            // A bundle that was confirmed early may still be opening, or may have failed since.
+            let attempts = view.table.attempts();
+            moved.retain(|bundle| view.is_opening(bundle) || attempts.of(bundle).is_some());
         }
         let (position, fence) = (view.table.next().previous(), None);
         operations.finish_when_served(output, id, Answer::Done { position, fence }, moved);

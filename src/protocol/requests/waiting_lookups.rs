@@ -67,6 +67,10 @@ impl WaitingLookups {
         self.touch(&BundleId::new(namespace.clone(), KeyRange::FULL));
     }
 
+    pub(crate) fn waits_for(&self, bundle: &BundleId) -> bool {
+        self.by_bundle.contains_key(bundle)
+    }
+
     pub(crate) fn has(&self, ticket: Ticket) -> bool {
         self.waiting.contains_key(&ticket)
     }

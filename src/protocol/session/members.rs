@@ -27,6 +27,8 @@ pub(crate) struct MemberList {
     /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
     /// is gone.
     pub(crate) last_departure: Option<Tick>,
+    /// When a list last showed a new broker.
+    pub(crate) last_arrival: Tick,
     /// The longest time between two departures since a broker joined between two of them.
     pub(crate) restart_gap: Option<Duration>,
     /// Whether a broker has joined since the last departure.
@@ -216,6 +218,9 @@ impl MemberList {
         if update.has_departure || is_leaving {
             self.last_departure = Some(now);
         }
-        self.has_arrival |= update.has_arrival;
+        if update.has_arrival {
+            self.has_arrival = true;
+            self.last_arrival = now;
+        }
     }
 }

@@ -11,7 +11,7 @@ use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
 use crate::protocol::session::{LiveSession, Session};
 use crate::protocol::signals::SessionSignal;
-use crate::state::{OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
+use crate::state::{AttemptState, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
 use crate::table::{Destination, Error, Table};
 use std::time::Duration;
 
@@ -253,6 +253,13 @@ impl BrokerView {
     pub(crate) fn is_opening(&self, bundle: &BundleId) -> bool {
         let offered = self.table.offer(bundle).and_then(Offer::destination);
         offered.map(Destination::from_name) == Some(Destination::Opening)
+            || self.table.attempts().current(bundle) == Some(AttemptState::Opening)
+    }
+
+    /// Whether the death of a bundle's owner may have been caused by its `acquire`.
+    pub(crate) fn may_have_killed_owner(&self, bundle: &BundleId) -> bool {
+        self.is_opening(bundle)
+            || self.table.attempts().current(bundle) == Some(AttemptState::Unproven)
     }
 
     /// The bundles that the live session holds, in order.

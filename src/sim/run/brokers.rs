@@ -1,7 +1,7 @@
 //! What a scenario needs of the brokers that it runs on, and the load that they report.
 
 use super::loads::Loads;
-use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
+use crate::balance::{SplitOrder, Transfer, placement_for};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
 use crate::planner::{self, Avoided, BrokerLoad, ClusterLoad, Placement, Shedder};
 use crate::protocol::Answer;
@@ -94,6 +94,9 @@ pub(super) trait Brokers {
         loads: &mut Loads,
     ) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
 
+    /// Names the brokers in a crash loop, for brokers without a protocol that would know them.
+    fn use_last(&mut self, _unstable: BTreeSet<BrokerId>) {}
+
     /// Splits bundles, and returns the outcome of each split.
     fn split(&mut self, due: Vec<SplitOrder>) -> Result<Vec<(BundleId, Answer)>, Self::Error>;
 }
@@ -103,11 +106,10 @@ pub(super) trait Brokers {
 pub(super) fn placement(
     scenario: &Scenario,
     shedder: &dyn Shedder,
-    unstable: UnstableBrokers,
 ) -> Result<Option<Box<dyn Placement>>, planner::Error> {
     let given = scenario.placement;
     let given = given.map(|(kind, mode)| kind.build(mode, scenario.seed));
-    Ok(unstable.placement(shedder, given.transpose()?))
+    Ok(placement_for(shedder, given.transpose()?))
 }
 
 impl Loads {

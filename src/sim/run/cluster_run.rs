@@ -3,7 +3,6 @@
 use super::real_brokers::{Error, RealBrokers};
 use super::results::{Ending, Round};
 use super::round_loop::RoundLoop;
-use crate::balance::MemberHistory;
 use crate::clock::Clock;
 use crate::log::MemberLog;
 use crate::planner::Shedder;
@@ -29,9 +28,8 @@ impl ClusterRun {
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         scenario.check()?;
-        let members = MemberHistory::default();
-        let brokers = RealBrokers::start(&scenario, &*shedder, members.unstable(), make_log)?;
-        let rounds = RoundLoop::start(scenario, shedder, (brokers, members))?;
+        let brokers = RealBrokers::start(&scenario, &*shedder, make_log)?;
+        let rounds = RoundLoop::start(scenario, shedder, brokers)?;
         Ok(Self { rounds })
     }
 

@@ -3,7 +3,7 @@
 use super::brokers::{Brokers, placement};
 use super::fast_table::FastTable;
 use super::loads::Loads;
-use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
+use crate::balance::{SplitOrder, Transfer};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::planner::{self, AtRandom, Constrained, Placement, Shedder};
 use crate::protocol::{Answer, Config};
@@ -19,6 +19,8 @@ pub(super) struct FastBrokers {
     table: FastTable,
     /// Chooses a broker for bundles without a destination.
     placement: Constrained,
+    /// The brokers that placement uses last.
+    unstable: BTreeSet<BrokerId>,
     rng: Rng,
     now: Duration,
     /// About how long a handover takes.
@@ -33,13 +35,9 @@ pub(super) struct FastBrokers {
 }
 
 impl FastBrokers {
-    pub(super) fn new(
-        scenario: &Scenario,
-        shedder: &dyn Shedder,
-        unstable: UnstableBrokers,
-    ) -> Result<Self, planner::Error> {
+    pub(super) fn new(scenario: &Scenario, shedder: &dyn Shedder) -> Result<Self, planner::Error> {
         let seed = scenario.seed;
-        let placement = placement(scenario, shedder, unstable)?;
+        let placement = placement(scenario, shedder)?;
         let placement = placement.unwrap_or_else(|| Box::new(AtRandom::new(seed)));
         let mut table = FastTable::default();
         for broker in scenario.owners.keys() {
@@ -48,6 +46,7 @@ impl FastBrokers {
         Ok(Self {
             table,
             placement: Constrained::new(placement, scenario.constraints.clone()),
+            unstable: BTreeSet::new(),
             rng: Rng::new(seed),
             now: Duration::ZERO,
             hand_over: scenario.hand_over,
@@ -77,8 +76,13 @@ impl FastBrokers {
     }
 
     fn choose(&mut self, bundle: &BundleId) -> Option<BrokerId> {
-        let candidates: Vec<BrokerId> = self.table.brokers().cloned().collect();
-        self.placement.place(bundle, &candidates)
+        let brokers = self.table.brokers().cloned();
+        let (unstable, stable): (Vec<_>, Vec<_>) =
+            brokers.partition(|broker| self.unstable.contains(broker));
+        let mut ranks = [stable, unstable]
+            .into_iter()
+            .filter(|rank| !rank.is_empty());
+        ranks.find_map(|candidates| self.placement.place(bundle, &candidates))
     }
 
     /// Places as many at a time as the leader would. `pause` gives the time without an owner.
@@ -147,6 +151,10 @@ impl Brokers for FastBrokers {
 
     fn served_by(&self, broker: &BrokerId) -> impl Iterator<Item = &BundleId> {
         self.table.served_by(broker)
+    }
+
+    fn use_last(&mut self, unstable: BTreeSet<BrokerId>) {
+        self.unstable = unstable;
     }
 
     fn accept_commands(&self) -> bool {

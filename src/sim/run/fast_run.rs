@@ -3,7 +3,6 @@
 use super::fast_brokers::FastBrokers;
 use super::real_brokers::{self, RealBrokers};
 use super::round_loop::RoundLoop;
-use crate::balance::MemberHistory;
 use crate::ids::LogId;
 use crate::log::MemoryLog;
 use crate::planner::{Settings, Shedder};
@@ -67,22 +66,13 @@ impl FastRun {
     /// [`Error`] if the scenario is inconsistent.
     pub fn with_shedder(scenario: Scenario, shedder: Box<dyn Shedder>) -> Result<Self, Error> {
         scenario.check()?;
-        let members = MemberHistory::default();
         let rounds = if scenario.load.hooks.is_empty() {
-            let brokers = FastBrokers::new(&scenario, &*shedder, members.unstable())?;
-            Rounds::Fast(Box::new(RoundLoop::start(
-                scenario,
-                shedder,
-                (brokers, members),
-            )?))
+            let brokers = FastBrokers::new(&scenario, &*shedder)?;
+            Rounds::Fast(Box::new(RoundLoop::start(scenario, shedder, brokers)?))
         } else {
             let make_log = |clock| Arc::new(MemoryLog::new(LogId::new(1), clock)) as _;
-            let brokers = RealBrokers::start(&scenario, &*shedder, members.unstable(), make_log)?;
-            Rounds::Real(Box::new(RoundLoop::start(
-                scenario,
-                shedder,
-                (brokers, members),
-            )?))
+            let brokers = RealBrokers::start(&scenario, &*shedder, make_log)?;
+            Rounds::Real(Box::new(RoundLoop::start(scenario, shedder, brokers)?))
         };
         Ok(Self { rounds })
     }

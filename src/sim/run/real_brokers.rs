@@ -5,7 +5,7 @@ use super::loads::Loads;
 use super::outage::Outage;
 use super::results::{Compacted, Ending};
 use super::scripted_hooks::ScriptedHooks;
-use crate::balance::{SplitOrder, Transfer, UnstableBrokers};
+use crate::balance::{SplitOrder, Transfer};
 use crate::clock::{Clock, Tick};
 use crate::compactor::{self, Attempt, End};
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, Namespace, Position};
@@ -83,7 +83,6 @@ impl RealBrokers {
     pub(super) fn start(
         scenario: &Scenario,
         shedder: &dyn Shedder,
-        unstable: UnstableBrokers,
         make_log: impl FnOnce(Arc<dyn Clock>) -> Arc<dyn MemberLog> + 'static,
     ) -> Result<Self, Error> {
         let delays = Delays {
@@ -100,7 +99,7 @@ impl RealBrokers {
             builder = builder.broker(broker.clone());
         }
         let constrained = |inner| Box::new(Constrained::new(inner, scenario.constraints.clone()));
-        let placement = placement(scenario, shedder, unstable)?;
+        let placement = placement(scenario, shedder)?;
         let placement = placement.map(|inner| Shared::new(constrained(inner)));
         builder = builder.placement(placement.clone());
         let hooks = ScriptedHooks::new(scenario.load.hooks.clone());

@@ -8,11 +8,12 @@ use super::recorder::{ClusterScores, Recorder};
 use super::recording;
 use super::results::Round;
 use super::slow_moves::SlowMoves;
-use crate::balance::{Balancer, Exit, MemberHistory, MoveReport, Schedule, SplitReport, Splitter};
+use crate::balance::{Balancer, MoveReport, Schedule, SplitReport, Splitter};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Namespace};
 use crate::planner::split::{SplitPlan, Topics};
 use crate::planner::{BrokerVerdict, ClusterLoad, Plan, Shedder, StopReason, Traffic};
+use crate::protocol::Exit;
 use crate::sim::scenario::{EventKind, Scenario};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl<B: Brokers> RoundLoop<B> {
     pub(super) fn start(
         scenario: Scenario,
         shedder: Box<dyn Shedder>,
-        (brokers, members): (B, MemberHistory),
+        brokers: B,
     ) -> Result<Self, B::Error> {
         let schedule = if shedder.is_reference() {
             Schedule::default()
@@ -56,8 +57,8 @@ impl<B: Brokers> RoundLoop<B> {
             .load
             .roll_out_pause
             .unwrap_or(schedule.roll_out_pause);
-        balancer.members = members;
         for broker in scenario.owners.keys() {
+            balancer.members.crash_loops.join(Tick::ZERO, broker);
             balancer.members.join(Tick::ZERO, broker);
         }
         if let Some((kind, mode)) = scenario.placement {
@@ -257,11 +258,14 @@ impl<B: Brokers> RoundLoop<B> {
     }
 
     fn apply(&mut self, event: &EventKind) -> Result<(), B::Error> {
+        if !self.balancer.shedder().is_reference() {
+            self.brokers
+                .use_last(self.balancer.members.crash_loops.unstable(self.round_began));
+        }
         match event {
             EventKind::Lose(broker) => {
                 self.loads.reporter.leave(broker);
-                let members = &mut self.balancer.members;
-                members.leave(self.round_began, broker, Exit::Crash);
+                self.record_exit(broker, Exit::Crash);
                 self.brokers.crash(broker, &mut self.loads)?;
             }
             EventKind::Return(broker) => self.start_broker(broker),
@@ -297,7 +301,17 @@ impl<B: Brokers> RoundLoop<B> {
         Ok(())
     }
 
+    fn record_exit(&mut self, broker: &BrokerId, exit: Exit) {
+        let members = &mut self.balancer.members;
+        members.crash_loops.leave(self.round_began, broker, exit);
+        members.leave(self.round_began, broker, exit);
+    }
+
     fn start_broker(&mut self, broker: &BrokerId) {
+        self.balancer
+            .members
+            .crash_loops
+            .join(self.round_began, broker);
         // A broker that joins in a recorded history is already running.
         self.balancer.members.on_arrival(self.round_began, broker);
         if self.brokers.start(broker) {
@@ -307,8 +321,7 @@ impl<B: Brokers> RoundLoop<B> {
 
     fn close_broker(&mut self, broker: &BrokerId) -> Result<(), B::Error> {
         self.loads.reporter.leave(broker);
-        let members = &mut self.balancer.members;
-        members.leave(self.round_began, broker, Exit::Graceful);
+        self.record_exit(broker, Exit::Graceful);
         // A deploy waits until the new brokers are ready.
         self.brokers.settle()?;
         self.brokers.close(broker, &mut self.loads)

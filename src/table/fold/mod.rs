@@ -8,17 +8,18 @@ mod view;
 pub use replay::Tally;
 pub(super) use replay::{OnChange, ReplayState};
 
-use super::crashes::CrashCounts;
+use super::attempts::{AttemptFold, Cause};
 use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
 use super::rows::Rows;
 use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
 use crate::state::{
-    Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection, Resolved, Row,
-    Signature, State, View, resolve_into,
+    Attempts, Change, Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection,
+    Resolved, Row, Signature, State, View, resolve_into,
 };
 use signals::SignalRows;
+use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
@@ -56,7 +57,7 @@ pub struct Table {
     rows: Rows,
     signal_rows: SignalRows,
     offers: IdMap<BundleId, Offer>,
-    crashes: CrashCounts,
+    attempts: AttemptFold,
     /// Built on first use, then kept up to date.
     indexes: OnceLock<Indexes>,
     /// A reused buffer for the rows that an entry changes.
@@ -100,7 +101,7 @@ impl Default for Table {
             signal_rows: SignalRows::default(),
             indexes: OnceLock::new(),
             offers: IdMap::default(),
-            crashes: CrashCounts::default(),
+            attempts: AttemptFold::default(),
             resolved: Resolved::default(),
             next: Position::ZERO.next(),
         }
@@ -142,7 +143,7 @@ impl Table {
                 table.signal_rows.set(bundle, Some(row));
                 continue;
             }
-            table.update_crash_count(&bundle, &row);
+            table.attempts.copy_crash_count(&bundle, &row);
             table.rows.place(bundle, row);
         }
         for signal in table
@@ -153,10 +154,25 @@ impl Table {
         {
             table.signal_rows.complete(signal);
         }
+        table.facts.namespaces.retain(|name, _| !name.is_signal());
         let found = table.rows.index_all();
         found.map_err(|bundle| Error::Twice { bundle })?;
         table.check_whole()?;
         Ok(table)
+    }
+
+    /// Adds the failed attempts of a snapshot, if its format has them.
+    pub(super) fn with_attempts(mut self, attempts: Option<Attempts>) -> Result<Self, Error> {
+        self.attempts.brokers_changed = self.next.previous();
+        let Some(attempts) = attempts else {
+            return Ok(self);
+        };
+        let is_stray = |bundle: &&BundleId| !Row::state_of(self.get(bundle)).is_active();
+        if let Some(bundle) = attempts.bundles.keys().filter(is_stray).min().cloned() {
+            return Err(Error::StrayAttempts { bundle });
+        }
+        self.attempts.attempts = attempts;
+        Ok(self)
     }
 
     /// Adds the offers of a snapshot to its rows.
@@ -211,17 +227,22 @@ impl Table {
         entry: &Entry,
         changes: Option<&mut Vec<RowChange>>,
     ) -> Result<Option<Resolution>, Error> {
-        self.fold(position, entry.signature(), changes, |table, rows| {
-            resolve_into(&table.stored(), position, entry, rows)
-        })
+        self.fold(
+            position,
+            entry.signature(),
+            entry.changes(),
+            changes,
+            |table, rows| resolve_into(&table.stored(), position, entry, rows),
+        )
     }
 
-    /// Applies an entry that `resolve` validates. If `changes` is given, adds the changed rows to
-    /// it.
+    /// Applies an entry that `resolve` validates. It lists the changes `requested`. If `changes` is
+    /// given, adds the changed rows to it.
     fn fold(
         &mut self,
         position: Position,
         signature: Signature<'_>,
+        requested: &[Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>],
         mut changes: Option<&mut Vec<RowChange>>,
         resolve: impl FnOnce(&Self, &mut Resolved) -> Resolution,
     ) -> Result<Option<Resolution>, Error> {
@@ -234,36 +255,46 @@ impl Table {
             check_protocol_version(*version)?;
         }
         self.next = position.next();
-        self.note_author(signature);
+        self.note_author(position, signature);
         let fact = match verdict {
             Ok(fact) => fact,
             Err(rejection) => {
                 self.resolved = resolved;
+                self.read_rejected(position, signature, requested);
                 return Ok(Some(Err(rejection)));
             }
         };
         let removes = resolved.rows.iter().any(|(_, row)| row.is_none());
         self.facts.apply(position, fact.as_ref(), removes);
         if let Some(fact) = &fact {
-            self.apply_fact_before_rows(fact);
+            self.apply_fact_before_rows(position, fact);
         }
+        // The new offers are in the order of their rows.
+        let mut new_offers = resolved.offers.iter().peekable();
         for (bundle, after) in resolved.rows.drain(..) {
-            if let Some(after) = &after {
-                self.update_crash_count(&bundle, after);
-            }
-            if !self.offers.is_empty() {
-                self.offers.remove(&bundle);
-            }
+            let old_offer = if self.offers.is_empty() {
+                None
+            } else {
+                self.offers.remove(&bundle)
+            };
+            let cause = Cause {
+                position,
+                author: signature.author,
+                old_offer: old_offer.as_ref(),
+                makes_offer: new_offers
+                    .next_if(|(offered, _)| *offered == bundle)
+                    .is_some(),
+            };
             if bundle.namespace().is_signal() {
                 self.signal_rows.set(bundle, after);
                 continue;
             }
             let Some(changes) = &mut changes else {
-                self.set_row(&bundle, after);
+                self.set_row(&bundle, after, cause);
                 continue;
             };
             changes.push(RowChange {
-                before: self.set_row(&bundle, after.clone()),
+                before: self.set_row(&bundle, after.clone(), cause),
                 bundle,
                 after,
             });
@@ -273,12 +304,21 @@ impl Table {
         Ok(Some(Ok(fact)))
     }
 
-    /// Updates the count of crashes. Call it before the row is replaced.
-    #[inline]
-    fn update_crash_count(&mut self, bundle: &BundleId, after: &Row) {
-        if self.crashes.is_affected_by(bundle, &after.record) {
-            let before = Row::state_of(self.get(bundle));
-            (self.crashes).record_change(bundle, (before, self.offers.get(bundle)), after);
+    /// A rejected entry changes no row, but it may carry notices and requests.
+    fn read_rejected(
+        &mut self,
+        position: Position,
+        signature: Signature<'_>,
+        changes: &[Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>],
+    ) {
+        if !self.is_current(signature) {
+            return;
+        }
+        for change in changes {
+            let slot = self.rows.slot(change.bundle.borrow());
+            if let Some((_, row)) = slot.and_then(|slot| self.rows.row(slot)) {
+                self.attempts.on_rejected(position, signature, change, row);
+            }
         }
     }
 
@@ -290,31 +330,56 @@ impl Table {
     }
 
     /// Records the session and epoch of the author.
-    fn note_author(&mut self, signature: Signature<'_>) {
+    fn note_author(&mut self, position: Position, signature: Signature<'_>) {
         if self.is_current(signature) {
             return;
         }
         let author = signature.author.map(|broker| BrokerId::clone(broker));
         self.facts.note_author(&author, signature.epoch);
+        if self.sessions.get(&author.broker) < Some(&author.session) {
+            self.attempts.on_new_session(position, &author);
+        }
         let highest = self.sessions.entry(author.broker).or_default();
         *highest = author.session.max(*highest);
     }
 
     /// Applies the part of a fact that must come before its rows.
-    fn apply_fact_before_rows(&mut self, fact: &Fact) {
+    fn apply_fact_before_rows(&mut self, position: Position, fact: &Fact) {
+        if let Fact::NamespaceCreated(namespace) | Fact::NamespaceMarked(namespace) = fact
+            && namespace.is_signal()
+        {
+            self.facts.namespaces.remove(namespace);
+        }
         match fact {
             Fact::NamespaceCreated(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::Live));
+                // The namespace was the signal to forget old sessions.
                 if self.sessions.len() != self.facts.sessions.len() {
                     self.sessions = self.facts.sessions.clone().into_iter().collect();
+                    self.attempts
+                        .retain_brokers(position, |broker, _| self.sessions.contains_key(broker));
                 }
             }
             Fact::NamespaceMarked(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::BeingDeleted));
             }
             // Removes all its ranges at once, which is faster than row by row.
-            Fact::NamespaceEnded(namespace) => self.rows.set_phase(namespace, None),
-            Fact::LeaderStarted(_) | Fact::RulesRaised(_) => {}
+            Fact::NamespaceEnded(namespace) => {
+                self.rows.set_phase(namespace, None);
+                self.attempts.on_namespace_ended(position, namespace);
+            }
+            // Snapshots of protocol version 1 have no attempts, so readers may differ up to here.
+            // From here on, all of them start from what the rows show.
+            Fact::RulesRaised(_) => {
+                self.attempts = AttemptFold {
+                    attempts: Attempts::default(),
+                    brokers_changed: position,
+                };
+                for (bundle, row) in self.rows.all() {
+                    self.attempts.copy_crash_count(bundle, row);
+                }
+            }
+            Fact::LeaderStarted(_) => {}
         }
     }
 
@@ -323,11 +388,32 @@ impl Table {
         self.next = self.next.max(position.next());
     }
 
-    /// A hash of the whole table. Equal tables have equal digests.
+    /// A hash of the [facts](Self::facts), [rows](Self::rows) and [offers](Self::offers). Equal
+    /// tables have equal digests.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        let rows = self.rows.all().chain(self.signal_rows.all());
-        Digest::compute(&self.facts, rows, self.offers.iter())
+        Digest::compute(&self.facts, self.rows.all(), self.offers())
+    }
+
+    /// Like [`digest`](Self::digest), with all else that a snapshot stores.
+    #[cfg(feature = "sim")]
+    pub(crate) fn stored_digest(&self) -> Digest {
+        let phases = self
+            .signals()
+            .map(|signal| (signal, self.is_ending(signal)));
+        let rows = self
+            .signals()
+            .flat_map(|signal| self.stored().rows_in(signal, None));
+        let digest = self.digest().with(phases).with(rows);
+        if self.facts.rules_version < OFFERS_SINCE {
+            return digest;
+        }
+        let Attempts {
+            bundles,
+            brokers,
+            recovery,
+        } = self.attempts();
+        digest.with(bundles).with(brokers).with(recovery)
     }
 
     /// The net changes from this table to a later one: first the removed rows, then the changed and
@@ -362,7 +448,7 @@ impl Table {
     /// [`Error::NotWhole`] for the first namespace where they do not.
     #[doc(alias = "check_partition")]
     pub fn check_whole(&self) -> Result<(), Error> {
-        for namespace in self.facts.namespaces.keys() {
+        for namespace in self.facts.namespaces.keys().chain(self.signals()) {
             let not_whole = |key| Error::NotWhole {
                 namespace: namespace.clone(),
                 key,
@@ -385,10 +471,12 @@ impl Table {
     }
 
     /// Sets or removes a row, and returns the one before.
-    fn set_row(&mut self, bundle: &BundleId, row: Option<Row>) -> Option<Row> {
+    fn set_row(&mut self, bundle: &BundleId, row: Option<Row>, cause: Cause<'_>) -> Option<Row> {
         let (slot, before) = match (self.rows.slot(bundle), row) {
             (Some(slot), Some(row)) => {
-                (slot, Some(std::mem::replace(self.rows.row_mut(slot)?, row)))
+                let current = self.rows.row_mut(slot)?;
+                self.attempts.on_change(bundle, current, &row, cause);
+                (slot, Some(std::mem::replace(current, row)))
             }
             (Some(slot), None) => (slot, self.rows.remove(slot)),
             (None, Some(row)) => (self.rows.insert(bundle, row)?, None),

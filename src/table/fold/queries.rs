@@ -2,19 +2,35 @@
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position};
-use crate::state::{Facts, Offer, Row, State};
+use crate::state::{Attempts, Facts, Offer, Row, State};
 use crate::table::index::Indexes;
 use crate::table::slots::SlotId;
 
 impl Table {
+    /// The failed and unfinished attempts to open bundles.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn attempts(&self) -> &Attempts {
+        &self.attempts.attempts
+    }
+
     /// How many brokers in a row have died while opening a bundle that is not served yet.
     pub(crate) fn crashes(&self, bundle: &BundleId) -> u32 {
-        self.crashes.get(bundle)
+        self.attempts().crashes(bundle)
     }
 
     /// The bundles for which [`crashes`](Self::crashes) is not zero, in no particular order.
+    #[cfg(feature = "sim")]
     pub(crate) fn crashed(&self) -> impl Iterator<Item = &BundleId> {
-        self.crashes.bundles()
+        self.attempts()
+            .bundles
+            .keys()
+            .filter(|bundle| self.crashes(bundle) > 0)
+    }
+
+    /// A position that changes whenever the attempts of some broker do.
+    pub(crate) const fn broker_attempts_version(&self) -> Position {
+        self.attempts.brokers_changed
     }
 
     /// The next position to read.

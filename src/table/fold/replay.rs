@@ -4,10 +4,10 @@ use super::{RowChange, Table};
 use crate::ids::{BundleId, Position};
 use crate::log::{Entries, Payload, Replayed, ReplayedEntry};
 use crate::state::{
-    Context, Fault, OFFERS_SINCE, Phase, Row, Signature, State, change_row, resolve_changes,
+    Context, Fault, OFFERS_SINCE, Offer, Phase, Row, Signature, State, change_row, resolve_changes,
 };
-use crate::table::Error;
 use crate::table::rows::SlotHints;
+use crate::table::{Destination, Error, Notice};
 
 /// A row is prefetched this many changes before it is needed, and its hint twice as early.
 const PREFETCH_DISTANCE: usize = 8;
@@ -120,9 +120,15 @@ impl Table {
             changes.clear();
             changes.extend(entry.changes());
             let (signature, mut rows) = (entry.signature(), replay_state.change_buffer());
-            let resolution = self.fold(position, signature, rows.as_mut(), |table, resolved| {
-                resolve_changes(&table.stored(), position, signature, &changes, resolved)
-            })?;
+            let resolution = self.fold(
+                position,
+                signature,
+                &changes,
+                rows.as_mut(),
+                |table, resolved| {
+                    resolve_changes(&table.stored(), position, signature, &changes, resolved)
+                },
+            )?;
             replay_state
                 .tally
                 .count_entry(matches!(resolution, Some(Ok(_))));
@@ -142,8 +148,8 @@ impl Table {
     ) -> Option<bool> {
         let (number, change) = entry.only_change()?;
         let (bundle, signature) = (change.bundle, entry.signature());
-        if self.crashes.is_affected_by(bundle, change.next.as_ref()?) || !self.is_current(signature)
-        {
+        let next = change.next.as_ref()?;
+        if !self.is_current(signature) {
             return None;
         }
         let Some(slot) = self.rows.find(&mut replay_state.hints, number, bundle) else {
@@ -163,10 +169,17 @@ impl Table {
         };
         let row = self.rows.row_mut(slot);
         let row = row.filter(|row| row.record.state() != State::Splitting)?;
+        // Giving up a bundle that is marked as being opened counts as a failure.
+        let offered = self.offers.get(bundle).and_then(Offer::destination);
+        let is_opening = offered.map(Destination::from_name) == Some(Destination::Opening);
+        if is_opening || !self.attempts.ignores(bundle, author.broker, row, next) {
+            return None;
+        }
         let indexes = self.indexes.get_mut();
         let before = (indexes.is_some() || replay_state.on_change.is_some()).then(|| row.clone());
         match change_row(row, &change, context) {
             Ok(()) => {}
+            Err(_) if Notice::from_record(next).is_some() => return None,
             Err(Fault::Version) => return Some(false),
             // It may be an offer.
             Err(_) if self.facts.rules_version >= OFFERS_SINCE => return None,

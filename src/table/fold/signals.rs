@@ -1,12 +1,12 @@
 //! The rows of signals.
 //!
-//! A signal is stored as a namespace, so the rules give it a row. Verdicts, digests and snapshots
-//! include that row, because they must agree with those of earlier releases. It is not a bundle,
-//! though. The table keeps it apart, where no query, index or listener finds it.
+//! A signal is stored as a namespace, so the rules give it a row. Verdicts and snapshots include
+//! both, because they must agree with those of earlier releases. It is not a bundle, though. The
+//! table keeps it apart, where no listing, digest, index or listener finds it.
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Epoch, Fence, KeyRange, Namespace, Position, SessionToken};
-use crate::state::{Offer, Phase, Record, Row, View};
+use crate::state::{Facts, Offer, Phase, Record, Row, View};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -14,10 +14,6 @@ use std::ops::Bound;
 pub(super) struct SignalRows(BTreeMap<Namespace, BTreeMap<BundleId, Row>>);
 
 impl SignalRows {
-    pub(super) fn all(&self) -> impl Iterator<Item = (&BundleId, &Row)> {
-        self.0.values().flatten()
-    }
-
     pub(super) fn set(&mut self, bundle: BundleId, row: Option<Row>) {
         let signal = bundle.namespace().clone();
         let rows = self.0.entry(signal.clone()).or_default();
@@ -30,7 +26,7 @@ impl SignalRows {
         }
     }
 
-    /// Gives a signal its row if it has none, as in a snapshot that was made from [`Table::rows`].
+    /// Gives a signal its row if it has none, as in a snapshot that was made by hand.
     pub(super) fn complete(&mut self, signal: &Namespace) {
         if !self.0.contains_key(signal) {
             let row = Row {
@@ -51,9 +47,26 @@ impl Table {
     pub(crate) const fn stored(&self) -> Stored<'_> {
         Stored(self)
     }
+
+    /// The signals that are set or being cleared, in order.
+    #[doc(hidden)]
+    pub fn signals(&self) -> impl Iterator<Item = &Namespace> {
+        self.signal_rows.0.keys()
+    }
 }
 
 impl<'a> Stored<'a> {
+    /// The metadata, with the signals among the namespaces.
+    pub(crate) fn facts(self) -> Facts {
+        let mut facts = self.0.facts.clone();
+        for signal in self.0.signals() {
+            if let Some(phase) = self.0.namespace(signal) {
+                facts.namespaces.insert(signal.clone(), phase);
+            }
+        }
+        facts
+    }
+
     /// The rows of a namespace in order, or those after a range.
     pub(crate) fn rows_in(
         self,
@@ -72,12 +85,27 @@ impl<'a> Stored<'a> {
     ) -> impl Iterator<Item = (&'a BundleId, &'a Row)> {
         let same = last.map(|last| self.rows_in(last.namespace(), Some(last.range())));
         let start = last.map_or(Bound::Unbounded, |last| Bound::Excluded(last.namespace()));
-        let later = self
+        let range = (start, Bound::Unbounded);
+        let mut namespaces = self
             .0
             .facts
             .namespaces
-            .range::<Namespace, _>((start, Bound::Unbounded));
-        let later = later.flat_map(move |(namespace, _)| self.rows_in(namespace, None));
+            .range::<Namespace, _>(range)
+            .map(|(name, _)| name)
+            .peekable();
+        let mut signals = self
+            .0
+            .signal_rows
+            .0
+            .range::<Namespace, _>(range)
+            .map(|(name, _)| name)
+            .peekable();
+        let later = std::iter::from_fn(move || {
+            let is_next =
+                |signal: &&Namespace| namespaces.peek().is_none_or(|other| signal < other);
+            signals.next_if(is_next).or_else(|| namespaces.next())
+        });
+        let later = later.flat_map(move |namespace| self.rows_in(namespace, None));
         same.into_iter().flatten().chain(later)
     }
 

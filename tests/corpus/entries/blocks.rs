@@ -10,6 +10,13 @@ use std::sync::mpsc;
 pub(crate) fn write(table: &Table, block_bytes: usize) -> Vec<Vec<u8>> {
     let (sender, written) = mpsc::channel();
     let sink = Box::new(Sink(sender));
+    // Only the table itself can write these.
+    if !table.attempts().is_empty() {
+        table
+            .save(sink, table.next())
+            .expect("memory takes every snapshot");
+        return written.iter().collect();
+    }
     let mut writer = Writer::begin(sink, table.next(), table.facts(), block_bytes)
         .expect("memory takes every block");
     for (bundle, row) in table.rows() {

@@ -4,7 +4,7 @@ use super::bytes::Bytes;
 use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Holder, KeyRange, Namespace};
 use deedbook::ids::{Position, SessionToken};
 use deedbook::state::{Body, Change, Entry, Record, Row, State};
-use deedbook::table::Table;
+use deedbook::table::{Destination, Notice, Table};
 
 pub(crate) const BROKERS: [&str; 3] = ["a", "b", "c"];
 pub(crate) const NAMESPACES: [&str; 2] = ["t/m", "t/n"];
@@ -43,6 +43,7 @@ pub(crate) fn draft(bytes: &mut Bytes<'_>, table: &Table, position: Position) ->
             let version = u32::from(bytes.byte() / 0x80) + 1;
             (any_holder(bytes), Body::RaiseRules { version })
         }
+        6 => failure(bytes, table),
         _ => changes(bytes, table),
     };
     Entry {
@@ -80,6 +81,28 @@ fn any_cuts(bytes: &mut Bytes<'_>) -> Option<Cuts> {
     cuts.sort_unstable();
     cuts.dedup();
     Cuts::new(cuts).ok()
+}
+
+/// A notice about a bundle, or the change that counts a death in its `acquire`.
+fn failure(bytes: &mut Bytes<'_>, table: &Table) -> (Holder, Body) {
+    let bundle = bundle(bytes, table);
+    let row = table.get(&bundle);
+    let author = likely_author(bytes, table, row);
+    let change = if bytes.below(4) == 0 {
+        let crashes = u32::from(bytes.byte() % 4);
+        let destination = Destination::Unassigned { crashes }.name();
+        Change {
+            bundle,
+            expected: Row::version_of(row),
+            next: Some(Record::Assigning { destination }),
+        }
+    } else {
+        let began = Position::new(row.map_or(0, |row| row.fence.get()));
+        bytes
+            .pick(&Notice::ALL)
+            .to_change(&bundle, &author.broker, began)
+    };
+    (author, Body::Changes(vec![change]))
 }
 
 /// One to three changes, by a broker that may make the first one, or by any broker.

@@ -9,7 +9,6 @@ use deedbook::table::Table;
 
 /// The start of the first block.
 const MAGIC: [u8; 8] = *b"deedsnap";
-const VERSION: u32 = 1;
 
 /// The first byte selects how the others are used.
 pub(crate) fn check(data: &[u8]) {
@@ -35,7 +34,7 @@ fn check_raw(bytes: &mut Bytes<'_>) {
 fn check_with_valid_checksums(bytes: &mut Bytes<'_>) {
     let horizon = Position::new(bytes.number());
     let mut head = MAGIC.to_vec();
-    head.extend(VERSION.to_le_bytes());
+    head.extend(deedbook::snapshot::FORMAT_VERSION.to_le_bytes());
     head.extend(horizon.get().to_le_bytes());
     let mut chain = next_chain(0, &head);
     head.extend(chain.to_le_bytes());

@@ -72,6 +72,14 @@ impl Readers {
                 self.full_reader.digest(),
                 "I1 after {entry:?}"
             );
+            // Snapshots of protocol version 1 have no attempts.
+            if newcomer.facts().rules_version > 1 {
+                assert_eq!(
+                    newcomer.attempts(),
+                    self.full_reader.attempts(),
+                    "I1 after {entry:?}"
+                );
+            }
         }
         let Ok(applied) = applied else {
             assert_eq!(

@@ -3,9 +3,11 @@
 use super::page::{Structures, structures};
 use super::parser::{Parser, crc};
 use super::{FieldReader, Table, lines};
+use deedbook::clock::Tick;
 use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, Holder, Namespace};
 use deedbook::ids::{KeyRange, Position, SessionToken};
-use deedbook::log::{SnapshotError, SnapshotSink, SnapshotSource};
+use deedbook::log::{Member, Members, SnapshotError, SnapshotSink, SnapshotSource};
+use deedbook::protocol::{Config, Handovers};
 use deedbook::snapshot::{Snapshot, Writer};
 use deedbook::state::{Facts, Phase, Record, Row};
 use parking_lot::Mutex;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 
 const GOLDEN: &str = include_str!("../../golden/v1/content.txt");
 const GOLDEN_2: &str = include_str!("../../golden/v2/content.txt");
+const GOLDEN_3: &str = include_str!("../../golden/v3/content.txt");
 const HORIZON: u64 = 1000;
 
 /// Blocks in memory, for writing and reading.
@@ -157,6 +160,61 @@ fn version_2_golden_blocks_round_trip() {
     assert_eq!(*blocks.0.lock(), golden);
 }
 
+/// The blocks were encoded from docs/format.md, not by the library.
+#[test]
+fn version_3_golden_blocks_round_trip() {
+    use deedbook::planner::AvoidReason::{AcquireFails, PrepareFails};
+    let golden: VecDeque<_> = lines(GOLDEN_3).map(|(_, block)| block).collect();
+    let source = Blocks(Arc::new(Mutex::new(golden.clone())));
+    let table = deedbook::table::Table::load(Snapshot::open(Box::new(source)).unwrap()).unwrap();
+
+    let mut members = Members::default();
+    for (position, name) in (1..).zip(["a:1", "b:1", "c:1"]) {
+        let broker = BrokerId::new(name).unwrap();
+        members.apply(Position::new(position), &Member::Joined { broker });
+    }
+    let mut handovers = Handovers::new(Config::default());
+    handovers.on_members(Tick::ZERO, &members, &table);
+    let avoided = handovers.avoided(Tick::ZERO).into_values();
+    let avoided = avoided.map(|why| (why.fault, why.failures, why.probe_in.unwrap().as_secs()));
+    // Their windows have closed once, three times and four times.
+    assert_eq!(
+        Vec::from_iter(avoided),
+        [
+            (PrepareFails, 3, 10),
+            (AcquireFails, 5, 40),
+            (AcquireFails, 6, 80)
+        ]
+    );
+    // Of five failed bundles, one is being opened and one is unproven.
+    assert_eq!(handovers.retried().len(), 3);
+
+    let blocks = Blocks::default();
+    table.save(Box::new(blocks.clone()), table.next()).unwrap();
+    assert_eq!(*blocks.0.lock(), golden);
+}
+
+#[test]
+fn notices_have_their_documented_names() {
+    let (_, rows) = example();
+    let broker = BrokerId::new("b:1").unwrap();
+    for line in include_str!("../../golden/v3/notices.txt").lines() {
+        let (kind, stored) = line.split_once(' ').unwrap();
+        let mut all = deedbook::table::Notice::ALL.into_iter();
+        let notice = all.find(|notice| format!("{notice:?}") == kind).unwrap();
+        let source = Holder::new(BrokerId::new(stored).unwrap(), SessionToken::new(0));
+        let destination = Some(broker.clone());
+        let change = notice.to_change(&rows[0].0, &broker, Position::new(13));
+        assert_eq!(
+            change.next,
+            Some(Record::Releasing {
+                source,
+                destination
+            })
+        );
+    }
+}
+
 #[test]
 fn golden_blocks_decode_as_documented() {
     seen_forms(&structures());
@@ -184,7 +242,7 @@ pub(crate) fn seen_forms(structures: &Structures) -> BTreeSet<(String, Option<u6
         assert_eq!(parser.parse_all("block"), *decoded);
         seen_forms.append(&mut parser.seen_forms);
     }
-    for (_, block) in lines(GOLDEN_2).skip(1) {
+    for (_, block) in lines(GOLDEN_2).skip(1).chain(lines(GOLDEN_3).skip(1)) {
         let cut = FieldReader::new(Table::Part, &block);
         let mut parser = Parser::new(structures, cut.field("part"));
         parser.parse_all("block");

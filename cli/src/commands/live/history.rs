@@ -141,6 +141,13 @@ impl ClusterHistory {
 
     fn read_applied(&mut self, entry: &Entry, applied: &Applied) -> Vec<Event> {
         let Ok(changes) = &applied.outcome else {
+            // A notice changes no row, but may open or close a broker's window.
+            let written = self.times.at(applied.position);
+            let now = tick(written.unwrap_or_else(UnixTime::now));
+            for change in entry.changes() {
+                self.handovers
+                    .watch(now, &change.bundle, self.reader.table());
+            }
             return Vec::new();
         };
         let at = self.time_of(applied.position);

@@ -12,7 +12,7 @@ use deedbook::clock::UnixTime;
 use deedbook::ids::{BundleId, Position};
 use deedbook::log::EventLog;
 use deedbook::state::{Body, Entry, Row};
-use deedbook::table::{Applied, ReaderEvent, Table};
+use deedbook::table::{Applied, Notice, ReaderEvent, Table};
 use serde::Serialize;
 use std::fmt;
 use std::sync::Arc;
@@ -126,7 +126,13 @@ impl History {
         if let Some(step) = changed.and_then(|change| steps.read(change, table)) {
             says = format!("it {step}");
         }
-        if let Some(rejection) = rejection {
+        let notice = asked.and_then(|change| Notice::from_record(change.next.as_ref()?));
+        if let Some((notice, broker)) = notice {
+            says = format!(
+                "notice `{}` about {broker}; notices are always rejected",
+                notice.name()
+            );
+        } else if let Some(rejection) = rejection {
             says = format!("{says}: {rejection}");
         }
         Some(Event {

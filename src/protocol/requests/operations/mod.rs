@@ -1,6 +1,5 @@
 //! Commands in flight: shared by all who ask for the same, and followed until they are complete.
 
-use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::io::Ticket;
@@ -10,7 +9,7 @@ use crate::protocol::io::touched::Touched;
 use crate::protocol::requests::goal::{Goal, Progress, Steering, Subject};
 use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Phase, State};
+use crate::state::State;
 use serving::{Finishing, Wait};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -51,18 +50,11 @@ struct Operation {
     /// Whether its entry was accepted. Until then the row does not reflect it.
     accepted: bool,
     tickets: BTreeSet<Ticket>,
-    /// When it was first checked.
-    since: Option<Tick>,
+    /// Whether it has been checked.
+    is_checked: bool,
     /// Whether it joined a change of unknown age.
     joined_late: bool,
     finishing: Option<Box<Finishing>>,
-}
-
-impl Operation {
-    fn is_slow(&self, view: &BrokerView) -> bool {
-        let took = view.now.since(self.since.unwrap_or(view.now));
-        self.joined_late || view.config.may_have_confirmed_early(took)
-    }
 }
 
 impl Operations {
@@ -85,9 +77,10 @@ impl Operations {
         self.by_ticket.contains_key(&ticket)
     }
 
-    /// Whether an operation has taken so long that an `Owned` row may not be served yet.
-    pub(crate) fn is_slow(&self, view: &BrokerView, id: OperationId) -> bool {
-        (self.all.get(&id)).is_some_and(|operation| operation.is_slow(view))
+    /// Whether exactly one request waits, and it is about this bundle.
+    pub(crate) fn waits_only_for(&self, bundle: &BundleId) -> bool {
+        self.waiting() == 1
+            && (self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle))
     }
 
     pub(crate) fn subject(&self, id: OperationId) -> Option<&Subject> {
@@ -145,7 +138,7 @@ impl Operations {
             subject,
             accepted,
             tickets: BTreeSet::new(),
-            since: None,
+            is_checked: false,
             joined_late: false,
             finishing: None,
         };
@@ -300,8 +293,8 @@ impl Operations {
         let Some(operation) = self.all.get_mut(&id) else {
             return;
         };
-        if operation.since.is_none() {
-            operation.since = Some(view.now);
+        if !operation.is_checked {
+            operation.is_checked = true;
             operation.joined_late = operation.accepted && operation.subject.bundle().is_some();
         }
         let Operation {
@@ -330,7 +323,8 @@ impl Operations {
                 let is_probed = || (view.table.destination(bundle)).is_some_and(|to| to.is_probe());
                 let opened = match goal {
                     Goal::OwnedBy(owner)
-                        if operation.is_slow(view)
+                        if operation.joined_late
+                            || view.is_opening(bundle)
                             || *owner == view.me && view.confirms_first()
                             || is_probed() =>
                     {
@@ -364,10 +358,9 @@ impl Operations {
 
     /// The table has jumped: answers the deletions of namespaces that ended below the snapshot.
     pub(crate) fn on_jump(&mut self, view: &BrokerView, output: &mut Output) {
-        let namespaces = &view.table.facts().namespaces;
         let is_over = |operation: &Operation| {
             matches!(&operation.subject, Subject::Deleted(namespace)
-                if operation.accepted && namespaces.get(namespace) != Some(&Phase::BeingDeleted))
+                if operation.accepted && !view.table.is_ending(namespace))
         };
         let over = self.all.iter();
         let over: BTreeSet<OperationId> = over

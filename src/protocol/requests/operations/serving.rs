@@ -9,7 +9,6 @@ use super::Operations;
 use crate::ids::{BundleId, Fence};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::OperationId;
-use crate::protocol::destinations::failures::Failures;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::ownership::bundles::Bundles;
@@ -65,7 +64,7 @@ impl Operations {
     pub(crate) fn check_served(
         &mut self,
         view: &BrokerView,
-        (bundles, failures): (&Bundles, &Failures),
+        bundles: &Bundles,
         appends: &mut Appends,
         output: &mut Output,
         bundle: &BundleId,
@@ -98,7 +97,7 @@ impl Operations {
             );
             let is_moving_on = is_observer
                 && row.is_some_and(|row| has_later_change(view, bundle, row))
-                && !failures.may_be_opening(bundle);
+                && !view.is_opening(bundle);
             let current = row
                 .filter(|row| row.record.holder().is_some())
                 .map(|row| row.fence);

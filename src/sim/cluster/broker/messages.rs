@@ -11,6 +11,7 @@ use crate::sim::cluster::runtime::describe::EntryText;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::world::World;
+use crate::table::Notice;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -78,7 +79,7 @@ impl SimulatedCluster {
                         .line(now, who, format_args!("{position} {member:?}"));
                     self.checkers.on_member_change(now);
                 }
-                (Payload::Entry(entry), Some(Err(rejection))) => {
+                (Payload::Entry(entry), Some(Err(rejection))) if !Notice::fills(entry) => {
                     let what =
                         format_args!("{position} {} REJECTED: {rejection}", EntryText(entry));
                     self.world.trace.line(now, who, what);

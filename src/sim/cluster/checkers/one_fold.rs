@@ -25,12 +25,12 @@ impl OneFold {
         if self.digests.len() >= KEPT {
             self.digests.pop_first();
         }
-        self.digests.insert(whole.next(), whole.digest());
+        self.digests.insert(whole.next(), whole.stored_digest());
     }
 
     /// Compares the table of a snapshot.
     pub(in crate::sim) fn check_snapshot(&self, table: &Table) -> Result<(), Violation> {
-        let found = table.digest();
+        let found = table.stored_digest();
         match self.digests.get(&table.next()) {
             Some(&expected) if expected != found => Err(Violation::WrongSnapshot {
                 horizon: table.next(),
@@ -46,7 +46,7 @@ impl OneFold {
         let Some(&expected) = self.digests.get(&table.next()) else {
             return Ok(());
         };
-        let found = table.digest();
+        let found = table.stored_digest();
         if found == expected {
             return Ok(());
         }

@@ -126,7 +126,8 @@ impl Checkers {
             return Ok(());
         }
         self.check_drained(world)?;
-        let mut namespaces = table.facts().namespaces.iter();
+        let facts = table.stored().facts();
+        let mut namespaces = facts.namespaces.iter();
         if let Some((name, _)) = namespaces.find(|(_, phase)| **phase == Phase::BeingDeleted) {
             return Err(Violation::NotDeleted(name.clone()));
         }

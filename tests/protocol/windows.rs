@@ -1,0 +1,312 @@
+//! Brokers get bundles as fast as is safe, and all of them agree on what is safe.
+
+use super::scene::*;
+use deedbook::ids::{BundleId, KeyRange};
+use deedbook::planner::AvoidReason;
+use deedbook::protocol::Request;
+use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+fn served_by(cluster: &SimulatedCluster, name: &str) -> usize {
+    cluster
+        .table()
+        .rows()
+        .filter_map(|(bundle, _)| cluster.is_mine(&broker(name), bundle))
+        .count()
+}
+
+#[test]
+fn crash_count_survives_a_snapshot_during_each_attempt() {
+    let mut cluster = cluster(&["a"]);
+    let bundle = bundle(0, 1);
+    create(&mut cluster, 1);
+    slow_hooks(&mut cluster, "a", 5_000);
+    locate(&mut cluster, "a", &bundle);
+    let until_sent_to = |cluster: &mut SimulatedCluster, name: &str| {
+        let is_sent = |cluster: &SimulatedCluster| {
+            row(cluster, &bundle).record.destination() == Some(&broker(name))
+        };
+        assert!(
+            cluster.advance_until(seconds(60), is_sent).unwrap(),
+            "{name}"
+        );
+    };
+    for deaths in 1..=3 {
+        until_sent_to(&mut cluster, "a");
+        cluster.compact_now().unwrap().unwrap();
+        cluster.restart(&broker("a"));
+        until_sent_to(
+            &mut cluster,
+            &format!("deedbook-signals:unassigned-{deaths}"),
+        );
+    }
+}
+
+#[test]
+fn rollback_serves_every_bundle_within_a_minute() {
+    let mut cluster = owned_by(&["a"], &["a"; 20]);
+    cluster.break_hooks(
+        HookFault::crashes()
+            .in_hook(HookKind::Acquire)
+            .lasting(seconds(1_200)),
+    );
+    cluster.restart(&broker("a"));
+    cluster.advance(seconds(1_200 + 60)).unwrap();
+    assert_eq!(served_by(&cluster, "a"), 20);
+}
+
+#[test]
+fn first_broker_of_a_restart_takes_only_what_clients_ask_for() {
+    let mut cluster = owned_by(&["a", "b"], &["a", "b"].repeat(20));
+    for name in ["a", "b"] {
+        cluster.close(&broker(name), seconds(10));
+        cluster.advance(seconds(10)).unwrap();
+    }
+    cluster.add_broker(&broker("a"));
+    assert!(
+        cluster
+            .advance_until(seconds(1), |cluster| cluster.is_ready(&broker("a")))
+            .unwrap()
+    );
+    locate(&mut cluster, "a", &bundle(0, 40));
+    cluster.advance(seconds(1) / 2).unwrap();
+    assert_eq!(served_by(&cluster, "a"), 1);
+
+    cluster.add_broker(&broker("b"));
+    cluster.advance(seconds(1)).unwrap();
+    let [a, b] = ["a", "b"].map(|name| served_by(&cluster, name));
+    assert!(a + b == 40 && a.min(b) >= 10, "{a}, {b}");
+}
+
+#[test]
+fn drain_has_a_trial_for_each_namespace() {
+    let mut cluster = owned_by(&["old", "new"], &["old"; 8]);
+    let healthy = BundleId::new("a/healthy".parse().unwrap(), KeyRange::FULL);
+    answer(
+        &mut cluster,
+        "old",
+        Request::CreateNamespace {
+            namespace: healthy.namespace().clone(),
+            cuts: None,
+            expected: None,
+        },
+    );
+    change(&mut cluster, "old", &healthy, assign("old"));
+    // The healthy namespace is prepared first.
+    let slow = HookFault::takes(seconds(1)).in_hook(HookKind::Prepare);
+    for fault in [slow, HookFault::hangs().in_hook(HookKind::Acquire)] {
+        cluster.break_hooks(fault.for_keys_of(bundle(0, 1)));
+    }
+    cluster.ask(
+        &broker("old"),
+        Request::Drain {
+            broker: broker("old"),
+            expected: None,
+        },
+    );
+    cluster.advance(seconds(30)).unwrap();
+    assert_eq!(["old", "new"].map(|name| served_by(&cluster, name)), [7, 1]);
+}
+
+fn avoided_by(cluster: &SimulatedCluster, name: &str) -> Vec<(String, AvoidReason, u32)> {
+    let now = cluster.clock_of(&broker(name)).unwrap();
+    let avoided = cluster.protocol(&broker(name)).unwrap().avoided(now);
+    avoided
+        .into_iter()
+        .map(|(name, why)| (name.to_string(), why.fault, why.failures))
+        .collect()
+}
+
+#[test]
+fn late_broker_avoids_the_same_brokers_with_or_without_a_snapshot() {
+    let faults = [
+        (
+            HookFault::fails().in_hook(HookKind::Prepare),
+            AvoidReason::PrepareFails,
+            1,
+        ),
+        (
+            HookFault::hangs().in_hook(HookKind::Prepare),
+            AvoidReason::PrepareHangs,
+            500,
+        ),
+        (
+            HookFault::fails().in_hook(HookKind::Acquire),
+            AvoidReason::AcquireFails,
+            1,
+        ),
+        (
+            HookFault::hangs().in_hook(HookKind::Acquire),
+            AvoidReason::AcquireHangs,
+            70,
+        ),
+    ];
+    for (fault, reason, time_to_notice) in faults {
+        let mut cluster = owned_by(&["a", "b", "broken"], &["a"; 4]);
+        change(&mut cluster, "a", &bundle(3, 4), transfer("b"));
+        cluster.break_hooks(fault.on_broker(broker("broken")));
+        for index in 0..3 {
+            ask(&mut cluster, "a", &bundle(index, 4), transfer("broken"));
+        }
+        cluster.advance(seconds(time_to_notice)).unwrap();
+        for name in ["from-log", "from-snapshot"] {
+            cluster.add_broker(&broker(name));
+            cluster.advance(seconds(1)).unwrap();
+            assert_eq!(
+                avoided_by(&cluster, name),
+                [("broken".to_owned(), reason, 3)],
+                "{name}"
+            );
+            cluster.compact_now().unwrap().unwrap();
+        }
+    }
+}
+
+/// Owners confirm early from 15 s on.
+#[test]
+fn slow_acquire_that_succeeds_is_no_failure() {
+    for takes in [14, 15, 40] {
+        let mut cluster = owned_by(&["a", "slow"], &["a"; 4]);
+        cluster.break_hooks(HookFault::takes(seconds(takes)).in_hook(HookKind::Acquire));
+        let tickets =
+            [0, 1, 2, 3].map(|index| ask(&mut cluster, "a", &bundle(index, 4), transfer("slow")));
+        for ticket in tickets {
+            assert_eq!(outcome(&mut cluster, ticket), "done");
+        }
+        cluster.advance(seconds(1) / 10).unwrap();
+        assert_eq!(served_by(&cluster, "slow"), 4);
+        assert_eq!(avoided_by(&cluster, "a"), []);
+    }
+}
+
+#[test]
+fn window_of_a_failing_namespace_stays_closed_while_another_one_works() {
+    let mut cluster = cluster(&["a", "b"]);
+    create(&mut cluster, 24);
+    let fault = HookFault::fails().on_broker(broker("b"));
+    cluster.break_hooks(fault.for_keys_of(bundle(0, 1)));
+    for index in 0..3 {
+        change(&mut cluster, "a", &bundle(index, 24), assign("b"));
+    }
+    let other = BundleId::new("t/other".parse().unwrap(), KeyRange::FULL);
+    let namespace = other.namespace().clone();
+    answer(
+        &mut cluster,
+        "a",
+        Request::CreateNamespace {
+            namespace,
+            cuts: None,
+            expected: None,
+        },
+    );
+    change(&mut cluster, "a", &other, assign("b"));
+    assert_eq!(avoided_by(&cluster, "a"), []);
+
+    for index in 3..24 {
+        let lookup = locate(&mut cluster, "a", &bundle(index, 24));
+        wait(&mut cluster, lookup);
+        assert_eq!(hooks(&cluster, &bundle(index, 24)).len(), 1);
+    }
+}
+
+#[test]
+fn brokers_take_back_their_own_bundles_after_all_sessions_have_ended() {
+    let names = ["a", "b", "c"];
+    let mut cluster = owned_by(&names, &names.repeat(8));
+    for name in names {
+        cluster.crash(&broker(name));
+    }
+    cluster.advance(seconds(30)).unwrap();
+    for name in names {
+        cluster.restart(&broker(name));
+        cluster.advance(seconds(2)).unwrap();
+    }
+    assert_eq!(names.map(|name| served_by(&cluster, name)), [8; 3]);
+}
+
+#[test]
+fn broker_that_stays_alone_after_a_restart_takes_everything() {
+    let mut cluster = owned_by(&["a", "b"], &["b"; 8]);
+    for name in ["a", "b"] {
+        cluster.crash(&broker(name));
+    }
+    cluster.advance(seconds(30)).unwrap();
+    cluster.restart(&broker("a"));
+    cluster.advance(seconds(4)).unwrap();
+    assert_eq!(served_by(&cluster, "a"), 8);
+}
+
+#[test]
+fn death_in_acquire_counts_although_the_session_ends_at_once() {
+    let mut cluster = cluster(&["a"]);
+    cluster.add_broker(&broker("b"));
+    create(&mut cluster, 1);
+    slow_hooks(&mut cluster, "b", 5_000);
+    ask(&mut cluster, "a", &bundle(0, 1), assign("b"));
+    cluster.advance(seconds(1) / 10).unwrap();
+    cluster.end_session(&broker("b"));
+    cluster.crash(&broker("b"));
+    until_owned(&mut cluster, seconds(3), &bundle(0, 1), "a");
+    assert!(!lines(&cluster, &["unassigned-1"]).is_empty());
+}
+
+#[test]
+fn late_broker_places_nothing_on_a_broker_in_a_crash_loop_until_that_is_over() {
+    let mut cluster = cluster(&["a"]);
+    create(&mut cluster, 40);
+    cluster.add_broker(&broker("flaky"));
+    for _ in 0..2 {
+        cluster.advance(seconds(20)).unwrap();
+        cluster.restart(&broker("flaky"));
+    }
+    cluster.advance(seconds(1)).unwrap();
+    cluster.compact_now().unwrap().unwrap();
+    cluster.add_broker(&broker("late"));
+    cluster.advance(seconds(1)).unwrap();
+    let counts = [0..20, 20..40].map(|indexes| {
+        for index in indexes {
+            locate(&mut cluster, "late", &bundle(index, 40));
+        }
+        cluster.advance(seconds(330)).unwrap();
+        served_by(&cluster, "flaky")
+    });
+    assert!(matches!(counts, [0, 1..=20]), "{counts:?}");
+    assert!(cluster.table().attempts().is_empty());
+}
+
+#[test]
+fn failing_tasks_close_the_window_of_a_worker_until_one_keeps_running() {
+    let is_mended = Arc::new(AtomicBool::new(false));
+    let mut builder = seeded(1);
+    for name in ["good", "bad-1", "bad-2"] {
+        let is_mended = Arc::clone(&is_mended);
+        builder = builder.configured_by(broker(name), move |worker, runtime| {
+            let is_mended = Arc::clone(&is_mended);
+            worker.run("shop/outbox", 24, runtime, move |_, _| {
+                let works = name == "good" || is_mended.load(Ordering::SeqCst);
+                async move {
+                    if works {
+                        std::future::pending().await
+                    } else {
+                        Err("wrong password".into())
+                    }
+                }
+            })
+        });
+    }
+    let mut cluster = builder.build().unwrap();
+    // Five failures take 15 s on each bad worker.
+    cluster.advance(seconds(80)).unwrap();
+    assert_eq!(served_by(&cluster, "good"), 24);
+    assert_eq!(avoided_by(&cluster, "good").len(), 2);
+
+    // Acquiring a partition is not enough to open the window.
+    is_mended.store(true, Ordering::SeqCst);
+    let partition = cluster.table().rows().next().unwrap().0.clone();
+    change(&mut cluster, "good", &partition, transfer("bad-1"));
+    for (wait, avoided) in [(30, 2), (5, 1)] {
+        cluster.advance(seconds(wait)).unwrap();
+        assert_eq!(avoided_by(&cluster, "good").len(), avoided);
+    }
+}
