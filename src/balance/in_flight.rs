@@ -74,8 +74,8 @@ impl Projection {
     /// Tracks the bundles that a broker reports and another one holds. A new leader has not seen
     /// their moves.
     pub(super) fn adopt(&mut self, table: &Table, load: &ClusterLoad) {
-        for (broker, of) in &load.brokers {
-            for bundle in of.bundles.keys() {
+        for (broker, reported) in &load.brokers {
+            for bundle in reported.bundles.keys() {
                 if holder(table, bundle).is_some_and(|holder| holder != broker) {
                     self.tracked.entry(bundle.clone()).or_default();
                 }
@@ -90,7 +90,8 @@ impl Projection {
         now: Tick,
         table: &Table,
         moving: &BTreeMap<&BundleId, &BrokerId>,
-        (load, profiles): (&mut ClusterLoad, &mut Profiles),
+        load: &mut ClusterLoad,
+        profiles: &mut Profiles,
     ) {
         for bundle in moving.keys() {
             self.tracked.entry((*bundle).clone()).or_default().ended = None;
@@ -117,6 +118,7 @@ impl Projection {
             let Some((to, reported)) = found else {
                 return is_open;
             };
+            // A report from before the end of the move cannot list the bundle yet.
             let may_lag = is_moving || reported.age >= now.since(*tracked.ended.get_or_insert(now));
             let is_missing = (may_lag || is_open) && !reported.bundles.contains_key(bundle);
             if is_missing {

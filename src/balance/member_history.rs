@@ -99,6 +99,7 @@ impl MemberHistory {
                 Some(_) if member.draining && table.held_by(&holder).next().is_some() => {
                     self.extend_departure(now, &member.broker);
                 }
+                // Its departure was recorded when it began to drain.
                 _ if member.draining => {}
                 Some(present) if !present.draining => {}
                 _ => self.leave(now, &member.broker, Exit::of(&holder, members)),

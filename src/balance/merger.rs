@@ -174,7 +174,8 @@ impl Merger {
         mut reports: Reports,
         avoided: &BTreeMap<BrokerId, Avoided>,
     ) {
-        let (table, constraints) = (protocol.table(), protocol.constraints());
+        let table = protocol.table();
+        let constraints = protocol.constraints();
         self.due.clear();
         self.small.retain(|bundle, small| {
             small.reported = None;
@@ -265,7 +266,8 @@ impl Merger {
         if from == to {
             self.small.remove(left);
             self.small.remove(right);
-            let (expected, neighbour) = (Some(expected), left.clone());
+            let expected = Some(expected);
+            let neighbour = left.clone();
             return Some(MergeStep::Merge(Merge {
                 bundle,
                 expected,

@@ -51,7 +51,8 @@ struct Known {
 impl<T: Transport> RemoteLoads<T> {
     /// A store whose reports arrive, by `clock`, when it first reads them.
     pub fn new(transport: T, clock: Arc<dyn Clock>) -> Self {
-        let (waiting, known) = (Mutex::default(), Mutex::default());
+        let waiting = Mutex::default();
+        let known = Mutex::default();
         let sender = Arc::new(Sender { transport, waiting });
         Self {
             sender,
@@ -61,7 +62,8 @@ impl<T: Transport> RemoteLoads<T> {
     }
 
     fn arrive(&self, broker: BrokerId, stamp: u64, report: LoadReport) -> Known {
-        let (load, at) = (report.load, self.clock.now());
+        let load = report.load;
+        let at = self.clock.now();
         Known {
             stamp,
             reported: Reported { broker, load, at },
@@ -180,7 +182,8 @@ mod tests {
 
     #[test]
     fn report_is_decoded_once_and_survives_an_outage() {
-        let (server, clock) = (Arc::new(Server::default()), ManualClock::default());
+        let server = Arc::new(Server::default());
+        let clock = ManualClock::default();
         let store = RemoteLoads::new(Arc::clone(&server), Arc::new(clock.clone()));
         let collect = |answer| {
             clock.advance(Duration::from_secs(1));

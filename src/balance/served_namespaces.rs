@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 /// The broker's constraints, with an entry for each namespace that some of `brokers` do not serve.
 pub(crate) fn constraints(protocol: &Protocol, brokers: &[BrokerId]) -> Constraints {
-    let (given, mut last) = (protocol.constraints(), None);
+    let given = protocol.constraints();
+    let mut last = None;
     let mut constraints = given.clone();
     let Some(members) = protocol.members() else {
         return constraints;

@@ -101,7 +101,8 @@ impl Compactor {
         }
         let pending = match &mut state.queued {
             Some(queued) => {
-                (queued.epoch, queued.end) = (epoch, end);
+                queued.epoch = epoch;
+                queued.end = end;
                 queued.pending.clone()
             }
             queued => {

@@ -67,7 +67,7 @@ pub(crate) fn resolve_into(
             namespace,
             cuts,
             applied,
-        } => create_namespace(view, position, (namespace, cuts.as_ref(), *applied), rows)?,
+        } => create_namespace(view, position, namespace, cuts.as_ref(), *applied, rows)?,
         Body::DeleteNamespace { namespace, applied } => mark_namespace(view, namespace, *applied)?,
         Body::EndNamespace { namespace } => {
             require_epoch(entry)?;
@@ -139,6 +139,7 @@ pub(crate) fn resolve_changes(
     }
     let has_offers = view.rules_version() >= OFFERS_SINCE && signature.epoch.is_none();
     let merge = has_offers.then(|| Merge::detect(view, changes)).flatten();
+    // The changes of an entry mostly share a namespace, which is then looked up once.
     let mut last = None;
     for change in changes {
         let bundle: &BundleId = change.bundle.borrow();
@@ -295,7 +296,9 @@ fn split_children(
 fn create_namespace(
     view: &impl View,
     position: Position,
-    (namespace, cuts, applied): (&Namespace, Option<&Cuts>, Position),
+    namespace: &Namespace,
+    cuts: Option<&Cuts>,
+    applied: Position,
     rows: &mut Vec<(BundleId, Option<Row>)>,
 ) -> Result<Fact, Rejection> {
     if view.namespace(namespace).is_some() {
@@ -355,7 +358,8 @@ fn end_namespace(
     for (bundle, row) in view.rows_of(namespace) {
         let state = row.record.state();
         if !matches!(state, State::Free | State::Deleted) {
-            let (namespace, bundle) = (namespace.clone(), bundle.clone());
+            let namespace = namespace.clone();
+            let bundle = bundle.clone();
             return Err(Rejection::NamespaceInUse {
                 namespace,
                 bundle,

@@ -63,10 +63,8 @@ pub(crate) fn change_row(
     let table = if context.forced { FORCED } else { ORDINARY };
     let rule = validate(table, Some(row), change, context)?;
     if let Some(next) = &change.next {
-        (row.fence, row.version) = (
-            next_fence(row, next, rule, context.position),
-            context.position,
-        );
+        row.fence = next_fence(row, next, rule, context.position);
+        row.version = context.position;
         row.record.assign(next);
     }
     Ok(())

@@ -253,7 +253,9 @@ impl Feed {
         on_change: Option<OnChange<'_>>,
         on_member: &mut dyn FnMut(Position, &Member),
     ) -> Result<Replay, Error> {
-        let (mut entries, mut read_to, mut applied) = (0, table.next(), Ok(()));
+        let mut entries = 0;
+        let mut read_to = table.next();
+        let mut applied = Ok(());
         let mut replay_state = ReplayState {
             hints: std::mem::take(&mut self.hints),
             tally: self.tally,
@@ -287,13 +289,15 @@ impl Feed {
             let reports_changes = replay_state.on_change.is_some();
             let rows = reports_changes.then(|| table.difference(&snapshot));
             replay_state.report(snapshot.next().previous(), rows);
-            (*table, self.tally) = (*snapshot, Tally::default());
+            *table = *snapshot;
+            self.tally = Tally::default();
             return Ok(Replay::Jumped);
         }
         self.tally = replay_state.tally;
         let has_caught_up = matches!(read, Ok(Some(ReadOutcome::Tail(Some(_)))));
         if !has_caught_up {
-            (self.hints, self.read_ahead) = (replay_state.hints, read_ahead);
+            self.hints = replay_state.hints;
+            self.read_ahead = read_ahead;
         }
         self.next = table.next();
         if read_to > self.next || read.is_err() {
@@ -310,7 +314,8 @@ impl Feed {
     /// Folds the existing entries into one table. An error is dropped here, and recurs at the next
     /// read.
     fn gather(&mut self) {
-        let (mut table, mut members) = (Table::default(), Vec::new());
+        let mut table = Table::default();
+        let mut members = Vec::new();
         let start = table.next();
         let last = loop {
             let end = Position::new(u64::MAX);

@@ -124,7 +124,8 @@ impl Indexes {
             .move_slot(slot, holder(before), holder(after));
         self.by_destination
             .move_slot(slot, destination(before), destination(after));
-        let (before, after) = (Row::state_of(before), Row::state_of(after));
+        let before = Row::state_of(before);
+        let after = Row::state_of(after);
         if before.is_in_flight() && after.is_in_flight() {
             return;
         }

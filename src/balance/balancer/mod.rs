@@ -301,8 +301,8 @@ impl Balancer {
         if self.first_round.is_none() {
             self.projection.adopt(table, load);
         }
-        let reports = (&mut *load, &mut self.context.profiles);
-        self.projection.apply(now, table, &moving, reports);
+        self.projection
+            .apply(now, table, &moving, load, &mut self.context.profiles);
         for (broker, reported) in &mut load.brokers {
             reported.bundles.retain(|bundle, _| {
                 let is_moving = moving.contains_key(bundle);

@@ -23,8 +23,13 @@ impl Planner {
         corrected: &ClusterLoad,
         constraints: &Constraints,
     ) -> (Plan, Option<Findings>) {
-        let input = (corrected, constraints, &self.context);
-        plan_without(&self.on_hold, &mut *self.shedder, input)
+        plan_without(
+            &self.on_hold,
+            &mut *self.shedder,
+            corrected,
+            constraints,
+            &self.context,
+        )
     }
 }
 
@@ -47,8 +52,13 @@ impl Balancer {
         corrected: &ClusterLoad,
         constraints: &Constraints,
     ) -> Plan {
-        let input = (corrected, constraints, &self.context);
-        let planned = plan_without(&self.on_hold, &mut *self.shedder, input);
+        let planned = plan_without(
+            &self.on_hold,
+            &mut *self.shedder,
+            corrected,
+            constraints,
+            &self.context,
+        );
         self.complete(planned, corrected, constraints)
     }
 
@@ -100,7 +110,9 @@ impl Balancer {
 fn plan_without(
     on_hold: &BTreeSet<BrokerId>,
     shedder: &mut dyn Shedder,
-    (load, constraints, context): (&ClusterLoad, &Constraints, &Context),
+    load: &ClusterLoad,
+    constraints: &Constraints,
+    context: &Context,
 ) -> (Plan, Option<Findings>) {
     let (mut plan, findings) = plan_round(shedder, load, &excluding(constraints, on_hold), context);
     for broker in on_hold.difference(&constraints.drained) {

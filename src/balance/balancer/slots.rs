@@ -3,7 +3,7 @@
 use super::Balancer;
 use crate::balance::in_flight::InFlight;
 use crate::balance::{Config, Transfer};
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, Position};
 use crate::planner::Stall;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -12,6 +12,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 struct Slots {
     total: usize,
     brokers: BTreeMap<BrokerId, usize>,
+}
+
+/// An offer to a broker that answers none. The oldest sorts first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct StalledOffer<'a> {
+    version: Position,
+    bundle: &'a BundleId,
+    from: &'a BrokerId,
+    to: &'a BrokerId,
 }
 
 impl Slots {
@@ -58,7 +67,8 @@ impl Balancer {
         }
         self.limit_to_trial();
         let mut slots = self.taken_slots(|_| true);
-        let (mut due, mut waiting) = (Vec::new(), VecDeque::new());
+        let mut due = Vec::new();
+        let mut waiting = VecDeque::new();
         while !slots.is_full(&self.config)
             && let Some(transfer) = self.queue.pop_front()
         {
@@ -141,45 +151,63 @@ impl Balancer {
     /// newest first. Their destinations may only be slow, so each keeps its oldest offer unless
     /// nothing else can move.
     fn withdrawals(&self, slots: &Slots) -> Vec<Transfer> {
-        let stalled = self.in_table.iter();
-        let stalled = stalled.filter(|(bundle, _)| !self.requested.contains_key(*bundle));
-        let stalled = stalled.filter_map(|(bundle, moving)| {
-            Some((moving.stalled?, bundle, moving.from.as_ref()?, &moving.to))
-        });
-        let mut stalled: Vec<_> = stalled.collect();
+        let mut stalled = Vec::new();
+        for (bundle, moving) in &self.in_table {
+            // The answers to two requests about one bundle could not be told apart.
+            if let (Some(version), Some(from)) = (moving.stalled, &moving.from)
+                && !self.requested.contains_key(bundle)
+            {
+                stalled.push(StalledOffer {
+                    version,
+                    bundle,
+                    from,
+                    to: &moving.to,
+                });
+            }
+        }
         stalled.sort_unstable();
         let mut seen = BTreeSet::new();
-        let (oldest, spare): (Vec<_>, _) =
-            stalled.into_iter().partition(|offer| seen.insert(offer.3));
-        let (limits, working) = (
-            &self.config,
-            self.taken_slots(|moving| moving.stalled.is_none()),
-        );
-        let is_avoided = |to: &BrokerId| self.context.avoided.contains_key(to);
-        let could_start = |transfer: &&Transfer| {
-            !transfer.to.iter().any(is_avoided) && working.is_free(transfer, limits)
-        };
-        let choose = |mut offers: Vec<(_, &BundleId, &BrokerId, &BrokerId)>, most| {
-            let chosen = self.queue.iter().filter(could_start).filter_map(|waiting| {
-                let busy = slots.busy_end(waiting, limits);
-                let newest = offers.iter().rposition(|&(_, _, from, to)| {
-                    busy.map_or(slots.is_full(limits), |busy| busy == from || busy == to)
-                })?;
-                let (expected, bundle, owner, _) = offers.remove(newest);
-                Some(Transfer {
-                    bundle: bundle.clone(),
-                    expected,
-                    from: owner.clone(),
-                    to: Some(owner.clone()),
-                })
-            });
-            chosen.take(most).collect::<Vec<_>>()
-        };
-        let most = spare.len();
-        let chosen = choose(spare, most);
+        let (oldest, spare) = stalled.into_iter().partition(|offer| seen.insert(offer.to));
+
+        let mut chosen = self.make_room(slots, spare);
         if chosen.is_empty() && self.is_blocked() {
-            return choose(oldest, 1);
+            chosen = self.make_room(slots, oldest);
+            chosen.truncate(1);
         }
         chosen
+    }
+
+    /// For each planned move, withdraws the newest of these offers that holds a slot it needs.
+    fn make_room(&self, slots: &Slots, mut offers: Vec<StalledOffer<'_>>) -> Vec<Transfer> {
+        let mut withdrawals = Vec::new();
+        if offers.is_empty() {
+            return withdrawals;
+        }
+        let limits = &self.config;
+        let working = self.taken_slots(|moving| moving.stalled.is_none());
+        for waiting in &self.queue {
+            // A withdrawal may waste a long warm-up, so it is only for a move that can then start.
+            let is_probe = waiting
+                .to
+                .iter()
+                .any(|to| self.context.avoided.contains_key(to));
+            if is_probe || !working.is_free(waiting, limits) {
+                continue;
+            }
+            let is_in_the_way = |offer: &StalledOffer<'_>| match slots.busy_end(waiting, limits) {
+                Some(busy) => busy == offer.from || busy == offer.to,
+                None => slots.is_full(limits),
+            };
+            if let Some(newest) = offers.iter().rposition(is_in_the_way) {
+                let offer = offers.remove(newest);
+                withdrawals.push(Transfer {
+                    bundle: offer.bundle.clone(),
+                    expected: offer.version,
+                    from: offer.from.clone(),
+                    to: Some(offer.from.clone()),
+                });
+            }
+        }
+        withdrawals
     }
 }

@@ -43,7 +43,8 @@ impl LeaderBalancer {
         if !self.is_due(now) || input.read(|protocol| self.postpone(now, protocol)) {
             return None;
         }
-        let (reports, profiles) = (input.reports(), input.profiles());
+        let reports = input.reports();
+        let profiles = input.profiles();
         if let Some(merger) = &mut self.merger {
             let is_fresh = |report: &&Reported| now.since(report.at) <= self.schedule.report_ttl;
             let fresh = reports.iter().filter(is_fresh);

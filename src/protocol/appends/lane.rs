@@ -84,7 +84,8 @@ impl Lane {
         let epoch = self.waiting.front()?.epoch;
         self.room = room;
         let count = self.fitting(epoch).max(1);
-        let (mut changes, mut purposes) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let mut changes = Vec::with_capacity(count);
+        let mut purposes = Vec::with_capacity(count);
         for item in self.waiting.drain(..count) {
             purposes.push(item.purpose);
             match item.content {

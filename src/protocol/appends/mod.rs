@@ -124,7 +124,9 @@ impl Appends {
 
     /// Whether the log has acknowledged an entry that has not been read yet.
     pub(crate) fn has_acknowledged(&self) -> bool {
-        (self.in_flight.values()).any(|entry| entry.position.is_some())
+        self.in_flight
+            .values()
+            .any(|entry| entry.position.is_some())
     }
 
     /// How many changes of the leader are in flight.
@@ -396,8 +398,9 @@ impl Appends {
             Resolution::Rejected(Rejection::StaleView { .. }) => {
                 let mut body = in_flight.entry.body.clone();
                 if self.refresh(view, &mut body)
-                    && let Some(purpose) =
-                        (in_flight.purposes).pop_if(|last| matches!(last, Purpose::Operation(_)))
+                    && let Some(purpose) = in_flight
+                        .purposes
+                        .pop_if(|last| matches!(last, Purpose::Operation(_)))
                 {
                     self.append(body, None, purpose);
                 }
@@ -445,7 +448,9 @@ impl InFlight {
         }
         let lane = lanes.get_mut(kind);
         let count = purposes.len();
-        let (table, mut rows, mut ended) = (&view.table, Resolved::default(), Vec::new());
+        let table = &view.table;
+        let mut rows = Resolved::default();
+        let mut ended = Vec::new();
         for (change, purpose) in entry.changes().iter().zip(purposes).rev() {
             let alone = std::slice::from_ref(change);
             match (

@@ -282,7 +282,9 @@ impl Destinations {
     ) -> Result<(), Refused> {
         let mut first = None;
         for (_, broker) in self.candidates(view, bundle, except, worst) {
-            let barred = (self.placement).bar(bundle, broker, std::slice::from_ref(broker));
+            let barred = self
+                .placement
+                .bar(bundle, broker, std::slice::from_ref(broker));
             match self.placement.deny(bundle, broker).or(barred) {
                 Some(rule) => first = first.or(Some(rule)),
                 None => return Ok(()),

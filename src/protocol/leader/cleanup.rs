@@ -78,7 +78,8 @@ impl<'a> Cleanup<'a> {
             self.forget_old_sessions();
         }
         if let Some(version) = view.rules_to_raise() {
-            let (body, epoch) = (Body::RaiseRules { version }, Some(self.leadership.epoch));
+            let body = Body::RaiseRules { version };
+            let epoch = Some(self.leadership.epoch);
             self.appends.append(body, epoch, Purpose::Rules);
         }
     }
@@ -100,14 +101,15 @@ impl<'a> Cleanup<'a> {
         let mut due = Vec::new();
         for (holder, since) in &self.leadership.dead_since.clone() {
             let delay = view.takeover_delay(holder);
-            let last = !view.holds_ordinary(holder);
+            let has_only_system_bundles = !view.holds_ordinary(holder);
             for (bundle, row) in view.table.held_by(holder) {
                 if due.len() == room {
                     break;
                 }
-                if view.config.is_system(bundle) && !last {
+                if view.config.is_system(bundle) && !has_only_system_bundles {
                     continue;
                 }
+                // A bundle that was leaving anyway does not wait for its broker to come back.
                 let may_return = row.record.state() == State::Owned;
                 let grace = if may_return {
                     view.config.reclaim_grace
@@ -148,6 +150,7 @@ impl<'a> Cleanup<'a> {
                 assigning(view.after_crash(bundle))
             }
             _ => match Destination::from_row(&view.table, bundle, row) {
+                // It may have prepared the bundle already.
                 Some(Destination::Broker(next)) if view.is_destination(next) => {
                     assigning(Some(next.clone()))
                 }
@@ -160,7 +163,8 @@ impl<'a> Cleanup<'a> {
     }
 
     fn choose(&mut self, bundle: &BundleId, except: Option<&BrokerId>) -> Option<BrokerId> {
-        (self.destinations).choose(self.view, bundle, except, Rank::Standby)
+        self.destinations
+            .choose(self.view, bundle, except, Rank::Standby)
     }
 
     /// A live session to finish a split; if possible of another broker than the last one, whose
@@ -242,7 +246,8 @@ impl<'a> Cleanup<'a> {
             Destination::Broker(_)
                 if !view.members.is_current() && !view.members.is_newer_than(row.version) =>
             {
-                (self.output).set(view.now.after(config.retry_interval), Timer::Cleanup);
+                self.output
+                    .set(view.now.after(config.retry_interval), Timer::Cleanup);
                 return None;
             }
             _ => Duration::ZERO,

@@ -27,7 +27,8 @@ impl Election<'_> {
         let leader = list.leader();
         // Another broker may have ended its epoch. A list from before its first entry may lack it.
         let epoch = leader.map(|leader| leader.epoch);
-        (self.leadership).take_if(|own| epoch > Some(own.epoch) || own.acts && epoch.is_none());
+        self.leadership
+            .take_if(|own| epoch > Some(own.epoch) || own.acts && epoch.is_none());
         if let Some(leadership) = self.leadership {
             let listed = self.view.members.answered();
             if !leadership.acts && leadership.acts_from.is_some_and(|from| listed >= from) {
@@ -57,7 +58,8 @@ impl Election<'_> {
             return;
         }
         *self.leadership = Some(Leadership::begin(self.view, self.output, epoch));
-        let (body, purpose) = (Body::LeaderStarted, Purpose::LeaderStarted);
+        let body = Body::LeaderStarted;
+        let purpose = Purpose::LeaderStarted;
         self.appends.append(body, Some(epoch), purpose);
     }
 }

@@ -33,7 +33,7 @@ pub(crate) struct Leadership {
     /// The newest ended session that the table listed at an earlier time, and that time.
     pub(crate) ended: Option<(SessionToken, Tick)>,
     /// When it first saw each version that rows in flight or deleted have, and how many have it.
-    first_seen: IdMap<Position, (Tick, usize)>,
+    first_seen: IdMap<Position, Sighting>,
     /// When it first saw each holder dead.
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
     /// Those of them whose process may still serve, because their lease has not run out.
@@ -52,6 +52,13 @@ pub(crate) struct Leadership {
     next_aging: Tick,
     /// No round before this time looks for expired tombstones.
     pub(crate) next_tombstone_scan: Tick,
+}
+
+/// When the leader first saw a version, and how many rows still have it.
+#[derive(Debug)]
+struct Sighting {
+    since: Tick,
+    rows: usize,
 }
 
 impl Leadership {
@@ -88,10 +95,10 @@ impl Leadership {
         let ages =
             |row: &&Row| row.record.state().is_in_flight() || matches!(row.record, Record::Deleted);
         if let Some(row) = change.before.as_ref().filter(ages)
-            && let Some((_, count)) = self.first_seen.get_mut(&row.version)
+            && let Some(sighting) = self.first_seen.get_mut(&row.version)
         {
-            *count -= 1;
-            if *count == 0 {
+            sighting.rows -= 1;
+            if sighting.rows == 0 {
                 self.first_seen.remove(&row.version);
             }
         }
@@ -116,8 +123,11 @@ impl Leadership {
             };
             output.set(at, Timer::Cleanup);
         }
-        let (_, count) = self.first_seen.entry(row.version).or_insert((view.now, 0));
-        *count += 1;
+        let sighting = self.first_seen.entry(row.version).or_insert(Sighting {
+            since: view.now,
+            rows: 0,
+        });
+        sighting.rows += 1;
     }
 
     /// Schedules a round if the bundle's namespace is being deleted: perhaps the next step is
@@ -177,7 +187,9 @@ impl Leadership {
 
     /// When this leader first saw a row that is in flight or deleted.
     pub(crate) fn seen_since(&self, row: &Row) -> Option<Tick> {
-        self.first_seen.get(&row.version).map(|(since, _)| *since)
+        self.first_seen
+            .get(&row.version)
+            .map(|sighting| sighting.since)
     }
 
     /// Whether a broker that is gone now may have been alive when it was assigned this row. A

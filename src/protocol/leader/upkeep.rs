@@ -28,7 +28,8 @@ impl Cleanup<'_> {
         let kept = view.config.monitor_interval.saturating_mul(ROUNDS_KEPT);
         let ended = &mut self.leadership.ended;
         if let Some((newest, _)) = ended.take_if(|(_, since)| view.now.since(*since) >= kept) {
-            (self.appends).set_signal(view, SessionSignal::Forgotten.namespace(newest));
+            self.appends
+                .set_signal(view, SessionSignal::Forgotten.namespace(newest));
         } else if let (None, Some(list)) = (&ended, view.members.list()) {
             let sessions = view.table.facts().sessions.values().copied();
             let departed = sessions.filter(|session| !list.is_alive(*session));

@@ -92,7 +92,8 @@ impl Machine {
         if !view.caught_up {
             return;
         }
-        let (own, table) = (view.session.token(), &view.table);
+        let own = view.session.token();
+        let table = &view.table;
         view.leaving.undraining.take_if(|session| {
             Some(*session) != own || SessionSignal::Undrained.is_set(table, *session)
         });
@@ -101,9 +102,10 @@ impl Machine {
             self.appends.set_signal(view, signal);
         }
         if let Some(signal) = own.map(|own| SessionSignal::Standby.namespace(own)) {
-            match view.is_last_resort() {
-                true => self.appends.set_signal(view, signal),
-                false => self.appends.clear_signal(view, signal),
+            if view.is_last_resort() {
+                self.appends.set_signal(view, signal)
+            } else {
+                self.appends.clear_signal(view, signal)
             }
         }
         drain::mark_members(&self.operations, view, &mut self.appends, &mut self.output);

@@ -100,10 +100,8 @@ impl Machine {
 
     /// The protocol version may have been raised.
     fn on_rules(&mut self) {
-        let (version, known) = (
-            self.view.table.facts().rules_version,
-            self.view.startup.rules_read,
-        );
+        let version = self.view.table.facts().rules_version;
+        let known = self.view.startup.rules_read;
         if version > known {
             return self.stop(Error::NewerRules { version, known });
         }
@@ -116,7 +114,8 @@ impl Machine {
     fn on_fact(&mut self, fact: Option<&Fact>) {
         match fact {
             Some(Fact::NamespaceEnded(namespace)) => {
-                let (view, output) = (&self.view, &mut self.output);
+                let view = &self.view;
+                let output = &mut self.output;
                 self.operations
                     .on_namespace_ended(view, output, namespace.clone());
                 self.appends

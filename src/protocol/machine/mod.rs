@@ -203,7 +203,8 @@ impl Machine {
                 self.bundles.touch(&bundle);
             } else if let Some(bundle) = self.operations.next_touched() {
                 self.requests().steer(&bundle);
-                let (view, output) = (&self.view, &mut self.output);
+                let view = &self.view;
+                let output = &mut self.output;
                 self.operations.check_bundle(view, output, &bundle);
                 self.operations.check_served(
                     view,
@@ -257,7 +258,8 @@ impl Machine {
 
     /// Marks all bundles that this broker holds, is assigned or serves, and all lookups.
     fn touch_own(&mut self) {
-        let (table, me) = (&self.view.table, &self.view.me);
+        let table = &self.view.table;
+        let me = &self.view.me;
         let own = table.holders().filter(|holder| holder.broker == *me);
         let held = own.flat_map(|holder| table.held_by(holder));
         for (bundle, _) in held.chain(table.destined_to(me)) {
@@ -303,7 +305,8 @@ impl Machine {
                 deadline,
             } => self.on_request(ticket, request, deadline),
             Event::HookDone { id, end } => {
-                let (view, output) = (&self.view, &mut self.output);
+                let view = &self.view;
+                let output = &mut self.output;
 
                 match self.preparations.on_hook_done(view, output, id, &end) {
                     Some(cause) => self.bundles.touch(&cause),

@@ -76,7 +76,8 @@ impl Machine {
     }
 
     fn on_members(&mut self, request: u64, result: Result<Members, Error>) {
-        let (members, output) = (&mut self.view.members, &mut self.output);
+        let members = &mut self.view.members;
+        let output = &mut self.output;
         let read_to = self.view.table.next();
         let result = result.map(|list| apply_undrains(list, &self.view.table));
         let Some(update) = members.on_answer(request, result, read_to, output) else {
@@ -242,7 +243,8 @@ impl Machine {
     fn forget_session(&mut self) {
         if self.view.session.end() {
             let table = &self.view.table;
-            (self.view.session)
+            self.view
+                .session
                 .prune(|token| table.holders().any(|holder| holder.session == token));
             if !self.view.leaving.is_closing() {
                 self.view.leaving.releases_until = None;

@@ -55,7 +55,8 @@ impl Machine {
     /// may be idle and unable to read, which it notices only when the registry names a membership
     /// record that it has not read. An election writes one.
     pub(super) fn check_peers(&mut self) {
-        let (view, config) = (&self.view, &self.view.config);
+        let view = &self.view;
+        let config = &self.view.config;
         let Some(list) = view.members.list().filter(|_| view.leaving.is_broker) else {
             return;
         };
@@ -63,7 +64,10 @@ impl Machine {
         let is_awaited = |(bundle, row): &(&BundleId, &Row)| match &row.record {
             _ if !(1..row.version.get()).contains(&list.newest().get()) => false,
             Record::Assigning { destination } => {
-                let any = || (self.destinations).check_any(view, bundle, None, Rank::Standby);
+                let any = || {
+                    self.destinations
+                        .check_any(view, bundle, None, Rank::Standby)
+                };
                 row.version == view.log.requested
                     || Destination::from_name(destination) != Destination::Suspended
                         && any().is_ok()
@@ -74,7 +78,10 @@ impl Machine {
                 }) && (record.state() == State::Releasing || row.is_unconfirmed())
             }
         };
-        let old = (view.table.in_flight()).filter(|(_, row)| row.version < before);
+        let old = view
+            .table
+            .in_flight()
+            .filter(|(_, row)| row.version < before);
         let crashes = old.filter(is_awaited).map(|(id, _)| view.table.crashes(id));
         let Some(crashes) = crashes.min().filter(|_| view.is_ready()) else {
             self.view.log.checkpoint = self.checkpoint();

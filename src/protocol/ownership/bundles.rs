@@ -37,7 +37,14 @@ pub(crate) struct Bundles {
     /// Bundles that are still open here although other bundles have their keys by now.
     replaced: BTreeSet<BundleId>,
     /// Bundles whose `acquire` waits for a release or for a free slot, and since when.
-    pub(crate) delayed: IdMap<BundleId, (Fence, Tick)>,
+    pub(crate) delayed: IdMap<BundleId, Opening>,
+}
+
+/// An ownership whose keys have been waiting for this broker since some time.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Opening {
+    pub(crate) fence: Fence,
+    pub(crate) since: Tick,
 }
 
 /// An attempt to hand a bundle over.
@@ -171,7 +178,10 @@ impl Bundles {
         let bundle = &change.bundle;
         self.on_attempts_changed(view, bundle);
         if !self.backoffs.is_empty()
-            && (self.backoffs.get(bundle)).is_some_and(|last| !view.has_fence(bundle, last.fence))
+            && self
+                .backoffs
+                .get(bundle)
+                .is_some_and(|last| !view.has_fence(bundle, last.fence))
         {
             self.backoffs.remove(bundle);
         }
@@ -217,6 +227,16 @@ impl Bundles {
         open.map(|open| self.wait_for(open, bundle)).is_some()
     }
 
+    /// Ends the delay of a bundle's `acquire`. Returns when it began, unless the ownership has
+    /// changed since.
+    pub(crate) fn take_delay(&mut self, bundle: &BundleId, row: Option<&Row>) -> Option<Tick> {
+        if self.delayed.is_empty() {
+            return None;
+        }
+        let delayed = self.delayed.remove(bundle)?;
+        (row?.fence == delayed.fence).then_some(delayed.since)
+    }
+
     pub(crate) fn stage(&self, bundle: &BundleId) -> Option<&Stage> {
         self.stages.get(bundle)
     }
@@ -227,7 +247,8 @@ impl Bundles {
 
     /// Whether the bundle is served with this fence.
     pub(crate) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
-        (self.stage(bundle)).is_some_and(|stage| self.serves_in(stage, bundle, fence))
+        self.stage(bundle)
+            .is_some_and(|stage| self.serves_in(stage, bundle, fence))
     }
 
     /// Like [`serves`](Self::serves), for a caller that has the stage.

@@ -6,13 +6,14 @@ use crate::protocol::destinations::Rank;
 use crate::protocol::io::timers::Timer;
 use crate::state::{Change, Record, Row};
 use crate::table::Destination;
+use std::ops::RangeInclusive;
 
 /// The longest wait between two offers of a bundle that no broker takes, in retry intervals.
 const OFFER_INTERVALS_MAX: u32 = 30;
 
 /// The shortest and the longest wait, in retry intervals, before a drained broker gives away a
 /// bundle that has come back. Each such attempt interrupts its keys.
-const RETURN_INTERVALS: (u32, u32) = (10, 3600);
+const RETURN_INTERVALS: RangeInclusive<u32> = 10..=3600;
 
 impl Ownership<'_> {
     /// Hands an owned bundle over to another broker. What is served is offered first. Bundles of
@@ -26,10 +27,8 @@ impl Ownership<'_> {
         if !view.is_live(bundle.namespace()) {
             return self.pass_on(bundle, row, None);
         }
-        let (is_served, may_keep) = (
-            self.bundles.serves(bundle, row.fence),
-            self.may_keep(bundle),
-        );
+        let is_served = self.bundles.serves(bundle, row.fence);
+        let may_keep = self.may_keep(bundle);
         let prepares = is_served && view.has_offers() && !view.leaving.skips_prepares();
         let offered = view.table.destination(bundle).and_then(Destination::broker);
         if let Some(offered) = offered.filter(|_| prepares) {
@@ -40,10 +39,13 @@ impl Ownership<'_> {
         if is_served && (is_unannounced || (prepares || may_keep) && !self.may_retry(bundle)) {
             return;
         }
+        // A failed `prepare` interrupts nothing. A failed `acquire` does, so that is risked only if
+        // this broker cannot serve the bundle either.
         let can_serve = may_keep && !self.bundles.is_overdue(bundle);
-        let worst = match can_serve {
-            true => Rank::CannotPrepare,
-            false => Rank::CannotAcquire,
+        let worst = if can_serve {
+            Rank::CannotPrepare
+        } else {
+            Rank::CannotAcquire
         };
         let offered = offered.filter(|broker| {
             view.is_destination(broker)
@@ -52,10 +54,11 @@ impl Ownership<'_> {
         let offered = offered.cloned();
         match offered.or_else(|| self.destinations.choose(view, bundle, None, worst)) {
             Some(destination) => {
-                self.delay_next_attempt(bundle, (1, OFFER_INTERVALS_MAX));
-                match prepares {
-                    true => self.append_step(bundle, row, assigning(Some(destination))),
-                    false => self.pass_on(bundle, row, Some(destination)),
+                self.delay_next_attempt(bundle, 1..=OFFER_INTERVALS_MAX);
+                if prepares {
+                    self.append_step(bundle, row, assigning(Some(destination)))
+                } else {
+                    self.pass_on(bundle, row, Some(destination))
                 }
             }
             // A new session has taken the bundle over from the previous one.
@@ -157,7 +160,8 @@ impl Ownership<'_> {
     /// Protocol version 1 has no way out of a split but the end of the session. That is only for a
     /// hook that cannot be cancelled: otherwise the next session would reclaim the bundle and hang.
     fn escape_split(&mut self, bundle: &BundleId) {
-        let (view, runs) = (self.view, &mut self.bundles.runs);
+        let view = self.view;
+        let runs = &mut self.bundles.runs;
         if let Some(at) = runs.cancelled_by(view, bundle).filter(|at| view.now < *at) {
             self.output.set(at, Timer::Reconcile(bundle.clone()));
         } else if runs.may_end_session(bundle) {
@@ -179,13 +183,13 @@ impl Ownership<'_> {
 
     /// Doubles the wait before the next attempt, within these numbers of retry intervals. It never
     /// shortens it.
-    fn delay_next_attempt(&mut self, bundle: &BundleId, (least, most): (u32, u32)) {
+    fn delay_next_attempt(&mut self, bundle: &BundleId, range: RangeInclusive<u32>) {
         let intervals = |count| self.view.config.retry_interval.saturating_mul(count);
         let last = self.bundles.tried.entry(bundle.clone()).or_default();
         let doubled = last.wait.saturating_mul(2);
         last.wait = last
             .wait
-            .max(doubled.clamp(intervals(least), intervals(most)));
+            .max(doubled.clamp(intervals(*range.start()), intervals(*range.end())));
         last.next_at = self.view.now.after(last.wait);
     }
 

@@ -123,7 +123,8 @@ impl HookRuns {
         for between in (previous..position).map(HookId) {
             let id = self.requeued.get(&between).unwrap_or(&between);
             if let Some(run) = self.running.get_mut(id) {
-                (run.since, run.alive_at) = (run.since.max(at), run.alive_at.max(at));
+                run.since = run.since.max(at);
+                run.alive_at = run.alive_at.max(at);
             }
         }
         self.called = (position, now);
@@ -132,7 +133,8 @@ impl HookRuns {
     /// The driver has moved a hook that it had not called yet to the end of its queue.
     pub(crate) fn on_requeued(&mut self, now: Tick, id: HookId, position: HookId) {
         if let Some(run) = self.running.get_mut(&id) {
-            (run.position, run.alive_at) = (position, now);
+            run.position = position;
+            run.alive_at = now;
             self.requeued.insert(position, id);
         }
     }

@@ -23,7 +23,7 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::Hook;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::ownership::bundles::{Bundles, Stage};
+use crate::protocol::ownership::bundles::{Bundles, Opening, Stage};
 use crate::protocol::ownership::holdings::{Hold, Holding, Publisher};
 use crate::protocol::ownership::preparations::Preparations;
 use crate::protocol::session::Addressee;
@@ -69,10 +69,7 @@ impl Ownership<'_> {
         self.preparations
             .cancel_outdated(self.view, self.output, bundle, row);
         let is_overdue = self.bundles.is_overdue(bundle);
-        let delayed =
-            (!self.bundles.delayed.is_empty()).then(|| self.bundles.delayed.remove(bundle));
-        let is_same = |(fence, _): &(_, _)| row.is_some_and(|row| row.fence == *fence);
-        let since = delayed.flatten().filter(is_same).map(|(_, since)| since);
+        let since = self.bundles.take_delay(bundle, row);
         let stage = self.bundles.stage(bundle).cloned();
         if let Some(Stage::Splitting { .. }) = stage {
             self.while_split_runs(bundle, row, &want);
@@ -220,9 +217,11 @@ impl Ownership<'_> {
         match view.session.addressee(row.version, view.gone_below) {
             Addressee::This => self.acquire(bundle, row, since),
             Addressee::PerhapsLater => self.reconcile_later(bundle),
+            // An earlier process was assigned the bundle, and may have died opening it.
             Addressee::Earlier if !view.session.began_before(row.version) => {
                 self.pass_on(bundle, row, view.after_crash(bundle));
             }
+            // This process has lost a session since. The next attempt needs a new fence.
             Addressee::Earlier => {
                 let next = self.next_to_try(bundle, Some(&view.me));
                 self.pass_on(bundle, row, next);
@@ -249,7 +248,9 @@ impl Ownership<'_> {
         if self.bundles.awaits_release(bundle)
             || !self.bundles.runs.try_take_slot(self.view, bundle)
         {
-            self.bundles.delayed.insert(bundle.clone(), (fence, since));
+            self.bundles
+                .delayed
+                .insert(bundle.clone(), Opening { fence, since });
             if !self.confirm_if_due(bundle, row, since) && row.record.holder().is_none() {
                 self.output.set(
                     self.view.config.confirm_at(since),
@@ -277,13 +278,19 @@ impl Ownership<'_> {
     fn may_keep(&self, bundle: &BundleId) -> bool {
         let view = self.view;
         (self.may_take(bundle) || view.leaving.is_standby() && view.needs_owner(bundle))
-            && (view.members.list()).is_none_or(|list| list.serves(&view.me, bundle.namespace()))
+            && view
+                .members
+                .list()
+                .is_none_or(|list| list.serves(&view.me, bundle.namespace()))
     }
 
     /// Whether this broker takes an assignment although it is drained: the bundle has failed
     /// elsewhere, or no other broker is likely to open it.
     fn is_last_resort(&self, bundle: &BundleId) -> bool {
-        let better = || (self.destinations).check_any(self.view, bundle, None, Rank::CannotPrepare);
+        let better = || {
+            self.destinations
+                .check_any(self.view, bundle, None, Rank::CannotPrepare)
+        };
         self.may_keep(bundle) && (self.has_failed(bundle) || better().is_err())
     }
 
@@ -378,7 +385,8 @@ impl Ownership<'_> {
     /// Reconciles the bundle at the next multiple of the retry interval, so that repeated calls
     /// share one timer.
     fn reconcile_later(&mut self, bundle: &BundleId) {
-        let (now, interval) = (self.view.now, self.view.config.retry_interval);
+        let now = self.view.now;
+        let interval = self.view.config.retry_interval;
         let period = Tick::ZERO.after(interval).nanos().max(1);
         let again = Tick::from_nanos(now.nanos() / period * period).after(interval);
         self.output.set(again, Timer::Reconcile(bundle.clone()));
@@ -392,7 +400,8 @@ impl Ownership<'_> {
     }
 
     fn holding(&self, bundle: &BundleId, row: &Row) -> Option<Holding> {
-        let (own, holder) = (self.view.holder(), row.record.holder());
+        let own = self.view.holder();
+        let holder = row.record.holder();
         let hold = match &row.record {
             Record::Assigning { destination } if *destination == self.view.me => Hold::Acquiring,
             Record::Owned { .. } | Record::Splitting { .. } if holder != own => {

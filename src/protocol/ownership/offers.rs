@@ -19,7 +19,10 @@ impl Ownership<'_> {
         let destination = row.and_then(|row| row.record.destination());
         if destination.or(offer.and_then(Offer::destination)) != Some(&self.view.me) {
             let stage = || {
-                (self.bundles.stage(bundle).cloned()).filter(|_| !self.bundles.is_overdue(bundle))
+                self.bundles
+                    .stage(bundle)
+                    .cloned()
+                    .filter(|_| !self.bundles.is_overdue(bundle))
             };
             for next in self.preparations.arrivals.end_turn(bundle, stage) {
                 self.bundles.touch(&next);

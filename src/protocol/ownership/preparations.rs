@@ -109,7 +109,8 @@ impl Preparations {
     /// Sets the bundles to prepare for a row that is [watched](Self::watch).
     pub(crate) fn queue(&mut self, cause: &BundleId, targets: Vec<BundleId>) {
         if let Some(watched) = self.causes.get_mut(cause) {
-            (watched.missing, watched.targets) = (targets.len(), targets);
+            watched.missing = targets.len();
+            watched.targets = targets;
         }
     }
 

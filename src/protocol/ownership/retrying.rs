@@ -25,7 +25,9 @@ impl Ownership<'_> {
         // Under protocol version 1 a splitting bundle cannot change its holder.
         let must_go = !is_splitting && !self.may_keep(bundle);
         if view.now < backoff.until && !must_go {
-            return (self.output).set(backoff.until, Timer::Reconcile(bundle.clone()));
+            return self
+                .output
+                .set(backoff.until, Timer::Reconcile(bundle.clone()));
         }
         let next = (!is_splitting).then(|| self.next_to_try(bundle, None));
         let next = next.flatten().filter(|next| *next != view.me);
@@ -40,7 +42,8 @@ impl Ownership<'_> {
     /// An overdue hook keeps this broker from serving the bundle. If the bundle has come back while
     /// that hook still runs, this is another failed attempt: it may hang on every broker.
     pub(super) fn pass_on_overdue(&mut self, bundle: &BundleId, row: &Row) {
-        let (view, fence) = (self.view, row.fence);
+        let view = self.view;
+        let fence = row.fence;
         let has_just_hung = matches!(self.bundles.stage(bundle),
             Some(Stage::Acquiring { fence: own, .. }) if *own == fence);
         if !has_just_hung && self.bundles.backoff(bundle, fence).is_none() {

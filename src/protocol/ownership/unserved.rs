@@ -3,7 +3,7 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::protocol::destinations::handovers::Handovers;
-use crate::protocol::ownership::bundles::{Bundles, Stage};
+use crate::protocol::ownership::bundles::{Bundles, Opening, Stage};
 use crate::protocol::session::view::BrokerView;
 use crate::table::Destination;
 use std::cmp::Reverse;
@@ -70,10 +70,10 @@ pub(crate) fn one(
     let row = view.table.get(bundle)?;
     let holder = row.record.holder().map(|holder| &holder.broker);
     let opening = match bundles.stage(bundle) {
-        Some(&Stage::Acquiring { fence, since }) => Some((fence, since)),
+        Some(&Stage::Acquiring { fence, since }) => Some(Opening { fence, since }),
         _ => bundles.delayed.get(bundle).copied(),
     };
-    let opening = opening.filter(|(fence, _)| *fence == row.fence);
+    let opening = opening.filter(|opening| opening.fence == row.fence);
     let attempts = view.table.attempts().of(bundle);
     let is_failing = attempts.is_some_and(|attempts| attempts.is_unserved())
         || bundles.has_failed_here(view, bundle)
@@ -88,7 +88,7 @@ pub(crate) fn one(
     let sightings = [
         local.map(|failure| failure.since),
         tracker.failing_since(bundle).filter(|_| is_failing),
-        opening.map(|(_, since)| since),
+        opening.map(|opening| opening.since),
         released_since.filter(|_| holder == Some(&view.me)),
     ];
     let since = sightings.into_iter().flatten().min()?;

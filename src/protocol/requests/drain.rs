@@ -111,7 +111,10 @@ pub(crate) fn mark(
 }
 
 fn is_marked(view: &BrokerView, session: SessionToken) -> bool {
-    let info = (view.members.list()).and_then(|list| list.sessions().get(&session));
+    let info = view
+        .members
+        .list()
+        .and_then(|list| list.sessions().get(&session));
     info.is_some_and(|info| info.draining) && !SessionSignal::Undrained.is_set(&view.table, session)
 }
 
@@ -132,7 +135,8 @@ fn check(
     id: OperationId,
     drained: &Holder,
 ) {
-    let (broker, session) = (&drained.broker, drained.session);
+    let broker = &drained.broker;
+    let session = drained.session;
     let Some(list) = view.members.list() else {
         return;
     };
@@ -161,7 +165,8 @@ fn check(
             let attempts = view.table.attempts();
             moved.retain(|bundle| view.is_opening(bundle) || attempts.of(bundle).is_some());
         }
-        let (position, fence) = (view.table.next().previous(), None);
+        let position = view.table.next().previous();
+        let fence = None;
         operations.finish_when_served(output, id, Answer::Done { position, fence }, moved);
     }
 }

@@ -116,7 +116,9 @@ impl Requests<'_> {
     fn create_for_lookup(&mut self, namespace: &Namespace) -> Option<Answer> {
         let view = self.view;
         let namespace = namespace.clone();
-        let refused = match (view.config.bundles_on_demand)
+        let refused = match view
+            .config
+            .bundles_on_demand
             .filter(|_| !namespace.is_fixed() && !namespace.is_signal())
         {
             None => Refused::UnknownNamespace { namespace },

@@ -121,7 +121,8 @@ impl Requests<'_> {
     /// the operation is complete. Otherwise the operation fails, and lookups that waited for it
     /// continue.
     pub(crate) fn on_entry(&mut self, id: OperationId, resolution: Resolution) {
-        let (view, operations) = (self.view, &mut *self.operations);
+        let view = self.view;
+        let operations = &mut *self.operations;
         // The holder of a splitting bundle takes this rejected entry as a request to cancel.
         if let (
             Resolution::Rejected(Rejection::WrongAuthor { .. }),

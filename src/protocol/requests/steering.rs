@@ -34,8 +34,10 @@ impl Requests<'_> {
         expected: Option<Position>,
         intervention: Intervention,
     ) -> Result<OperationId, Refused> {
-        let (view, row) = (self.view, self.row(bundle, expected)?);
-        let (bundle, state) = (bundle.clone(), row.record.state());
+        let view = self.view;
+        let row = self.row(bundle, expected)?;
+        let bundle = bundle.clone();
+        let state = row.record.state();
         if state == State::Deleted {
             return Err(Refused::WrongState { bundle, state });
         }
@@ -66,7 +68,9 @@ impl Requests<'_> {
             since: self.view.now,
             sent: None,
         };
-        let id = (self.operations).add(Subject::Bundle(bundle.clone(), goal), false);
+        let id = self
+            .operations
+            .add(Subject::Bundle(bundle.clone(), goal), false);
         self.operations.set_steering(id, Some(steering));
         self.operations.touch(&bundle);
         id
@@ -90,14 +94,16 @@ impl Requests<'_> {
                 // A rejection triggers another attempt, because the party may miss the request.
                 (Step::Append(next), Some(row)) => {
                     let sent = Some((row.version, view.now));
-                    (self.operations).set_steering(id, Some(Steering { sent, ..steering }));
+                    self.operations
+                        .set_steering(id, Some(Steering { sent, ..steering }));
                     self.appends.append_step(bundle, row, next);
                 }
                 (Step::Wait, _) => {}
                 (Step::Follow, _) => self.operations.set_steering(id, None),
                 _ => {
                     let row = row.cloned();
-                    (self.operations).finish(self.output, id, &Answer::Superseded { row });
+                    self.operations
+                        .finish(self.output, id, &Answer::Superseded { row });
                 }
             }
         }
@@ -127,9 +133,10 @@ impl Requests<'_> {
                     .destination(bundle)
                     .is_some_and(|to| !to.is_probe())
                     || view.table.merge_partner(bundle).is_some();
-                match is_offered && steering.reach == Reach::Forced {
-                    true => Step::Append(row.record.clone()),
-                    false => Step::Follow,
+                if is_offered && steering.reach == Reach::Forced {
+                    Step::Append(row.record.clone())
+                } else {
+                    Step::Follow
                 }
             }
             Record::Deleted => Step::Superseded,

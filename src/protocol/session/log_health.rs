@@ -75,12 +75,16 @@ impl LogHealth {
 
     /// Whether it has read nothing since it stalled, and so cannot know which bundles it holds.
     pub(crate) fn has_read_nothing(&self) -> bool {
-        (self.stall.as_ref()).is_some_and(|stall| stall.read_to == self.read_to)
+        self.stall
+            .as_ref()
+            .is_some_and(|stall| stall.read_to == self.read_to)
     }
 
     /// Whether this leader was in office before the stall.
     pub(crate) fn predates_stall(&self, leader: Epoch) -> bool {
-        (self.stall.as_ref()).is_some_and(|stall| stall.first_epoch == Some(leader))
+        self.stall
+            .as_ref()
+            .is_some_and(|stall| stall.first_epoch == Some(leader))
     }
 
     /// Whether it has stalled while the log works for others. A new leader has to append, and would
@@ -95,7 +99,8 @@ impl LogHealth {
 
     /// An entry of this broker was read, or the broker has caught up.
     pub(crate) const fn on_round_trip(&mut self) {
-        (self.waiting_since, self.stall) = (None, None);
+        self.waiting_since = None;
+        self.stall = None;
     }
 
     /// The log has refused an entry.
@@ -146,7 +151,9 @@ impl LogHealth {
             // So a refusal ends with an accepted change, or when none has followed it for a while.
             self.refusal
                 .take_if(|last| now.since(last.at) >= config.in_flight_limit);
-            return (self.behind_since).is_some_and(|at| now.since(at) >= config.renew_interval());
+            return self
+                .behind_since
+                .is_some_and(|at| now.since(at) >= config.renew_interval());
         };
         if now.since(since) >= config.in_flight_limit {
             let stall = self.stall.get_or_insert(Stall {

@@ -131,7 +131,8 @@ impl MemberList {
     /// Sends the periodic request.
     pub(crate) fn request_periodic(&mut self, read_to: Position, output: &mut Output) {
         // If the answer to an urgent request was lost, this one replaces it.
-        (self.urgent_request, self.again) = (None, false);
+        self.urgent_request = None;
+        self.again = false;
         self.request(read_to, output);
     }
 

@@ -177,13 +177,16 @@ impl Session {
 
     /// Whether this process has had its name since before `position`.
     pub(crate) fn began_before(&self, position: Position) -> bool {
-        (self.past.first()).is_some_and(|first| *first < SessionToken::at(position))
+        self.past
+            .first()
+            .is_some_and(|first| *first < SessionToken::at(position))
     }
 
     /// Forgets the earlier sessions that hold nothing. The first and the last are still compared.
     pub(crate) fn prune(&mut self, is_holder: impl Fn(SessionToken) -> bool) {
         let ends = [self.past.first().copied(), self.past.last().copied()];
-        (self.past).retain(|token| ends.contains(&Some(*token)) || is_holder(*token));
+        self.past
+            .retain(|token| ends.contains(&Some(*token)) || is_holder(*token));
     }
 
     /// Whether it is a session of an earlier process.

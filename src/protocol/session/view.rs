@@ -161,7 +161,10 @@ impl BrokerView {
     /// Whether the member list shows that a session, which the entry at `seen` names, has ended.
     pub(crate) fn has_ended(&self, session: SessionToken, seen: Position) -> bool {
         self.members.is_newer_than(seen)
-            && (self.members.list()).is_some_and(|list| !list.is_alive(session))
+            && self
+                .members
+                .list()
+                .is_some_and(|list| !list.is_alive(session))
     }
 
     /// Whether the ownership with this fence is still the current one.
@@ -198,7 +201,9 @@ impl BrokerView {
 
     /// Whether a member takes the bundles of this one's namespace.
     pub(crate) fn serves(&self, broker: &BrokerId, bundle: &BundleId) -> bool {
-        (self.members.list()).is_some_and(|list| list.serves(broker, bundle.namespace()))
+        self.members
+            .list()
+            .is_some_and(|list| list.serves(broker, bundle.namespace()))
     }
 
     /// Whether the log shows that a broker is drained, and serves what no other broker can.
@@ -240,13 +245,17 @@ impl BrokerView {
         bundle: &BundleId,
         to: Option<BrokerId>,
     ) -> Option<BrokerId> {
-        to.or_else(|| (self.needs_owner(bundle)).then(|| Destination::UNASSIGNED.name()))
+        to.or_else(|| {
+            self.needs_owner(bundle)
+                .then(|| Destination::UNASSIGNED.name())
+        })
     }
 
     /// The next destination of a bundle whose broker has died while opening it.
     pub(crate) fn after_crash(&self, bundle: &BundleId) -> Option<BrokerId> {
         let crashes = self.table.crashes(bundle).saturating_add(1);
-        (self.needs_owner(bundle)).then(|| Destination::Unassigned { crashes }.name())
+        self.needs_owner(bundle)
+            .then(|| Destination::Unassigned { crashes }.name())
     }
 
     /// Whether the log shows that the owner of a bundle is still opening it.

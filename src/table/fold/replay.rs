@@ -53,7 +53,8 @@ impl ReplayState<'_> {
     pub(in crate::table) fn report(&mut self, position: Position, rows: Option<Vec<RowChange>>) {
         if let (Some(on_change), Some(rows)) = (&mut self.on_change, rows) {
             for row in &rows {
-                let (before, after) = (row.before.as_ref(), row.after.as_ref());
+                let before = row.before.as_ref();
+                let after = row.after.as_ref();
                 on_change(position, &row.bundle, before, after);
             }
         }
@@ -97,12 +98,14 @@ impl Table {
         entries: Entries<'_>,
     ) -> Result<(), Error> {
         self.rows.guess_new(&mut replay_state.hints, entries);
-        let (mut hint_cursor, mut row_cursor) = (entries.bundles(), entries.bundles());
+        let mut hint_cursor = entries.bundles();
+        let mut row_cursor = entries.bundles();
         hint_cursor
             .by_ref()
             .take(PREFETCH_DISTANCE)
             .for_each(|bundle| replay_state.hints.prefetch(bundle));
-        let (mut lead, mut changes) = (PREFETCH_DISTANCE, Vec::new());
+        let mut lead = PREFETCH_DISTANCE;
+        let mut changes = Vec::new();
         let positions = (first.get()..).map(Position::new);
         for (position, entry) in positions.zip(entries.iter()) {
             let count = std::mem::take(&mut lead) + entry.changes().len();
@@ -119,7 +122,8 @@ impl Table {
             }
             changes.clear();
             changes.extend(entry.changes());
-            let (signature, mut rows) = (entry.signature(), replay_state.change_buffer());
+            let signature = entry.signature();
+            let mut rows = replay_state.change_buffer();
             let resolution = self.fold(
                 position,
                 signature,
@@ -147,7 +151,8 @@ impl Table {
         entry: ReplayedEntry<'_>,
     ) -> Option<bool> {
         let (number, change) = entry.only_change()?;
-        let (bundle, signature) = (change.bundle, entry.signature());
+        let bundle = change.bundle;
+        let signature = entry.signature();
         let next = change.next.as_ref()?;
         if !self.is_current(signature) {
             return None;

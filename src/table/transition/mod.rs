@@ -92,10 +92,8 @@ impl<'a> Transition<'a> {
             return Self::Removed;
         };
         let before = change.before.as_ref().map_or(&Deleted, |row| &row.record);
-        let (bundle, to) = (
-            &change.bundle,
-            after.destination().map(Destination::from_name),
-        );
+        let bundle = &change.bundle;
+        let to = after.destination().map(Destination::from_name);
         match (before, after) {
             (Deleted, Free) => Self::Created,
             (Deleted, Owned { owner }) => Self::Derived {

@@ -107,14 +107,17 @@ impl Log {
 
 #[test]
 fn assignments_name_the_broker_that_lost_them() {
-    let (a, b, unassigned) = (&name("a"), &name("b"), Destination::UNASSIGNED);
+    let a = &name("a");
+    let b = &name("b");
+    let unassigned = Destination::UNASSIGNED;
     let [to_a, to_b] = [a, b].map(|broker| Some(Destination::Broker(broker)));
     let mut log = Log::new();
     log.step("x1", assigning(a), Assigned { to: to_a });
     log.step("a1", assigning(b), PassedOn { from: a, to: to_b });
     log.step("b1", Record::Free, PassedOn { from: b, to: None });
     log.step("x1", assigning(a), Assigned { to: to_a });
-    let (next, to) = (assigning(&unassigned.name()), Some(unassigned));
+    let next = assigning(&unassigned.name());
+    let to = Some(unassigned);
     log.step(LEADER, next, Reassigned { from: a, to });
     log.step(LEADER, assigning(b), Assigned { to: to_b });
     log.step(LEADER, Record::Free, Reassigned { from: b, to: None });
@@ -122,7 +125,8 @@ fn assignments_name_the_broker_that_lost_them() {
 
 #[test]
 fn offers_and_probes_are_distinguished() {
-    let (a, b) = (&name("a"), &name("b"));
+    let a = &name("a");
+    let b = &name("b");
     let mut log = Log::owned();
     log.step("x1", assigning(b), Offered { from: a, to: b });
     log.step("b1", owned("a1"), Withdrawn);
@@ -133,7 +137,8 @@ fn offers_and_probes_are_distinguished() {
 
 #[test]
 fn releases_and_takeovers_are_distinguished() {
-    let (from, b) = (&name("a"), &name("b"));
+    let from = &name("a");
+    let b = &name("b");
     for broker in [Some(b), None] {
         let to = broker.map(Destination::Broker);
         let next = broker.map_or(Record::Free, assigning);
@@ -170,7 +175,8 @@ fn splits_are_decoded() {
 
 #[test]
 fn merges_name_the_other_part_and_the_result() {
-    let (mut log, a) = (Log::owned(), &name("a"));
+    let mut log = Log::owned();
+    let a = &name("a");
     log.own(1);
     let [left, right] = &log.halves.clone();
     let offers = [right, left].map(|with| MergeOffered { with });

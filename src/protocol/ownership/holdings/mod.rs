@@ -174,14 +174,16 @@ impl Publisher {
     pub(crate) fn end_step(&mut self, session: SessionToken, lease_deadline: Tick) {
         let holdings = &*self.holdings;
         while let Some((namespace, changes)) = self.reshaped.pop_first() {
-            let (layouts, guard) = (&holdings.layouts, holdings.layouts.guard());
+            let layouts = &holdings.layouts;
+            let guard = holdings.layouts.guard();
             let mut layout = layouts.get(&namespace, &guard).cloned().unwrap_or_default();
             for (range, holding) in changes {
                 layout.set(range, holding.map(Slot::new));
             }
-            match layout.is_empty() {
-                true => layouts.remove(&namespace, &guard),
-                false => layouts.insert(namespace, layout, &guard),
+            if layout.is_empty() {
+                layouts.remove(&namespace, &guard)
+            } else {
+                layouts.insert(namespace, layout, &guard)
             };
         }
         if holdings.session.load(Ordering::Relaxed) != session.get() {
@@ -214,8 +216,10 @@ mod tests {
 
     #[test]
     fn routing_table_follows_splits_and_deletions() {
-        let (mut publisher, me) = (Publisher::default(), SessionToken::new(1));
-        let (holdings, peer) = (Arc::clone(&publisher.holdings), "b".parse().unwrap());
+        let mut publisher = Publisher::default();
+        let me = SessionToken::new(1);
+        let holdings = Arc::clone(&publisher.holdings);
+        let peer = "b".parse().unwrap();
         let server = |key| holdings.server_of(bundle(0, 1).namespace(), key, || Tick::ZERO);
         let served = |fence| holding(1, Some(Hold::Served(Fence::new(fence))));
         let here = |bundle: BundleId, fence| Some(Server::Me(bundle.range(), Fence::new(fence)));
@@ -247,7 +251,8 @@ mod tests {
     #[test]
     fn new_session_does_not_inherit_holdings() {
         let mut publisher = Publisher::default();
-        let (holdings, fence) = (Arc::clone(&publisher.holdings), Fence::new(7));
+        let holdings = Arc::clone(&publisher.holdings);
+        let fence = Fence::new(7);
         let ask = |at| holdings.is_mine(&bundle(0, 10), || Tick::from_nanos(at));
         publisher.set(&bundle(0, 10), holding(1, Some(Hold::Served(fence))));
         publisher.end_step(SessionToken::new(1), LEASE);

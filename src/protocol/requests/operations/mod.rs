@@ -263,7 +263,8 @@ impl Operations {
     /// The sessions that are to be drained, and have not been seen marked.
     pub(crate) fn unmarked_drains(&self) -> impl Iterator<Item = SessionToken> {
         let is_marked = |id| self.drains.get(&id).is_some_and(|drain| drain.is_marked);
-        (self.drains()).filter_map(move |(id, _, session)| (!is_marked(id)).then_some(session))
+        self.drains()
+            .filter_map(move |(id, _, session)| (!is_marked(id)).then_some(session))
     }
 
     /// The entry of an operation has ended. Returns what the operation is about.
@@ -320,7 +321,11 @@ impl Operations {
                 let owned = row.filter(|row| row.record.state() == State::Owned);
                 let fence = owned.map(|row| row.fence);
                 // The answer to a probe would conflict with the caller's next command.
-                let is_probed = || (view.table.destination(bundle)).is_some_and(|to| to.is_probe());
+                let is_probed = || {
+                    view.table
+                        .destination(bundle)
+                        .is_some_and(|to| to.is_probe())
+                };
                 let opened = match goal {
                     Goal::OwnedBy(owner)
                         if operation.joined_late

@@ -199,7 +199,10 @@ impl Wait {
 fn has_later_change(view: &BrokerView, bundle: &BundleId, row: &Row) -> bool {
     match (&row.record, view.table.offer(bundle)) {
         (Record::Splitting { source, .. }, _) => source.is_some(),
-        (_, Some(_)) => !(view.table.destination(bundle)).is_some_and(Destination::is_probe),
+        (_, Some(_)) => !view
+            .table
+            .destination(bundle)
+            .is_some_and(Destination::is_probe),
         (_, None) => false,
     }
 }
