@@ -17,6 +17,7 @@ use super::workload::balancing::Balancing;
 use super::workload::clients::Clients;
 use super::workload::compaction::Compaction;
 use super::workload::config::Workload;
+use super::workload::jobs::Jobs;
 use super::world::{Upgrade, World};
 use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, inline_handler};
 use crate::clock::{Clock, ManualClock, Tick};
@@ -58,6 +59,7 @@ pub struct Builder {
     is_supervised: bool,
     placement: Option<Shared>,
     opens_in_prepare: bool,
+    jobs: Jobs,
 }
 
 impl SimulatedCluster {
@@ -84,6 +86,7 @@ impl SimulatedCluster {
             is_supervised: false,
             placement: None,
             opens_in_prepare: false,
+            jobs: Jobs::default(),
         }
     }
 
@@ -187,6 +190,19 @@ impl Builder {
         };
         self.configurations.insert(broker.clone(), Box::new(make));
         self.with_async_hooks(broker.clone()).broker(broker)
+    }
+
+    /// Adds the workers of these jobs.
+    pub(super) fn with_jobs(mut self, jobs: Jobs) -> Self {
+        for worker in jobs.workers() {
+            let name = worker.clone();
+            let jobs = jobs.clone();
+            self = self.configured_by(worker.clone(), move |builder, runtime| {
+                jobs.configure(&name, builder, runtime)
+            });
+        }
+        self.jobs = jobs;
+        self
     }
 
     /// Makes a broker drop its overdue hooks.
@@ -351,6 +367,7 @@ impl Builder {
             upgrade,
             is_supervised: self.is_supervised,
             ticket_count: 0,
+            jobs: self.jobs,
             placement: self.placement,
         };
         let mut cluster = SimulatedCluster {

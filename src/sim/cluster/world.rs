@@ -8,6 +8,7 @@ use super::faults::disk::FaultyDisk;
 use super::hooks::handlers::Handlers;
 use super::runtime::event::Event;
 use super::runtime::trace::Trace;
+use super::workload::jobs::Jobs;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::{MemberLog, Members};
@@ -51,6 +52,7 @@ pub(in crate::sim) struct World {
     /// The brokers whose hooks are async, so that an overdue one can be dropped.
     pub(super) async_brokers: BTreeSet<BrokerId>,
     pub(super) handlers: Handlers,
+    pub(super) jobs: Jobs,
     pub(super) upgrade: Upgrade,
     /// Whether a new process is told when all its predecessors have exited.
     pub(super) is_supervised: bool,

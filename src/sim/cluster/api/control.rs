@@ -163,6 +163,7 @@ impl SimulatedCluster {
     /// ones resume.
     pub fn end_faults(&mut self) {
         Injector::new(self).end_cluster_faults();
+        self.world.jobs.repair();
         self.faults.repair_hooks(&mut self.world);
     }
 

@@ -127,6 +127,12 @@ impl<'a> Recovery<'a> {
         let rows = self.cluster.table().rows().filter(|(bundle, row)| {
             row.record.state() == State::Owned
                 && namespaces.get(bundle.namespace()) == Some(&Phase::Live)
+                && self
+                    .cluster
+                    .world
+                    .servers_of(bundle.namespace())
+                    .next()
+                    .is_some()
         });
         let bundles = rows.map(|(bundle, _)| bundle.clone());
         bundles.take(BUNDLES_MAX).collect()

@@ -85,6 +85,12 @@ impl Checkers {
         stable_since: Tick,
     ) -> Result<usize, Violation> {
         let stable_since = stable_since.max(faults.broken_hooks().changed_at());
+        // A partition must run without being asked for, even after it was unloaded.
+        for partition in world.jobs.partitions() {
+            if world.table().destination(&partition) != Some(Destination::Suspended) {
+                self.availability.want(&partition);
+            }
+        }
         let running = world.running_nodes();
         let service = Service::new(world, faults);
         self.availability

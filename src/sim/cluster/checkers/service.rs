@@ -15,6 +15,9 @@ use std::time::Duration;
 /// The longest backoff, in retry intervals.
 const BACKOFF_INTERVALS: u32 = 20;
 
+/// How long a worker restarts a failing task before it gives up, in retry intervals.
+const TASK_RESTART_INTERVALS: u32 = 16;
+
 /// A read-only view of the processes and their faults.
 pub(in crate::sim) struct Service<'a> {
     world: &'a World,
@@ -26,13 +29,16 @@ impl<'a> Service<'a> {
         Self { world, faults }
     }
 
-    /// The process that serves a bundle now.
+    /// The process that serves a bundle now. A partition counts only while its task runs.
     pub(in crate::sim) fn server_of<'n>(
         &self,
         running: &[&'n Node],
         bundle: &BundleId,
     ) -> Option<&'n Node> {
-        let serves = |node: &&Node| node.is_mine(self.world.now(), bundle).is_some();
+        let serves = |node: &&Node| {
+            node.is_mine(self.world.now(), bundle).is_some()
+                && !self.world.jobs.is_idle(&node.broker, bundle)
+        };
         running.iter().copied().find(serves)
     }
 
@@ -52,7 +58,10 @@ impl<'a> Service<'a> {
             let mut constraints = running.iter().map(|node| node.protocol.constraints());
             constraints.all(|constraints| allows(constraints, broker, bundle.namespace()))
         };
-        self.world.table().namespace(bundle.namespace()) == Some(Phase::Live)
+        // Workers must create the namespaces of their partitions themselves.
+        let exists = self.world.table().namespace(bundle.namespace()) == Some(Phase::Live)
+            || self.world.jobs.has_partition(bundle);
+        exists
             && !self.is_pinned_by_split(bundle)
             && (self
                 .world
@@ -73,6 +82,7 @@ impl<'a> Service<'a> {
         let mut stalled = node.hooks.values().filter(|hook| hook.stall.is_some());
         self.is_connected(node)
             && !node.is_closing
+            && !self.world.jobs.fails(&node.broker, bundle)
             && !self.stays_empty(node)
             && !faults.any(|fault| fault.affects_kind(HookKind::Acquire))
             && (node.is_async || !stalled.any(|hook| hook.bundle.overlaps(bundle)))
@@ -140,7 +150,15 @@ impl<'a> Service<'a> {
             let behaviors = faults.map(|fault| fault.behavior).chain(stalled);
             behaviors.map(|behavior| max_delay(behavior, config)).max()
         });
-        let visits: Duration = broken.chain([Duration::ZERO]).map(visit).sum();
+        let failing = running
+            .iter()
+            .filter(|node| self.world.jobs.fails(&node.broker, bundle));
+        let restarts = failing.map(|_| config.retry_interval * TASK_RESTART_INTERVALS);
+        let visits: Duration = broken
+            .chain(restarts)
+            .chain([Duration::ZERO])
+            .map(visit)
+            .sum();
         let cut_off = running.iter().filter(|node| !self.is_connected(node));
         let failovers = cut_off.fold(1, |count, _| count + 1);
         let backoff = config.crash_backoff(self.world.table().crashes(bundle)) / 2 * 3;

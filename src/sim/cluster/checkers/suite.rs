@@ -268,7 +268,10 @@ impl Checkers {
     ) {
         for (bundle, _) in &added {
             self.handovers.on_serving(id, bundle);
-            self.availability.served(bundle);
+            // A partition that moves between failing workers is in one long outage.
+            if !world.jobs.fails(&world.node(id).broker, bundle) {
+                self.availability.served(bundle);
+            }
         }
         self.check_owners(world, id, added);
     }

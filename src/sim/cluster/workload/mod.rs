@@ -5,5 +5,6 @@ pub(super) mod client_request;
 pub(super) mod clients;
 pub(super) mod compaction;
 pub(super) mod config;
+pub(super) mod jobs;
 pub(super) mod load_reports;
 pub(super) mod operator;
