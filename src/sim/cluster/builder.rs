@@ -2,6 +2,7 @@
 
 use super::api::failure::Failure;
 use super::broker::network::{Delays, Engine, Guards};
+use super::broker::witnesses::Witnesses;
 use super::checkers::{Checkers, History, Violation};
 use super::data::counters::Counters;
 use super::data::registers::Registers;
@@ -45,6 +46,7 @@ pub struct Builder {
     delays: Delays,
     guards: Guards,
     engine: Engine,
+    witnesses: Witnesses,
     workload: Option<Workload>,
     faults: Option<Faults>,
     compactions: Option<Span>,
@@ -72,6 +74,7 @@ impl SimulatedCluster {
             delays: Delays::default(),
             guards: Guards::default(),
             engine: Engine::default(),
+            witnesses: Witnesses::default(),
             workload: None,
             faults: None,
             compactions: None,
@@ -297,6 +300,12 @@ impl Builder {
         self
     }
 
+    /// Puts a broker on a host, where other processes can prove its death.
+    pub(super) fn on_host(mut self, broker: BrokerId, host: u64) -> Self {
+        self.witnesses.set_host(broker, host);
+        self
+    }
+
     /// Gives all brokers one shared placement. Default: random placement.
     pub(in crate::sim) fn placement(mut self, placement: Option<Shared>) -> Self {
         self.placement = placement;
@@ -375,6 +384,7 @@ impl Builder {
             checkers: Checkers::default(),
             faults: ActiveFaults::new(self.faults),
             clients: Clients::default(),
+            witnesses: self.witnesses,
             balancing: Balancing::default(),
             compaction: Compaction::new(self.compactions),
             registers: Registers::default(),

@@ -3,6 +3,7 @@
 
 use super::api::outcome::Outcome;
 use super::broker::node_id::NodeId;
+use super::broker::witnesses::Witnesses;
 use super::checkers::{Checkers, Service};
 use super::data::counters::Counters;
 use super::data::registers::Registers;
@@ -59,6 +60,7 @@ pub struct SimulatedCluster {
     pub(super) world: World,
     pub(super) checkers: Checkers,
     pub(super) faults: ActiveFaults,
+    pub(super) witnesses: Witnesses,
     pub(super) clients: Clients,
     pub(super) balancing: Balancing,
     pub(super) compaction: Compaction,

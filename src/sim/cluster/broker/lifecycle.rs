@@ -106,6 +106,7 @@ impl SimulatedCluster {
         self.world.trace_node(id, format_args!("{how}"));
 
         self.world.handlers.on_exit(id);
+        self.witnesses.schedule_scan(&mut self.world);
         for ticket in self.checkers.on_exit(id) {
             self.finish_request(ticket, Outcome::Lost);
         }

@@ -125,8 +125,19 @@ impl SimulatedCluster {
         if self.world.has_exited_with_log_host(id) {
             return;
         }
+        // A session that was replaced can no longer end early, so a broker looks first.
+        if matches!(request, RegistryCall::Register(_)) {
+            self.witnesses.scan(&mut self.world, id);
+        }
         let answer = self.world.answer_request(id, request, sent_at);
         self.process_new_entries();
+        if let Some(RegistryAnswer::Registered {
+            result: Ok(session),
+            ..
+        }) = &answer
+        {
+            self.witnesses.on_registered(&mut self.world, id, *session);
+        }
         if delivery == Delivery::AnswerLost {
             return self.world.time_out_request(id, request, sent_at);
         }

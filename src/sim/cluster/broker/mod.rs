@@ -8,3 +8,4 @@ pub(super) mod network;
 pub(super) mod node;
 pub(super) mod node_id;
 pub(super) mod steps;
+pub(super) mod witnesses;

@@ -281,8 +281,14 @@ impl Chaos {
         }
         let brokers = 1 + rng.below(9);
         let is_async = rng.per_mille(500);
+        // Only brokers on a shared log have witnesses. None of the seeds that the tests keep as
+        // regressions has one of these remainders, so their runs stay the same.
+        let has_witnesses = !on_disk && matches!(self.seed % 8, 0 | 3);
         for number in 1..=brokers {
             if let Ok(name) = BrokerId::new(format!("b{number}")) {
+                if has_witnesses {
+                    builder = builder.on_host(name.clone(), rng.below(brokers.div_ceil(3)));
+                }
                 if is_async {
                     builder = builder.with_async_hooks(name.clone());
                 }

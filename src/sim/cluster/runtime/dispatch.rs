@@ -61,6 +61,10 @@ impl SimulatedCluster {
             Event::FreeDiskSpace => self.world.free_disk_space(),
             Event::Resume(id) => self.resume(id),
             Event::Kill(id) => self.end_node(id, "is killed"),
+            Event::ScanWitnesses => {
+                self.witnesses.scan_all(&mut self.world);
+                self.process_new_entries();
+            }
             Event::Start(broker) => self.start_after_exit(broker),
             Event::Place(id) => Operator::new(self).place_free_bundles(id),
             Event::Operate => Operator::new(self).operate(),

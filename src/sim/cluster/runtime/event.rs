@@ -52,6 +52,8 @@ pub(in crate::sim) enum Event {
     Resume(NodeId),
     /// A process is killed.
     Kill(NodeId),
+    /// Brokers look for exited processes on their hosts.
+    ScanWitnesses,
     /// A broker starts, unless it is running.
     Start(BrokerId),
     /// A process that has become ready places all free bundles.
