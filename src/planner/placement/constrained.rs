@@ -158,6 +158,12 @@ impl Constrained {
         self.bar_by(&rules, bundle, broker)
     }
 
+    /// Whether a broker has too many topics, including those of the bundles that it is to get.
+    pub(crate) fn exceeds_topics_max(&self, broker: &BrokerId) -> bool {
+        let topics = self.counted.get(broker).map_or(0, |counts| counts.topics);
+        self.constraints.topics_max.is_some_and(|max| topics > max)
+    }
+
     fn bar_by(
         &self,
         rules: &Rules<'_>,

@@ -6,6 +6,7 @@
 //! every broker once before it returns to the one at which it failed longest ago. Brokers that have
 //! joined since its first failure come after the others: they may be replacements of broken ones.
 
+mod admission;
 pub(super) mod crash_loops;
 pub(super) mod handovers;
 pub(super) mod offers;
@@ -58,6 +59,8 @@ struct Preference {
 pub(crate) struct Destinations {
     placement: Constrained,
     pub(crate) tracker: Handovers,
+    /// The bundles that are sent to this broker. Kept only if it has constraints.
+    pub(crate) incoming: BTreeMap<BundleId, admission::Incoming>,
     pub(crate) crash_loops: CrashLoops,
     /// The brokers whose window a crash loop has narrowed, as of the last member list.
     unstable: BTreeSet<BrokerId>,
@@ -72,6 +75,7 @@ impl Destinations {
             tracker: Handovers::new(config.clone()),
             crash_loops: CrashLoops::default(),
             unstable: BTreeSet::new(),
+            incoming: BTreeMap::new(),
             chosen: VecDeque::new(),
         }
     }
@@ -97,6 +101,7 @@ impl Destinations {
         change: &RowChange,
     ) -> Option<OpenOffer> {
         self.follow(view, &change.bundle, change.after.as_ref());
+        self.follow_incoming(view, author, change);
         // A replay does not show how long its handovers took.
         let author = author.filter(|_| view.caught_up);
         self.tracker.follow(view.now, author, change, &view.table)

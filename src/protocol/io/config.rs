@@ -81,7 +81,8 @@ pub struct Config {
     /// the lookup is refused. Default: `None`.
     pub bundles_on_demand: Option<u32>,
     /// Which broker may have which bundle, until [`constrain`](crate::Channel::constrain) replaces
-    /// it. Placement and balancing obey it, and commands that violate it are refused. Default: any
+    /// it. Placement and balancing obey it, and commands that violate it are refused. The broker
+    /// also declines bundles that other members send it against these constraints. Default: any
     /// broker may have any bundle.
     pub constraints: Constraints,
     /// Namespaces that the others depend on. Their bundles are taken over and handed over last.

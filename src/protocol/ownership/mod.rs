@@ -6,6 +6,7 @@
 pub(super) mod arrivals;
 pub(super) mod bundles;
 mod confirming;
+mod declining;
 mod giving_up;
 pub(super) mod holdings;
 pub(super) mod hook_runs;
@@ -210,6 +211,10 @@ impl Ownership<'_> {
                 self.pass_on(bundle, row, next);
             }
             return;
+        }
+        if self.destinations.forbids(view, bundle) || self.destinations.is_misdirected(view, bundle)
+        {
+            return self.decline_assignment(bundle, row);
         }
         let read_to = SessionToken::at(view.table.next());
         let is_unread = view.session.token() >= Some(read_to);

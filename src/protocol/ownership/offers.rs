@@ -54,6 +54,9 @@ impl Ownership<'_> {
         if !self.may_take(bundle) || self.view.leaving.stops_serving() {
             return self.cancel_change(bundle, row);
         }
+        if self.destinations.forbids(self.view, bundle) {
+            return self.decline_offer(bundle, row);
+        }
         if self.destinations.tracker.offers.is_queued(bundle) {
             return;
         }

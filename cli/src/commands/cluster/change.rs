@@ -410,7 +410,8 @@ impl SubmittedCommand {
             }
             Err(CommandError::Superseded { row: Some(row) }) if is_kept(row) => {
                 let text = "it was cancelled, and the owner keeps it: a hook failed, a broker \
-                    left, or another command superseded it";
+                    left, or another command superseded it. A broker also declines a bundle that \
+                    its constraints forbid";
                 (false, text.to_owned())
             }
             Err(

@@ -1,0 +1,101 @@
+//! Checks the bundles that are sent to this broker against its own constraints.
+//!
+//! Whoever assigns a bundle chooses by its own settings, and a gateway or the leader of another
+//! service may have none. So the receiver has the last word.
+
+use super::{Destinations, Rank};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId};
+use crate::protocol::session::view::BrokerView;
+use crate::table::{Destination, RowChange};
+use std::slice;
+
+/// An assignment or an offer to this broker.
+#[derive(Debug)]
+pub(crate) struct Incoming {
+    /// `None` if it was read from a snapshot.
+    sender: Option<BrokerId>,
+    pub(crate) since: Tick,
+}
+
+impl Incoming {
+    /// Whether the sender does not serve the namespace, and so need not know its constraints.
+    pub(crate) fn is_from_outsider(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        self.sender.as_ref().is_some_and(|sender| {
+            // A guest may be too new, or too short-lived, to be in the member list.
+            let session = view.members.list().and_then(|list| list.session_of(sender));
+            session.is_none() || !view.serves(sender, bundle)
+        })
+    }
+}
+
+impl Destinations {
+    /// Whether the constraints forbid a bundle here, whatever the state of the cluster.
+    pub(crate) fn forbids(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        let me = &view.me;
+        self.checks_incoming(view)
+            && self
+                .placement
+                .bar(bundle, me, slice::from_ref(me))
+                .is_some()
+    }
+
+    /// Whether an outsider has assigned a bundle that this broker would not have placed here, for
+    /// example because it is only a secondary. Such rules depend on the members and their load,
+    /// which brokers see at different times, so the choice of a peer is not questioned.
+    pub(crate) fn is_misdirected(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        let incoming = self.incoming.get(bundle);
+        if !incoming.is_some_and(|incoming| incoming.is_from_outsider(view, bundle)) {
+            return false;
+        }
+        let mut brokers = self.untried_peers(view, bundle);
+        brokers.push(view.me.clone());
+        self.placement.exceeds_topics_max(&view.me)
+            || self
+                .placement
+                .barred(bundle, &brokers)
+                .contains_key(&view.me)
+    }
+
+    /// Whether a healthy broker that has not tried the bundle yet may have it.
+    pub(crate) fn has_untried_destination(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        let peers = self.untried_peers(view, bundle);
+        self.placement.barred(bundle, &peers).len() < peers.len()
+    }
+
+    pub(super) fn follow_incoming(
+        &mut self,
+        view: &BrokerView,
+        sender: Option<&BrokerId>,
+        change: &RowChange,
+    ) {
+        if !self.checks_incoming(view) {
+            return self.incoming.clear();
+        }
+        let bundle = &change.bundle;
+        let row = change.after.as_ref();
+        let next = row.and_then(|row| Destination::from_row(&view.table, bundle, row)?.broker());
+        if next == Some(&view.me) {
+            let incoming = Incoming {
+                sender: sender.cloned(),
+                since: view.now,
+            };
+            self.incoming.insert(bundle.clone(), incoming);
+        } else {
+            self.incoming.remove(bundle);
+        }
+    }
+
+    /// For brokers of `Channel::builder`, constraints bind only their own choices.
+    fn checks_incoming(&self, view: &BrokerView) -> bool {
+        !self.constraints().is_unrestricted() && !view.startup.is_legacy
+    }
+
+    fn untried_peers(&self, view: &BrokerView, bundle: &BundleId) -> Vec<BrokerId> {
+        let attempts = view.table.attempts().of(bundle);
+        self.candidates(view, bundle, Some(&view.me), Rank::Healthy)
+            .map(|(_, peer)| peer.clone())
+            .filter(|peer| attempts.is_none_or(|attempts| !attempts.tried.contains(peer)))
+            .collect()
+    }
+}
