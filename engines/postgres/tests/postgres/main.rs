@@ -28,3 +28,4 @@ mod server;
 mod switchover;
 mod tls;
 mod upgrade;
+mod workers;
