@@ -181,6 +181,20 @@ fn forbidden_transfers_fail_without_interrupting_the_owner() {
 }
 
 #[test]
+fn forced_transfer_does_not_override_the_constraints() {
+    let shop = Shop::new();
+    let brokers = ["a", "b"].map(|broker| shop.start(broker, &primary_a(&[])));
+    shop.look_up_all(&brokers);
+    let bundle = &brokers[0].owned()[0];
+    let forced = shop.gateway.on(bundle).force_transfer(name("b"));
+    shop.advance_until(&brokers, || {
+        forced.get().is_some() && shop.acquired.lock().len() > 12
+    });
+    assert!(forced.wait_result().is_err());
+    assert_eq!(*shop.acquired.lock(), ["a"; 13]);
+}
+
+#[test]
 fn bundle_that_every_broker_declines_waits_quietly_for_one_that_may_have_it() {
     let shop = Shop::new();
     let mut brokers = Vec::from(["b", "c"].map(|broker| shop.start(broker, &primary_a(&[]))));

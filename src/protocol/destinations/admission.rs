@@ -1,12 +1,15 @@
 //! Checks the bundles that are sent to this broker against its own constraints.
 //!
 //! Whoever assigns a bundle chooses by its own settings, and a gateway or the leader of another
-//! service may have none. So the receiver has the last word.
+//! service may have none. So the receiver checks what such an *outsider* sends. It does not
+//! question a peer that serves the namespace too: while new constraints are rolled out, peers
+//! disagree, and would pass a bundle back and forth.
 
 use super::{Destinations, Rank};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::session::view::BrokerView;
+use crate::state::State;
 use crate::table::{Destination, RowChange};
 use std::slice;
 
@@ -18,34 +21,18 @@ pub(crate) struct Incoming {
     pub(crate) since: Tick,
 }
 
-impl Incoming {
-    /// Whether the sender does not serve the namespace, and so need not know its constraints.
-    pub(crate) fn is_from_outsider(&self, view: &BrokerView, bundle: &BundleId) -> bool {
-        self.sender.as_ref().is_some_and(|sender| {
-            // A guest may be too new, or too short-lived, to be in the member list.
-            let session = view.members.list().and_then(|list| list.session_of(sender));
-            session.is_none() || !view.serves(sender, bundle)
-        })
-    }
-}
-
 impl Destinations {
-    /// Whether the constraints forbid a bundle here, whatever the state of the cluster.
+    /// Whether an outsider has sent a bundle that this broker may not have, even as a last resort.
     pub(crate) fn forbids(&self, view: &BrokerView, bundle: &BundleId) -> bool {
-        let me = &view.me;
-        self.checks_incoming(view)
-            && self
-                .placement
-                .bar(bundle, me, slice::from_ref(me))
-                .is_some()
+        let only_me = slice::from_ref(&view.me);
+        self.is_from_outsider(view, bundle)
+            && self.placement.bar(bundle, &view.me, only_me).is_some()
     }
 
-    /// Whether an outsider has assigned a bundle that this broker would not have placed here, for
-    /// example because it is only a secondary. Such rules depend on the members and their load,
-    /// which brokers see at different times, so the choice of a peer is not questioned.
+    /// Whether an outsider has sent a bundle that this broker would not have placed here: it is
+    /// forbidden, or the constraints prefer another broker that is available.
     pub(crate) fn is_misdirected(&self, view: &BrokerView, bundle: &BundleId) -> bool {
-        let incoming = self.incoming.get(bundle);
-        if !incoming.is_some_and(|incoming| incoming.is_from_outsider(view, bundle)) {
+        if !self.is_from_outsider(view, bundle) {
             return false;
         }
         let mut brokers = self.untried_peers(view, bundle);
@@ -75,15 +62,29 @@ impl Destinations {
         let bundle = &change.bundle;
         let row = change.after.as_ref();
         let next = row.and_then(|row| Destination::from_row(&view.table, bundle, row)?.broker());
-        if next == Some(&view.me) {
+        if next != Some(&view.me) {
+            self.incoming.remove(bundle);
+            return;
+        }
+        // The end of a release is written by the old owner, which has not chosen the destination.
+        let before = change.before.as_ref().map(|row| row.record.state());
+        if before != Some(State::Releasing) || !self.incoming.contains_key(bundle) {
             let incoming = Incoming {
                 sender: sender.cloned(),
                 since: view.now,
             };
             self.incoming.insert(bundle.clone(), incoming);
-        } else {
-            self.incoming.remove(bundle);
         }
+    }
+
+    fn is_from_outsider(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        let incoming = self.incoming.get(bundle);
+        let Some(sender) = incoming.and_then(|incoming| incoming.sender.as_ref()) else {
+            return false;
+        };
+        // A guest may be too new, or too short-lived, to be in the member list.
+        let session = view.members.list().and_then(|list| list.session_of(sender));
+        session.is_none() || !view.serves(sender, bundle)
     }
 
     /// For brokers of `Channel::builder`, constraints bind only their own choices.

@@ -82,8 +82,8 @@ pub struct Config {
     pub bundles_on_demand: Option<u32>,
     /// Which broker may have which bundle, until [`constrain`](crate::Channel::constrain) replaces
     /// it. Placement and balancing obey it, and commands that violate it are refused. The broker
-    /// also declines bundles that other members send it against these constraints. Default: any
-    /// broker may have any bundle.
+    /// also declines forbidden bundles from members that do not serve their namespace, such as
+    /// gateways. Default: any broker may have any bundle.
     pub constraints: Constraints,
     /// Namespaces that the others depend on. Their bundles are taken over and handed over last.
     /// Default: `pulsar/system`.

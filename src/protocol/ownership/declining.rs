@@ -27,15 +27,9 @@ impl Ownership<'_> {
 
     /// Ends an offer, so that the owner keeps the bundle.
     pub(super) fn decline_offer(&mut self, bundle: &BundleId, row: &Row) {
-        let incoming = self.destinations.incoming.get(bundle);
-        if incoming.is_some_and(|incoming| incoming.is_from_outsider(self.view, bundle)) {
-            // Withdrawing the offer would count as a failed `prepare`, and an operator's mistake
-            // must not close this broker's windows. A probe replaces it, and the owner ends that.
-            self.append_step(bundle, row, assigning(Some(Destination::Probe.name())));
-        } else {
-            // A leaving owner with other constraints repeats its offer unless it sees a refusal.
-            self.cancel_change(bundle, row);
-        }
+        // Withdrawing the offer would count as a failed `prepare`, and an operator's mistake must
+        // not close this broker's windows. So a probe replaces it, which the owner then ends.
+        self.append_step(bundle, row, assigning(Some(Destination::Probe.name())));
     }
 
     /// A bundle that no broker accepts keeps coming back. Without a delay, it would fill the log.

@@ -212,8 +212,7 @@ impl Ownership<'_> {
             }
             return;
         }
-        if self.destinations.forbids(view, bundle) || self.destinations.is_misdirected(view, bundle)
-        {
+        if self.destinations.is_misdirected(view, bundle) {
             return self.decline_assignment(bundle, row);
         }
         let read_to = SessionToken::at(view.table.next());
