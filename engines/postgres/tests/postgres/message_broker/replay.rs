@@ -281,6 +281,9 @@ fn new_broker_is_filled_and_no_message_is_lost_or_stored_twice() {
         Broker::start(&server, &flags),
         phase,
     );
+    // The thresholds of the strategy apply to these scores, and not to the shares of traffic.
+    let (_, overview) = crate::command::run(&["cluster", &server.url()]);
+    println!("{overview}");
     kill_leader(&traffic, &mut brokers, phase);
     traffic.has_ended.store(true, Ordering::Relaxed);
 
