@@ -201,6 +201,7 @@ impl Balancer {
         context.profiles.clone_from(&self.profiles);
         context.budget = self.hourly_budget.left(now, hourly);
         context.budget.moves = context.budget.moves.min(self.config.moves_per_round_max);
+        context.equalizes_scores = true;
         context.elapsed = self.last_round.map(|last| now.since(last));
         context.observed = Some(now.since(self.first_round.unwrap_or(now)));
         context

@@ -7,7 +7,7 @@
 use super::legality::{Legality, ProposedMove};
 use super::model::LastingLoad;
 use super::projection::{LoadShare, Projection, Scores};
-use super::worth::{self, RelativeSize, Uncertainty};
+use super::worth::{self, RelativeSize};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Constraints, KeepReason, Measure, Move, Traffic, Weights,
@@ -195,9 +195,12 @@ impl<'a> Guard<'a> {
                 present: from.relative_size(&present),
             };
             let gain = from.score() - after.destination.scores().worst();
-            let uncertainty =
-                Uncertainty::between(lasting.uncertainty(from.id), lasting.uncertainty(to.id));
-            worth::check(gain, size, uncertainty)?;
+            worth::check(
+                gain,
+                size,
+                lasting.uncertainty(from.id),
+                lasting.uncertainty(to.id),
+            )?;
         }
         self.permit(movable, from, to).map(|()| after)
     }

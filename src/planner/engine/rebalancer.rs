@@ -78,7 +78,7 @@ impl<'a> Rebalancer<'a> {
         weights: Weights,
         unsettled: &BTreeSet<BrokerId>,
     ) -> Self {
-        let load = &*lasting.load;
+        let load = lasting.load();
         let mut draft = Draft::new(load, constraints, |report| {
             score::score(report, weights, Mode::Safe)
         });

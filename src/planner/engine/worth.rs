@@ -7,7 +7,7 @@ use crate::planner::KeepReason;
 const IDLE_SIZE: f64 = 0.01;
 
 /// How many standard errors of the estimate are deducted from a gain.
-const ERRORS_DEDUCTED: f64 = 1.5;
+pub(crate) const ERRORS_DEDUCTED: f64 = 1.5;
 
 /// The gain that a unit of disturbed load must bring, in standard deviations of the noise.
 const PRICE: f64 = 0.7;
@@ -15,17 +15,19 @@ const PRICE: f64 = 0.7;
 /// What every move disturbs besides the bundle's present load, in average bundles.
 const FIXED_COST: f64 = 0.6;
 
-/// The share of the source in the noise of a move. It is small, so that an empty broker is filled
-/// however noisy the others are.
-const SOURCE_SHARE: f64 = 0.25;
+/// Confines the discount for a cold destination to one that is nearly empty. Noise alone can make
+/// a broker seem half empty to a new leader, and that earns a discount of only 6 %.
+const DISCOUNT_EXPONENT: i32 = 4;
 
-/// How far a broker's load may be from its estimate, in points.
+/// How far a broker's load may be from its estimate, in points, and how much that matters.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Uncertainty {
     /// The standard deviation of its reports.
     pub(crate) noise: f64,
     /// The standard error of the estimate. It is high after a step, and for a new leader.
     pub(crate) error: f64,
+    /// The share of the median broker's score that it lacks: 1 if it is empty.
+    pub(crate) shortfall: f64,
 }
 
 /// The load of a bundle, as a multiple of the average bundle of its broker.
@@ -33,16 +35,6 @@ pub(crate) struct Uncertainty {
 pub(crate) struct RelativeSize {
     pub(crate) lasting: f64,
     pub(crate) present: f64,
-}
-
-impl Uncertainty {
-    /// Returns the uncertainty of a move between two brokers.
-    pub(crate) fn between(source: Self, destination: Self) -> Self {
-        Self {
-            noise: SOURCE_SHARE * source.noise + (1.0 - SOURCE_SHARE) * destination.noise,
-            error: source.error.hypot(destination.error),
-        }
-    }
 }
 
 /// Checks that a move is worth making. `gain` is the lasting score of the source before the move
@@ -54,13 +46,19 @@ impl Uncertainty {
 pub(crate) fn check(
     gain: f64,
     size: RelativeSize,
-    uncertainty: Uncertainty,
+    source: Uncertainty,
+    destination: Uncertainty,
 ) -> Result<(), KeepReason> {
     if size.lasting < IDLE_SIZE {
         return Err(KeepReason::Negligible);
     }
-    let cost = PRICE * uncertainty.noise * (size.present + FIXED_COST);
-    let required = cost / size.lasting + ERRORS_DEDUCTED * uncertainty.error;
+    let noise = f64::midpoint(source.noise, destination.noise);
+    let error = source.error.hypot(destination.error);
+    let cost = PRICE * noise * (size.present + FIXED_COST);
+    // Noise cannot explain why a broker is empty. At the full price, a new broker beside noisy ones
+    // would stay below them by that price.
+    let discount = destination.shortfall.powi(DISCOUNT_EXPONENT);
+    let required = (cost / size.lasting + ERRORS_DEDUCTED * error) * (1.0 - discount);
     if gain < required {
         return Err(KeepReason::WithinNoise { gain, required });
     }

@@ -28,6 +28,11 @@ pub struct Context {
     /// has only one set of reports.
     #[doc(hidden)]
     pub noise: f64,
+    /// Whether a move may raise the sum of the squared scores if it brings two scores together.
+    /// That sum is lowest where large machines are hotter than small ones, so a leader allows this.
+    /// Other callers are promised that the sum falls.
+    #[doc(hidden)]
+    pub equalizes_scores: bool,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.
     pub(crate) barred: BTreeMap<Namespace, BTreeSet<BrokerId>>,
 }

@@ -136,6 +136,7 @@ impl Cluster {
         context.elapsed = self.last_round.map(|last| self.now.saturating_sub(last));
         self.last_round = Some(self.now);
         context.observed = Some(self.now.saturating_sub(self.elected_at));
+        context.equalizes_scores = true;
         let reports = self.reports();
         let plan = self
             .shedder

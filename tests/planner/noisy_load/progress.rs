@@ -187,9 +187,10 @@ fn absurd_reports_do_not_stop_balancing() {
             cluster.bundles[0].load = load;
             cluster.round();
         }
-        cluster.add(100.0, &[]);
+        // An empty broker would be filled whatever the noise.
+        cluster.add(100.0, &[5.0]);
         cluster.run(30 * MINUTE);
-        assert!(cluster.scores()[1] > 0.0, "{strategy}");
+        assert!(cluster.scores()[1] > 5.0, "{strategy}");
     }
 }
 
@@ -232,28 +233,53 @@ fn estimate_recovers_from_a_series_of_invalid_or_absurd_reports() {
     }
 }
 
-/// The step of 26 points is only about two and a half times the noise, so it has to be averaged.
+/// Returns the minutes until a broker sheds after a step of 26 points, in noise of 10 points.
+fn minutes_to_answer_hidden_step(strategy: Strategy, seed: u64) -> u32 {
+    let mut cluster = Cluster::new(strategy, seed);
+    cluster.noise = 0.3;
+    cluster.burst_chance = 0.05;
+    for _ in 0..4 {
+        cluster.add(100.0, &[2.75; 16]);
+    }
+    for bundle in &mut cluster.bundles {
+        bundle.movable_at = 40 * MINUTE;
+    }
+    cluster.run(40 * MINUTE);
+    cluster.bundles_of(0).for_each(|bundle| bundle.load *= 1.5);
+    let minutes = (1..=60).find(|_| {
+        cluster.round();
+        cluster.bundles_of(0).count() < 16
+    });
+    minutes.expect("the step is answered within an hour")
+}
+
+/// Without noise, `avg` waits for 8 hits, and `payback` for up to 5 rounds.
 #[test]
-fn step_within_heavy_noise_is_answered_within_twice_the_memory() {
-    for strategy in STRATEGIES {
-        for seed in 0..9 {
-            let mut cluster = Cluster::new(strategy, seed);
-            cluster.noise = 0.3;
-            cluster.burst_chance = 0.05;
-            for _ in 0..4 {
-                cluster.add(100.0, &[2.75; 16]);
-            }
-            for bundle in &mut cluster.bundles {
-                bundle.movable_at = 40 * MINUTE;
-            }
-            cluster.run(40 * MINUTE);
-            cluster.bundles_of(0).for_each(|bundle| bundle.load *= 1.5);
-            let minutes = (1..=40).find(|_| {
-                cluster.round();
-                cluster.bundles_of(0).count() < 16
-            });
-            println!("{strategy}, seed {seed}: {minutes:?} minutes");
-            assert!(minutes.is_some(), "{strategy}, seed {seed}");
+fn step_within_heavy_noise_typically_takes_at_most_twice_as_long() {
+    for (strategy, limit) in [(Strategy::Avg, 16), (Strategy::Payback, 10)] {
+        let mut minutes: Vec<_> = (0..21)
+            .map(|seed| minutes_to_answer_hidden_step(strategy, seed))
+            .collect();
+        minutes.sort_unstable();
+        println!("{strategy}: {minutes:?} minutes");
+        assert!(minutes[minutes.len() / 2] <= limit, "{strategy}");
+    }
+}
+
+/// The noise of the others must not make the last moves to a new broker seem worthless.
+#[test]
+fn payback_fills_a_new_broker_despite_heavy_noise() {
+    for seed in 0..9 {
+        let mut cluster = Cluster::new(Strategy::Payback, seed);
+        cluster.noise = 0.9;
+        cluster.burst_chance = 0.1;
+        for _ in 0..5 {
+            cluster.add(100.0, &[2.0; 18]);
         }
+        cluster.run(30 * MINUTE);
+        cluster.add(100.0, &[]);
+        cluster.run(6 * MINUTE);
+        let scores = cluster.scores();
+        assert!(scores[5] >= 0.8 * 30.0, "seed {seed}: {scores:?}");
     }
 }

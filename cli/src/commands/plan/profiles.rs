@@ -124,6 +124,6 @@ pub(super) fn dry_run_as_leader(
     settings: Settings,
     mut context: Context,
 ) -> Result<DryRun, deedbook::planner::Error> {
-    context.observed.get_or_insert(std::time::Duration::MAX);
+    context.equalizes_scores = true;
     Ok(DryRun::new(settings)?.with_context(context))
 }

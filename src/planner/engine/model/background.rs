@@ -40,9 +40,6 @@ impl Background {
             self.level = Level::new(sample);
             return;
         }
-        if self.noise.has_drifted() {
-            self.level.discount_history();
-        }
         let rise = sample - self.value();
         let is_high = rise * slope > BURST_POINTS;
         // Moves change the error of the inferred amounts on every broker. A strategy that filters

@@ -4,7 +4,7 @@ use super::dimension::{Dimension, Report};
 use super::node::{Gauge, Item, Node};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::engine::legality::{Legality, ProposedMove};
-use crate::planner::engine::worth::{self, RelativeSize, Uncertainty};
+use crate::planner::engine::worth::{self, RelativeSize};
 use crate::planner::{
     BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Plan, Score, StopReason,
     Trigger,
@@ -281,9 +281,12 @@ impl<'a> Model<'a> {
         let size = self
             .relative_size(source, &step.item)
             .ok_or(KeepReason::Weightless)?;
-        let uncertainty =
-            Uncertainty::between(source.uncertainty(), self.node(step.to).uncertainty());
-        worth::check(gain, size, uncertainty)
+        worth::check(
+            gain,
+            size,
+            source.uncertainty(),
+            self.node(step.to).uncertainty(),
+        )
     }
 
     /// Returns the size of a bundle in the fullest dimension of its broker.

@@ -192,7 +192,7 @@ impl Dimension {
     }
 
     /// Whether it is a metric of the application.
-    pub(super) fn is_metric(&self) -> bool {
+    pub(in crate::planner) fn is_metric(&self) -> bool {
         self.source == Source::Metric
     }
 

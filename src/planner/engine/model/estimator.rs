@@ -2,11 +2,13 @@
 
 use super::dimension::{Dimension, Report};
 use super::level::{Level, Smoothing};
-use super::node::Node;
+use super::node::{Gauge, Node};
 use super::series::{Sample, Series};
 use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::planner::ClusterLoad;
 use crate::planner::input::score;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// How far the hottest or coldest of one set of reports may be off, in standard deviations.
 const SINGLE_REPORT_ERROR: f64 = 2.0;
@@ -20,6 +22,9 @@ pub(in crate::planner) struct Estimator {
     departed: Departed,
     /// The average noise of the brokers, in points.
     noise: f64,
+    /// The last [`LastingLoad`](super::LastingLoad). The next round overwrites it, because
+    /// allocating a copy of all reports would take a third of that round.
+    pub(super) lasting_reports: Arc<ClusterLoad>,
 }
 
 /// The history of one broker.
@@ -68,24 +73,53 @@ impl Estimator {
             .map(|(track, report)| track.read(report, dimensions))
             .collect();
         let trends: Vec<_> = (0..dimensions.len())
-            .map(|index| Trend::of(&readings, index))
+            .map(|index| Trend {
+                growth: common_growth(&readings, index),
+                variance_per_unit: self.typical_variance(index),
+            })
             .collect();
-        for ((track, report), reading) in self.tracks.values_mut().zip(&reports).zip(readings) {
-            track.observe_bundles(&reading, &trends, smoothing);
+        for ((track, report), readings) in self.tracks.values_mut().zip(&reports).zip(readings) {
+            track.observe_bundles(&readings, &trends, smoothing);
             for (series, dimension) in track.series.iter_mut().zip(dimensions) {
                 series.observe_background(report, dimension, smoothing);
             }
         }
+
         let tracks = self.tracks.values().zip(reports);
         let mut nodes: Vec<_> = tracks
             .map(|(track, report)| track.node(report, dimensions))
             .collect();
-        for gauge in nodes.iter_mut().flat_map(|node| &mut node.gauges) {
-            gauge.uncertainty.noise = gauge.uncertainty.noise.max(noise_min);
-            gauge.uncertainty.error = gauge.uncertainty.error.max(SINGLE_REPORT_ERROR * noise_min);
+        let mut scores: Vec<_> = nodes.iter().map(Node::score).collect();
+        scores.sort_by(f64::total_cmp);
+        // Not the mean, which a bundle that fills a whole broker raises above all others.
+        let median_score = scores.get(scores.len() / 2).copied().unwrap_or(0.0);
+        for node in &mut nodes {
+            let shortfall = if node.score() < median_score {
+                1.0 - node.score() / median_score
+            } else {
+                0.0
+            };
+            for Gauge { uncertainty, .. } in &mut node.gauges {
+                uncertainty.noise = uncertainty.noise.max(noise_min);
+                uncertainty.error = uncertainty.error.max(SINGLE_REPORT_ERROR * noise_min);
+                uncertainty.shortfall = shortfall;
+            }
         }
         self.noise = score::average(nodes.iter().map(|node| node.uncertainty().noise));
         nodes
+    }
+
+    /// Returns the variance of the median broker per unit of load. A broker that seems quieter has
+    /// probably been lucky, or has just received its bundles.
+    fn typical_variance(&self, dimension: usize) -> f64 {
+        let mut variances: Vec<_> = self
+            .tracks
+            .values()
+            .filter_map(|track| track.series.get(dimension)?.variance_per_unit())
+            .collect();
+        variances.sort_by(f64::total_cmp);
+        let middle = variances.len().saturating_sub(1) / 2;
+        variances.get(middle).copied().unwrap_or(0.0)
     }
 
     /// Keeps one track for each report, and moves the levels of bundles to their new brokers.
@@ -111,21 +145,13 @@ impl Estimator {
     }
 }
 
-/// The report of one broker, before it enters the estimate.
+/// The report of one broker in one dimension, before it enters the estimate.
 struct Reading {
-    /// For each bundle, one in each dimension; not a number if unknown. They have the precision of
-    /// a level, so that constant load leaves no residual.
+    /// One for each bundle; not a number if unknown. They have the precision of a level, so that
+    /// constant load leaves no residual.
     amounts: Vec<f32>,
-    /// One for each dimension.
-    totals: Vec<Totals>,
-}
-
-/// The bundles of one broker that have both an amount and a level in a dimension.
-#[derive(Clone, Copy, Default)]
-struct Totals {
-    amounts: f64,
-    levels: f64,
-    variance: f64,
+    /// The amounts over their levels; `None` without load.
+    growth: Option<f64>,
 }
 
 /// What the brokers have in common in one dimension.
@@ -134,27 +160,12 @@ struct Trend {
     variance_per_unit: f64,
 }
 
-impl Trend {
-    fn of(readings: &[Reading], dimension: usize) -> Self {
-        let loaded: Vec<_> = readings
-            .iter()
-            .filter_map(|reading| reading.totals.get(dimension).copied())
-            .filter(|totals| totals.levels > 0.0)
-            .collect();
-        Self {
-            growth: common_growth(&loaded),
-            variance_per_unit: typical_variance(&loaded),
-        }
-    }
-}
-
 /// Returns the factor by which at least nine tenths of the brokers have risen or fallen. It
 /// applies to all levels at once, so a daily cycle counts neither as noise nor as a step.
-fn common_growth(brokers: &[Totals]) -> f64 {
-    let mut factors: Vec<_> = brokers
+fn common_growth(readings: &[Vec<Reading>], dimension: usize) -> f64 {
+    let mut factors: Vec<_> = readings
         .iter()
-        .filter(|totals| totals.amounts > 0.0)
-        .map(|totals| totals.amounts / totals.levels)
+        .filter_map(|broker| broker.get(dimension)?.growth)
         .collect();
     factors.sort_by(f64::total_cmp);
     let tenth = factors.len() / 10;
@@ -168,18 +179,6 @@ fn common_growth(brokers: &[Totals]) -> f64 {
     } else {
         growth
     }
-}
-
-/// Returns the variance of the median broker per unit of load. A broker that seems quieter has
-/// probably been lucky, or has just received its bundles.
-fn typical_variance(brokers: &[Totals]) -> f64 {
-    let share = |totals: &Totals| totals.variance / totals.levels;
-    let mut shares: Vec<_> = brokers.iter().map(share).collect();
-    shares.sort_by(f64::total_cmp);
-    shares
-        .get(shares.len().saturating_sub(1) / 2)
-        .copied()
-        .unwrap_or(0.0)
 }
 
 impl Track {
@@ -234,36 +233,53 @@ impl Track {
         }
     }
 
-    fn read(&self, report: &Report<'_>, dimensions: &[Dimension]) -> Reading {
-        let mut amounts = Vec::with_capacity(self.levels.len());
-        let mut totals = Vec::from_iter(self.series.iter().map(|series| Totals {
-            variance: series.noise.variance(),
-            ..Totals::default()
-        }));
-        let rows = self.levels.chunks_exact(dimensions.len());
-        for ((bundle, load), levels) in report.load.bundles.iter().zip(rows) {
-            let traffic = load.as_ref().map(|load| &load.short_term);
-            for ((dimension, level), totals) in dimensions.iter().zip(levels).zip(&mut totals) {
-                let amount = dimension.amount(report, bundle, traffic);
-                let amount = amount.map_or(f32::NAN, |amount| amount as f32);
-                amounts.push(amount);
-                if level.is_known() && !amount.is_nan() {
-                    totals.amounts += f64::from(amount);
-                    totals.levels += level.value();
-                }
+    /// Returns one reading for each dimension.
+    fn read(&self, report: &Report<'_>, dimensions: &[Dimension]) -> Vec<Reading> {
+        // Walking the map once is much faster than walking it for each dimension.
+        let traffics: Vec<_> = report
+            .load
+            .bundles
+            .values()
+            .map(|load| load.map(|load| load.short_term))
+            .collect();
+        let mut readings = Vec::with_capacity(dimensions.len());
+        for (index, dimension) in dimensions.iter().enumerate() {
+            let bundles = self.bundles.iter().zip(&traffics);
+            let amounts: Vec<_> = bundles
+                .map(|(bundle, traffic)| dimension.amount(report, bundle, traffic.as_ref()))
+                .map(|amount| amount.unwrap_or(f64::NAN) as f32)
+                .collect();
+            let growth = self.growth(&amounts, index);
+            readings.push(Reading { amounts, growth });
+        }
+        readings
+    }
+
+    /// Compares the bundles that have both an amount and a level in a dimension.
+    fn growth(&self, amounts: &[f32], dimension: usize) -> Option<f64> {
+        let mut reported = 0.0;
+        let mut estimated = 0.0;
+        for (&amount, row) in amounts
+            .iter()
+            .zip(self.levels.chunks_exact(self.series.len()))
+        {
+            let level = row.get(dimension)?;
+            if level.is_known() && !amount.is_nan() {
+                reported += f64::from(amount);
+                estimated += level.value();
             }
         }
-        Reading { amounts, totals }
+        (reported > 0.0 && estimated > 0.0).then(|| reported / estimated)
     }
 
     /// Updates the levels in each dimension. A bundle without an amount loses its level.
-    fn observe_bundles(&mut self, reading: &Reading, trends: &[Trend], smoothing: Smoothing) {
-        let dimensions = self.series.iter_mut().zip(trends).zip(&reading.totals);
-        for (index, ((series, trend), totals)) in dimensions.enumerate() {
-            let amounts = reading.amounts.iter().skip(index).step_by(trends.len());
-            let levels = self.levels.iter_mut().skip(index).step_by(trends.len());
+    fn observe_bundles(&mut self, readings: &[Reading], trends: &[Trend], smoothing: Smoothing) {
+        let dimensions = self.series.iter_mut().zip(readings).zip(trends);
+        for (index, ((series, reading), trend)) in dimensions.enumerate() {
+            let rows = self.levels.chunks_exact_mut(trends.len());
+            let levels = rows.filter_map(|row| row.get_mut(index));
             let mut samples = Vec::with_capacity(self.bundles.len());
-            for (&amount, level) in amounts.zip(levels) {
+            for (&amount, level) in reading.amounts.iter().zip(levels) {
                 if amount.is_nan() {
                     *level = Level::default();
                 } else {
@@ -272,8 +288,7 @@ impl Track {
                     samples.push(Sample { amount, level });
                 }
             }
-            series.noise.floor = trend.variance_per_unit * totals.levels;
-            series.observe_bundles(&mut samples, smoothing);
+            series.observe_bundles(&mut samples, trend.variance_per_unit, smoothing);
         }
     }
 

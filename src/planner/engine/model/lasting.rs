@@ -9,8 +9,8 @@ use crate::planner::engine::worth::Uncertainty;
 use crate::planner::{
     BrokerLoad, ClusterLoad, Context, Mode, Plan, Profiles, Traffic, Weights, score,
 };
-use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Levels have single precision. An estimate within this share of a report is that report.
 const ROUNDING: f64 = 1e-5;
@@ -18,14 +18,13 @@ const ROUNDING: f64 = 1e-5;
 /// The reports of one round, with the lasting load in place of the present one.
 #[derive(Debug)]
 pub(crate) struct LastingLoad<'a> {
-    pub(crate) load: Cow<'a, ClusterLoad>,
-    /// Whether a move may raise the sum of the squared scores if it brings two scores together.
-    /// That sum is lowest where large machines are hotter than small ones. A leader therefore
-    /// allows this, while callers of `Shedder::plan` are promised that the sum falls.
+    /// `None` if all estimates equal the reports.
+    estimated: Option<Arc<ClusterLoad>>,
+    /// See [`Context::equalizes_scores`].
     pub(crate) equalizes_scores: bool,
     reported: &'a ClusterLoad,
     weights: Weights,
-    /// Only of the brokers that have noise.
+    /// Empty if no broker has noise.
     uncertainties: BTreeMap<BrokerId, Uncertainty>,
 }
 
@@ -43,26 +42,37 @@ impl<'a> LastingLoad<'a> {
         dimensions.extend(Dimension::all(&reports, weights, &BTreeMap::new()));
         let smoothing = Smoothing::after(context.elapsed);
 
-        let mut load = Cow::Borrowed(reported);
+        let previous = std::mem::take(&mut estimator.lasting_reports);
+        let nodes = estimator.observe(&reports, &dimensions, smoothing, context.noise);
         let mut uncertainties = BTreeMap::new();
-        for node in estimator.observe(&reports, &dimensions, smoothing, context.noise) {
-            if node.uncertainty().noise > ROUNDING * node.score() {
-                uncertainties.insert(node.report.id.clone(), node.uncertainty());
-            }
-            let mut gauges = node.gauges.iter();
-            if gauges.any(|gauge| gauge.surplus.abs() > ROUNDING * gauge.usage)
-                && let Some(report) = load.to_mut().brokers.get_mut(node.report.id)
-            {
-                replace_load(report, &node, &dimensions);
-            }
+        if nodes
+            .iter()
+            .any(|node| node.uncertainty().noise > ROUNDING * node.score())
+        {
+            uncertainties.extend(
+                nodes
+                    .iter()
+                    .map(|node| (node.report.id.clone(), node.uncertainty())),
+            );
+        }
+        let mut estimated = None;
+        if nodes.iter().any(differs_from_report) {
+            let spare = Arc::into_inner(previous).unwrap_or_default();
+            let load = Arc::new(estimate_reports(reported, &nodes, &dimensions, spare));
+            estimator.lasting_reports = Arc::clone(&load);
+            estimated = Some(load);
         }
         Self {
-            load,
-            equalizes_scores: context.observed.is_some(),
+            estimated,
+            equalizes_scores: context.equalizes_scores,
             reported,
             weights,
             uncertainties,
         }
+    }
+
+    pub(crate) fn load(&self) -> &ClusterLoad {
+        self.estimated.as_deref().unwrap_or(self.reported)
     }
 
     pub(crate) fn uncertainty(&self, broker: &BrokerId) -> Uncertainty {
@@ -72,9 +82,7 @@ impl<'a> LastingLoad<'a> {
     /// Returns the reported traffic of a bundle; `None` if it needs no lookup, because all
     /// estimates equal the reports.
     pub(crate) fn present(&self, broker: &BrokerId, bundle: &BundleId) -> Option<Traffic> {
-        if matches!(self.load, Cow::Borrowed(_)) {
-            return None;
-        }
+        self.estimated.as_ref()?;
         let load = self.reported.brokers.get(broker)?.bundles.get(bundle)?;
         load.map(|load| load.short_term)
     }
@@ -97,6 +105,55 @@ impl<'a> LastingLoad<'a> {
                 verdict.smoothed = verdict.smoothed.or(lasting.map(|score| score.points));
             }
         }
+    }
+}
+
+fn differs_from_report(node: &Node<'_>) -> bool {
+    node.gauges
+        .iter()
+        .any(|gauge| gauge.surplus.abs() > ROUNDING * gauge.usage)
+}
+
+/// Returns the reports with the estimates of the nodes in them. Reuses the memory of `spare`.
+fn estimate_reports(
+    reported: &ClusterLoad,
+    nodes: &[Node<'_>],
+    dimensions: &[Dimension],
+    mut spare: ClusterLoad,
+) -> ClusterLoad {
+    let mut nodes = nodes
+        .iter()
+        .filter(|node| differs_from_report(node))
+        .peekable();
+    let brokers = reported.brokers.iter().map(|(id, report)| {
+        let mut copy = copy_report(report, spare.brokers.remove(id).unwrap_or_default());
+        if let Some(node) = nodes.next_if(|node| node.report.id == id) {
+            replace_load(&mut copy, node, dimensions);
+        }
+        (id.clone(), copy)
+    });
+    ClusterLoad {
+        brokers: brokers.collect(),
+        recently_moved: reported.recently_moved.clone(),
+    }
+}
+
+fn copy_report(report: &BrokerLoad, spare: BrokerLoad) -> BrokerLoad {
+    let mut bundles = spare.bundles;
+    if bundles.len() != report.bundles.len() {
+        return report.clone();
+    }
+    for ((known, copy), (bundle, load)) in bundles.iter_mut().zip(&report.bundles) {
+        if known != bundle {
+            return report.clone();
+        }
+        *copy = *load;
+    }
+    BrokerLoad {
+        bundles,
+        preallocated: report.preallocated.clone(),
+        smoothed: report.smoothed.clone(),
+        ..*report
     }
 }
 

@@ -5,6 +5,9 @@ use std::time::Duration;
 /// The time constant of the moving averages of load and noise.
 pub(super) const MEMORY: Duration = Duration::from_secs(20 * 60);
 
+/// The time constant of the second average, which reveals steps that single samples hide.
+pub(super) const SHORT_MEMORY: Duration = Duration::from_secs(3 * 60);
+
 /// The usual time between two reports, and between two rounds unless the context gives it.
 pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -18,6 +21,8 @@ pub(in crate::planner) struct Smoothing {
     pub(super) elapsed: f64,
     /// The share of [`MEMORY`] that this round replaces.
     pub(super) weight: f64,
+    /// The same for [`SHORT_MEMORY`].
+    short_weight: f64,
     /// Whether a bundle has changed its broker since the previous round.
     pub(super) follows_moves: bool,
     /// A configured weight of history in each round. It replaces [`MEMORY`].
@@ -37,6 +42,7 @@ impl Smoothing {
         Self {
             elapsed: elapsed.as_secs_f64(),
             weight: 1.0 - (-elapsed.div_duration_f64(MEMORY)).exp(),
+            short_weight: 1.0 - (-elapsed.div_duration_f64(SHORT_MEMORY)).exp(),
             follows_moves: false,
             history_ratio: None,
             burst_rounds: 0,
@@ -56,6 +62,8 @@ impl Smoothing {
 pub(super) struct Level {
     /// Not a number before the first sample.
     value: f32,
+    /// The average over [`SHORT_MEMORY`].
+    recent: f32,
     /// The seconds since the first sample of the average.
     age: f32,
     /// For how many rounds in a row samples were ignored as a burst.
@@ -72,6 +80,7 @@ impl Level {
     pub(super) const fn new(sample: f64) -> Self {
         Self {
             value: sample as f32,
+            recent: sample as f32,
             age: 0.0,
             held_rounds: 0,
         }
@@ -100,11 +109,18 @@ impl Level {
 
     pub(super) fn scale(&mut self, factor: f64) {
         self.value = (f64::from(self.value) * factor) as f32;
+        self.recent = (f64::from(self.recent) * factor) as f32;
     }
 
-    /// Makes the history count as a single sample, so that the average catches up quickly.
-    pub(super) const fn discount_history(&mut self) {
-        self.age = 0.0;
+    /// Returns by how much the last few minutes exceed the average.
+    pub(super) fn drift(self) -> f64 {
+        f64::from(self.recent - self.value)
+    }
+
+    /// Forgets all but the last few minutes.
+    pub(super) const fn catch_up(&mut self) {
+        self.value = self.recent;
+        self.age = self.age.min(SHORT_MEMORY.as_secs_f32());
     }
 
     /// Adds a sample to the average. A young average weighs all its samples equally, or the first
@@ -118,6 +134,7 @@ impl Level {
                 .max(smoothing.elapsed / (age + smoothing.elapsed)),
         };
         self.value = (self.value() + (sample - self.value()) * weight) as f32;
+        self.recent += (sample as f32 - self.recent) * weight.max(smoothing.short_weight) as f32;
         self.age = if smoothing.follows_pause() {
             0.0
         } else {

@@ -81,11 +81,6 @@ impl<'a> Node<'a> {
         self.present_with(std::iter::repeat(0.0))
     }
 
-    /// Returns the score by the last report, without the bursts of its bundles.
-    pub(in crate::planner) fn steady(&self) -> f64 {
-        self.present_with(self.gauges.iter().map(|gauge| -gauge.burst))
-    }
-
     /// Returns the uncertainty of its score.
     pub(in crate::planner) fn uncertainty(&self) -> Uncertainty {
         let fullest = self.gauges.get(self.fullest());

@@ -1,24 +1,27 @@
 //! Measures how far samples stray from their estimate, in order to tell steps from noise.
 
-use super::level::{MEMORY, REPORT_INTERVAL, Smoothing};
+use super::level::{MEMORY, REPORT_INTERVAL, SHORT_MEMORY, Smoothing};
 
-/// A residual of this many standard deviations is a step or a burst.
+/// A residual or a drift of this many standard deviations is not noise.
 const OUTLIER_DEVIATIONS: f64 = 4.0;
 
-/// A residual of this many standard deviations is a step if it lasts for [`DRIFT_SECONDS`].
-const DRIFT_DEVIATIONS: f64 = 2.5;
-const DRIFT_SECONDS: f64 = 6.0 * 60.0;
+/// The standard deviation of the drift, relative to that of the samples, if each sample is
+/// independent of the one before. It follows from the two memories.
+const DRIFT_SHARE_MIN: f64 = 0.3;
 
 /// Noise is remembered this many times as long as load, because rare bursts make most of it.
 const MEMORY_FACTOR: f64 = 3.0;
 
-/// The noise of one amount of a broker. A *residual* is a sample minus the estimate.
+/// The noise of one amount of a broker, on two time scales.
+///
+/// A *residual* is one sample minus the estimate. The *drift* is the average of the last few
+/// minutes minus the estimate. A large step stands out in the first, and a small one in the second.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Noise {
     variance: f64,
     /// The variance to assume at least, from the other brokers.
     pub(super) floor: f64,
-    drift: Drift,
+    drift_variance: f64,
     /// The square of the largest recent outlier. It fades with time.
     outlier: f64,
     /// The residual that the estimate left in the previous round.
@@ -29,23 +32,10 @@ pub(super) struct Noise {
     averaged_for: f64,
 }
 
-/// Consecutive residuals that are well above the estimate, or well below it.
-#[derive(Clone, Copy, Debug, Default)]
-struct Drift {
-    seconds: f64,
-    /// What they add to the variance if they end too soon for a step.
-    variance: f64,
-}
-
 impl Noise {
     /// Returns the variance that was measured, without the floor.
     pub(super) const fn variance(&self) -> f64 {
         self.variance
-    }
-
-    /// Whether the samples have been off for so long that the estimate is out of date.
-    pub(super) fn has_drifted(&self) -> bool {
-        self.drift.seconds >= DRIFT_SECONDS
     }
 
     /// Returns the standard deviation of a sample.
@@ -79,20 +69,30 @@ impl Noise {
     /// long gone, would stop all moves for days.
     pub(super) fn limit_to(&mut self, load: f64) {
         self.variance = self.variance.min(load.powi(2));
+        self.drift_variance = self.drift_variance.min(load.powi(2));
+    }
+
+    /// Records the drift of this round, and returns whether it shows a step.
+    ///
+    /// The drift has its own variance, because some load wanders for minutes and then returns.
+    pub(super) fn record_drift(&mut self, drift: f64, smoothing: Smoothing) -> bool {
+        let deviation = self
+            .drift_variance
+            .sqrt()
+            .max(DRIFT_SHARE_MIN * self.deviation());
+        let is_step = drift.abs() > OUTLIER_DEVIATIONS * deviation;
+        if is_step {
+            self.averaged_for = self.averaged_for.min(SHORT_MEMORY.as_secs_f64());
+        }
+        self.drift_variance +=
+            (drift.powi(2) - self.drift_variance) * smoothing.weight / MEMORY_FACTOR;
+        is_step
     }
 
     /// Records the residual of a sample before and after it entered the estimate.
     pub(super) fn record(&mut self, residual: f64, remainder: f64, smoothing: Smoothing) {
-        if self.has_drifted() {
-            self.drift = Drift::default();
-            self.averaged_for = 0.0;
-        }
         let is_outlier = self.is_outlier(residual);
         let was_followed = remainder.abs() < residual.abs() / 2.0;
-        let is_drifting = residual.abs() > DRIFT_DEVIATIONS * self.deviation();
-        if !is_drifting || residual * self.remainder < 0.0 {
-            self.variance += std::mem::take(&mut self.drift).variance;
-        }
         if self.ends_burst(residual) {
             if was_followed {
                 self.recent_step = None;
@@ -111,13 +111,7 @@ impl Noise {
                 self.averaged_for = 0.0;
             }
         } else {
-            let change = (residual.powi(2) - self.variance) * smoothing.weight / MEMORY_FACTOR;
-            if is_drifting {
-                self.drift.seconds += smoothing.elapsed;
-                self.drift.variance += change.max(0.0);
-            } else {
-                self.variance += change;
-            }
+            self.variance += (residual.powi(2) - self.variance) * smoothing.weight / MEMORY_FACTOR;
             self.averaged_for += smoothing.elapsed;
         }
         if self.averaged_for > MEMORY.as_secs_f64() / 2.0 {

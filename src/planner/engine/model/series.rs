@@ -25,7 +25,7 @@ pub(super) struct Sample<'a> {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Series {
     /// The noise of the sum of its bundles.
-    pub(super) noise: Noise,
+    noise: Noise,
     background: Background,
     /// For how many seconds it has had bundles.
     observed_for: f64,
@@ -43,11 +43,32 @@ struct Sums {
     burst: f64,
     /// The highest level.
     biggest: f64,
+    drift: f64,
+}
+
+impl Sums {
+    fn of(samples: &[Sample<'_>]) -> Self {
+        let mut sums = Self::default();
+        for Sample { amount, level } in samples {
+            sums.samples += amount;
+            sums.levels += level.value();
+            sums.drift += level.drift();
+            if level.value() > sums.biggest {
+                sums.biggest = level.value();
+            }
+            if level.is_held() {
+                sums.burst += amount - level.value();
+            }
+        }
+        sums
+    }
 }
 
 /// How the samples of a broker's bundles differ from their levels.
 #[derive(Default)]
 struct Residuals {
+    /// The sum of the levels that they refer to.
+    levels: f64,
     total: f64,
     /// The part of the total from bundles that have not jumped.
     gradual: f64,
@@ -60,6 +81,7 @@ impl Residuals {
         let mut residuals = Self::default();
         for Sample { amount, level } in samples.iter().filter(|sample| sample.level.is_known()) {
             let residual = amount - level.value();
+            residuals.levels += level.value();
             residuals.total += residual;
             if !level.is_jump(*amount) {
                 residuals.gradual += residual;
@@ -78,11 +100,21 @@ impl Residuals {
 }
 
 impl Series {
-    /// Updates the levels of the broker's bundles.
+    /// Returns the measured variance per unit of load; `None` without load.
+    pub(super) fn variance_per_unit(&self) -> Option<f64> {
+        (self.sums.levels > 0.0).then(|| self.noise.variance() / self.sums.levels)
+    }
+
+    /// Updates the levels of the broker's bundles, which have at least `variance_per_unit` of noise.
     ///
     /// Steps are detected in the sum. A single bundle often changes severalfold by chance, and a
     /// step that is spread over many bundles stands out in none of them.
-    pub(super) fn observe_bundles(&mut self, samples: &mut [Sample<'_>], smoothing: Smoothing) {
+    pub(super) fn observe_bundles(
+        &mut self,
+        samples: &mut [Sample<'_>],
+        variance_per_unit: f64,
+        smoothing: Smoothing,
+    ) {
         if self.outdated_for >= MEMORY.as_secs_f64() / 2.0 {
             *self = Self::default();
             for sample in &mut *samples {
@@ -90,6 +122,7 @@ impl Series {
             }
         }
         let residuals = Residuals::of(samples);
+        self.noise.floor = variance_per_unit * residuals.levels;
         // Until the noise has been measured, every change would look like a step.
         if !samples.is_empty() && self.observed_for < MEMORY.as_secs_f64() / 2.0 {
             self.noise.assume_at_least(residuals.scatter());
@@ -101,15 +134,8 @@ impl Series {
         // Bundles that have not jumped keep their history, unless they make much of the step.
         let is_broad_step = is_step && self.noise.is_outlier(residuals.gradual * 2.0);
 
-        let mut sums = Sums::default();
-        for &mut Sample {
-            amount,
-            ref mut level,
-        } in samples
-        {
-            if self.noise.has_drifted() {
-                level.discount_history();
-            }
+        for Sample { amount, level } in &mut *samples {
+            let amount = *amount;
             if !level.is_known() {
                 **level = Level::new(amount);
             } else if level.is_jump(amount) && is_step {
@@ -121,15 +147,18 @@ impl Series {
             } else {
                 level.average(amount, smoothing);
             }
-            sums.samples += amount;
-            sums.levels += level.value();
-            sums.biggest = sums.biggest.max(level.value());
-            if level.is_held() {
-                sums.burst += amount - level.value();
-            }
         }
+
+        let mut sums = Sums::of(samples);
         self.noise
             .record(residuals.total, sums.samples - sums.levels, smoothing);
+        // A configured memory is never cut short.
+        if smoothing.history_ratio.is_none() && self.noise.record_drift(sums.drift, smoothing) {
+            for sample in &mut *samples {
+                sample.level.catch_up();
+            }
+            sums = Sums::of(samples);
+        }
         self.noise.limit_to(sums.levels);
         self.sums = sums;
     }
@@ -199,6 +228,7 @@ impl Series {
                 // The background does not move, so its noise only makes the estimate less certain.
                 noise: slope * noise.deviation(),
                 error: slope * noise.error().hypot(background.noise.error()),
+                ..Uncertainty::default()
             },
         }
     }

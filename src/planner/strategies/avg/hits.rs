@@ -1,18 +1,10 @@
 //! Counts for how many rounds in a row the scores of a pair differ.
 
 use super::config::Config;
+use super::pair::{Pair, RankedBroker};
 use crate::ids::BrokerId;
-use crate::planner::{Hits, Mode};
+use crate::planner::{Hits, Mode, PairVerdict};
 use std::collections::BTreeMap;
-
-/// Two brokers to compare.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Pair<'a> {
-    pub(super) hot: &'a BrokerId,
-    pub(super) cold: &'a BrokerId,
-    /// The difference in points, never negative.
-    pub(super) difference: f64,
-}
 
 /// Consecutive rounds over each of the two thresholds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +24,7 @@ pub(super) struct HitCounter {
 impl HitCounts {
     /// Counts a round in which a pair is over the low threshold.
     fn hit(&mut self, pair: &Pair<'_>, config: &Config) {
-        let is_low = pair.difference < config.high_threshold_points;
+        let is_low = pair.difference() < config.high_threshold_points;
         self.low = self.low.saturating_add(1);
         self.high = if is_low {
             0
@@ -47,31 +39,46 @@ impl HitCounter {
         &self.counts
     }
 
-    /// Counts one round of safe mode. `leads` pairs each broker that has a hit with the coldest;
-    /// the counts of all others start again.
-    pub(super) fn count_in_a_row<'a>(
-        &mut self,
-        leads: impl Iterator<Item = Pair<'a>>,
-        config: &Config,
-    ) {
+    /// Counts one round of safe mode: each broker that leads the coldest one by the threshold has a
+    /// hit, and the counts of all others start again.
+    ///
+    /// Counting only for the coldest one's partner would never finish, because noise keeps
+    /// reordering brokers of similar load.
+    pub(super) fn count_leads(&mut self, ranking: &[RankedBroker<'_>], config: &Config) {
         let mut before = std::mem::take(&mut self.counts);
-        for pair in leads {
-            let mut counts = before.remove(pair.hot).unwrap_or_default();
-            counts.hit(&pair, config);
-            self.counts.insert(pair.hot.clone(), counts);
+        let Some(&cold) = ranking.first() else {
+            return;
+        };
+        for (index, &hot) in ranking.iter().enumerate() {
+            let pair = Pair { hot, cold };
+            // As in Pulsar, exactly the threshold is a hit for the hot half of a pair. The other
+            // brokers must exceed it, or a threshold of 0 would count even for the coldest.
+            let is_hot_half = 2 * index >= ranking.len();
+            let is_hit = if is_hot_half {
+                pair.difference() >= config.low_threshold_points
+            } else {
+                pair.difference() > config.low_threshold_points
+            };
+            if is_hit {
+                let mut counts = before.remove(hot.id).unwrap_or_default();
+                counts.hit(&pair, config);
+                self.counts.insert(hot.id.clone(), counts);
+            }
         }
     }
 
+    /// Counts one round of reference mode.
+    ///
     /// A count belongs to both brokers and survives a change of partner. The counts of brokers that
     /// left survive until a round without any pair over the threshold.
     pub(super) fn count_like_reference(&mut self, pairs: &[Pair<'_>], config: &Config) {
-        let mut any = false;
+        let mut has_hits = false;
         for pair in pairs {
-            let below = pair.difference < config.low_threshold_points;
-            any |= !below;
+            let is_below = pair.difference() < config.low_threshold_points;
+            has_hits |= !is_below;
             // The broker in the middle is paired with itself and counted twice.
-            for broker in [pair.hot, pair.cold] {
-                if below {
+            for broker in [pair.hot.id, pair.cold.id] {
+                if is_below {
                     self.counts.remove(broker);
                     continue;
                 }
@@ -79,20 +86,20 @@ impl HitCounter {
                 counts.hit(pair, config);
             }
         }
-        if !any {
+        if !has_hits {
             self.counts.clear();
         }
     }
 
-    /// Returns the counts that decide about a pair: over the low and over the high threshold.
-    pub(super) fn for_pair(&self, pair: &Pair<'_>, config: &Config) -> (Hits, Hits) {
+    /// Returns the difference and the counts that decide whether a pair is due.
+    pub(super) fn verdict(&self, pair: &Pair<'_>, config: &Config) -> PairVerdict {
         let own = |broker: &BrokerId| self.counts.get(broker).copied().unwrap_or_default();
-        let hot = own(pair.hot);
-        let cold = own(pair.cold);
+        let hot = own(pair.hot.id);
+        let cold = own(pair.cold.id);
         let count = |hot: u32, cold: u32, threshold: f64| match config.mode {
             Mode::Reference => hot.max(cold),
             // Hits against the coldest broker do not count for a partner that is closer.
-            Mode::Safe if pair.difference < threshold.max(config.low_threshold_points) => 0,
+            Mode::Safe if pair.difference() < threshold.max(config.low_threshold_points) => 0,
             Mode::Safe => hot,
         };
         let low = Hits {
@@ -103,13 +110,14 @@ impl HitCounter {
             count: count(hot.high, cold.high, config.high_threshold_points),
             needed: config.high_hits,
         };
-        (low, high)
-    }
-
-    /// Restarts the counts of both brokers of a pair.
-    pub(super) fn reset(&mut self, pair: &Pair<'_>) {
-        self.forget(pair.hot);
-        self.forget(pair.cold);
+        PairVerdict {
+            hot: pair.hot.id.clone(),
+            cold: pair.cold.id.clone(),
+            difference: pair.difference(),
+            low,
+            high,
+            amount: None,
+        }
     }
 
     /// Restarts the counts of one broker.

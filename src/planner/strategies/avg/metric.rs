@@ -36,10 +36,15 @@ impl MetricLoad {
     /// Uses the metric `load`, or else the first by name. `None` if there is none, or if the
     /// reports have both resource usage and traffic.
     pub(super) fn new(load: &ClusterLoad, profiles: &Profiles, weights: Weights) -> Option<Self> {
-        let any = |test: &dyn Fn(&BrokerLoad) -> bool| load.brokers.values().any(test);
-        if any(&|broker| score(broker, weights, Mode::Safe).is_some())
-            && any(&|broker| broker.traffic != Traffic::default())
-        {
+        let has_scores = load
+            .brokers
+            .values()
+            .any(|broker| score(broker, weights, Mode::Safe).is_some());
+        let has_traffic = load
+            .brokers
+            .values()
+            .any(|broker| broker.traffic != Traffic::default());
+        if has_scores && has_traffic {
             return None;
         }
         let reports = Report::all(load, profiles);
@@ -47,8 +52,10 @@ impl MetricLoad {
         let metric = dimensions
             .into_iter()
             .min_by_key(|metric| metric.name != PREFERRED)?;
-        let mut reported = reports.iter().filter_map(|report| report.profile);
-        reported.find(|profile| profile.metrics.contains_key(&metric.name))?;
+        // Without any metric, the only dimension is the number of bundles.
+        if !metric.is_metric() {
+            return None;
+        }
 
         let convert = |report: &Report<'_>| (report.id.clone(), convert(report, &metric));
         let mut converted: ClusterLoad = reports.iter().map(convert).collect();
@@ -131,9 +138,13 @@ pub(super) fn wanted(hot: &BrokerLoad, cold: &BrokerLoad, level: f64, config: &C
     let amount = hot.cpu.zip(cold.cpu).map_or(0.0, |(source, destination)| {
         let difference = source.usage / source.limit - destination.usage / destination.limit;
         let even = difference / (source.limit.recip() + destination.limit.recip());
-        let sizes = hot.bundles.values().flatten();
-        let sizes = sizes.map(|bundle| bundle.short_term.messages());
-        let share = sizes.fold(level / 100.0 * destination.limit, f64::max);
+        let biggest_bundle = hot
+            .bundles
+            .values()
+            .flatten()
+            .map(|bundle| bundle.short_term.messages())
+            .fold(0.0, f64::max);
+        let share = biggest_bundle.max(level / 100.0 * destination.limit);
         share.min(even * 2.0 * config.unload_ratio_max)
     });
     Wanted {

@@ -1,57 +1,86 @@
 //! Chooses which bundles of the hotter broker go to the colder one.
 
 use super::config::Config;
+use super::pair::Pair;
 use crate::planner::engine::candidates::{Candidate, Candidates};
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::guard::{AfterMove, BrokerState, MovableBundle, by};
 use crate::planner::engine::kept_bundles::KeptBundles;
-use crate::planner::{Amount, KeepReason, Measure, Mode, Wanted};
+use crate::planner::{Amount, KeepReason, Measure, Mode, StopReason, Wanted, Weights};
 
-/// Returns how much should move by each measure: a share of the difference in traffic.
-///
-/// Traffic says little about the scores if machines differ in size or run other programs. Where it
-/// explains less than a quarter of their difference, safe mode goes by the scores.
-pub(super) fn wanted(
-    hot: &BrokerState<'_>,
-    cold: &BrokerState<'_>,
-    config: &Config,
-) -> (Wanted, Wanted) {
-    let wanted = |measure: Measure, minimum| {
-        let traffic = measure.of(&hot.load.traffic);
-        let mut difference = traffic - measure.of(&cold.load.traffic);
-        if config.mode == Mode::Safe {
-            let by_scores = 2.0 * traffic * evening_share(hot, cold);
-            if difference < by_scores / 4.0 {
-                difference = by_scores;
-            }
-        }
-        Wanted {
-            measure,
-            amount: difference * config.unload_ratio_max,
-            minimum,
-        }
-    };
-    (
-        wanted(Measure::Messages, config.message_rate_min),
-        wanted(Measure::Bytes, config.throughput_min),
-    )
-}
+/// Traffic says little about the scores if machines differ in size or run other programs. Safe mode
+/// goes by the scores where traffic explains less than this share of their difference.
+const EXPLAINED_SHARE_MIN: f64 = 0.25;
 
-/// Returns the share of the hotter broker's load whose move would make both scores equal.
-fn evening_share(hot: &BrokerState<'_>, cold: &BrokerState<'_>) -> f64 {
-    let everything = hot.projection.load_share_of(&hot.load.traffic);
-    let rise = cold.projection.with(&everything).scores().worst() - cold.score();
-    (hot.score() - cold.score()) / (hot.score() + rise)
-}
-
-/// The input of the choice.
-#[derive(Debug)]
-pub(super) struct Selection<'r, 'a> {
-    pub(super) mode: Mode,
-    pub(super) draft: &'r mut Draft<'a>,
+/// The two brokers of a pair that is due, with their load after the moves so far.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Partners<'a> {
     pub(super) hot: BrokerState<'a>,
     pub(super) cold: BrokerState<'a>,
-    pub(super) wanted: Wanted,
+}
+
+impl<'a> Partners<'a> {
+    pub(super) fn new(pair: &Pair<'a>, weights: Weights) -> Self {
+        Self {
+            hot: BrokerState::new(pair.hot.id, pair.hot.load, weights),
+            cold: BrokerState::new(pair.cold.id, pair.cold.load, weights),
+        }
+    }
+
+    /// Returns how much traffic should move: in messages if they reach their minimum, else in bytes.
+    pub(super) fn wanted(&self, config: &Config) -> Result<Wanted, StopReason> {
+        let wanted = |measure, minimum| Wanted {
+            measure,
+            amount: self.difference(measure, config.mode) * config.unload_ratio_max,
+            minimum,
+        };
+        let messages = wanted(Measure::Messages, config.message_rate_min);
+        let bytes = wanted(Measure::Bytes, config.throughput_min);
+        if messages.is_enough() {
+            Ok(messages)
+        } else if bytes.is_enough() {
+            Ok(bytes)
+        } else {
+            Err(StopReason::BelowMinimum { messages, bytes })
+        }
+    }
+
+    /// Returns the lead of the hot broker as traffic. Moving half of it evens out the pair.
+    fn difference(&self, measure: Measure, mode: Mode) -> f64 {
+        let hot_traffic = measure.of(&self.hot.load.traffic);
+        let by_traffic = hot_traffic - measure.of(&self.cold.load.traffic);
+        if mode == Mode::Reference {
+            return by_traffic;
+        }
+        let by_scores = 2.0 * hot_traffic * self.share_for_equal_scores();
+        if by_traffic < EXPLAINED_SHARE_MIN * by_scores {
+            by_scores
+        } else {
+            by_traffic
+        }
+    }
+
+    /// Returns the share of the hot broker's load whose move would make both scores equal.
+    fn share_for_equal_scores(&self) -> f64 {
+        let Self { hot, cold } = self;
+        // Moving everything would take the hot broker to 0, and raise the cold one by `rise`.
+        let everything = hot.projection.load_share_of(&hot.load.traffic);
+        let rise = cold.projection.with(&everything).scores().worst() - cold.score();
+        (hot.score() - cold.score()) / (hot.score() + rise)
+    }
+
+    /// Adds moves of up to the wanted traffic to a plan.
+    pub(super) fn choose(self, wanted: Wanted, mode: Mode, draft: &mut Draft<'a>) -> Chosen<'a> {
+        let Self { hot, cold } = self;
+        let selection = Selection {
+            mode,
+            draft,
+            hot,
+            cold,
+            wanted,
+        };
+        selection.choose()
+    }
 }
 
 /// The decisions about the bundles of a pair's hotter broker.
@@ -62,35 +91,51 @@ pub(super) struct Chosen<'a> {
     /// The traffic wanted, and the traffic that moves.
     pub(super) amount: Amount,
     /// Bundles that the colder broker would gain by but may not have.
-    pub(super) barred: Vec<Refused<'a>>,
+    pub(super) barred: Vec<BarredBundle<'a>>,
     pub(super) kept_bundles: KeptBundles,
     /// Both brokers after the moves.
-    pub(super) halves: [BrokerState<'a>; 2],
+    pub(super) partners: Partners<'a>,
 }
 
 /// A bundle that fits, and the rule that bars it from the colder broker.
 #[derive(Debug)]
-pub(super) struct Refused<'a> {
+pub(super) struct BarredBundle<'a> {
     pub(super) movable: MovableBundle<'a>,
     /// In the measure of the choice.
     pub(super) traffic: f64,
     pub(super) rule: KeepReason,
 }
 
+/// A choice of bundles in progress.
+struct Selection<'r, 'a> {
+    mode: Mode,
+    draft: &'r mut Draft<'a>,
+    hot: BrokerState<'a>,
+    cold: BrokerState<'a>,
+    wanted: Wanted,
+}
+
 impl<'a> Selection<'_, 'a> {
-    /// Takes each bundle that still fits, the biggest first.
-    pub(super) fn choose(mut self) -> Chosen<'a> {
+    /// Takes each bundle that still fits, the biggest first, so that few bundles move.
+    fn choose(mut self) -> Chosen<'a> {
         let measure = self.wanted.measure;
         let bundles = self.hot.load.bundles.len();
         let mut kept_bundles = KeptBundles::new(self.draft.explained, bundles);
         let mut candidates = Candidates::new(self.hot.load, measure, &mut kept_bundles);
         let mut barred = Vec::new();
-        let (mut count, mut reached) = (0, 0.0);
+        let mut count = 0;
+        let mut reached = 0.0;
+        // Not derived from `reached`: Pulsar subtracts, and the rounding decides what fits.
         let mut remaining = self.wanted.amount;
         // A bundle takes along its share of the reported load, not of the projected one.
         let reported = self.hot.projection;
         while let Some(candidate) = candidates.next(remaining) {
-            let (bundle, load, traffic) = (candidate.bundle, candidate.load, candidate.traffic);
+            let Candidate {
+                bundle,
+                load,
+                traffic,
+                ..
+            } = candidate;
             if let Some(rule) = self.keep(&candidate, remaining) {
                 kept_bundles.add(bundle, rule);
                 continue;
@@ -108,7 +153,7 @@ impl<'a> Selection<'_, 'a> {
                     self.select_move(&movable, &after);
                 }
                 Err(rule @ KeepReason::NoLegalDestination { .. }) if self.mode == Mode::Safe => {
-                    barred.push(Refused {
+                    barred.push(BarredBundle {
                         movable,
                         traffic,
                         rule,
@@ -126,7 +171,10 @@ impl<'a> Selection<'_, 'a> {
             },
             barred,
             kept_bundles,
-            halves: [self.hot, self.cold],
+            partners: Partners {
+                hot: self.hot,
+                cold: self.cold,
+            },
         }
     }
 
@@ -159,15 +207,20 @@ impl<'a> Selection<'_, 'a> {
         match self.mode {
             Mode::Safe => guard.check(movable, &self.hot, &self.cold),
             Mode::Reference => {
+                // Pulsar does not ask whether the move helps.
                 guard.permit(movable, &self.hot, &self.cold)?;
-                let (hot, cold) = (&self.hot.projection, &self.cold.projection);
-                Ok(AfterMove::new(hot, cold, &movable.load_share))
+                Ok(AfterMove::new(
+                    &self.hot.projection,
+                    &self.cold.projection,
+                    &movable.load_share,
+                ))
             }
         }
     }
 
     fn select_move(&mut self, movable: &MovableBundle<'a>, after: &AfterMove) {
-        let (hot, cold) = (self.hot.id, self.cold.id);
+        let hot = self.hot.id;
+        let cold = self.cold.id;
         // Copying a name waits for all earlier writes. The guard writes to distant memory, so it
         // comes last.
         let planned = after.build_move(movable, (hot, cold), by(self.wanted.measure));

@@ -132,7 +132,7 @@ impl Shedder for GlobalPlanner {
 impl GlobalPlanner {
     /// Replaces the moves of the avg strategy by better ones.
     fn search(&self, lasting: &LastingLoad<'_>, constraints: &Constraints, plan: &mut Plan) {
-        let load = &*lasting.load;
+        let load = lasting.load();
         let given = std::mem::take(&mut plan.moves);
         for pair in &mut plan.pairs {
             // The moves of the pairs are replaced, and so are their amounts.

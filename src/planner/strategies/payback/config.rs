@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The default of `history_ratio`: what the shared memory keeps after one minute. The released
-/// field is not optional, so this value stands for "not set".
+/// field is not optional, so one value has to stand for "not set". This one is harmless if a user
+/// sets it, or if an earlier release reads it: with a round each minute it means the same memory.
 const HISTORY_BY_TIME: f64 = 0.9512;
 
 /// The settings of the payback strategy.

@@ -18,9 +18,6 @@ const HOSTS_TRIED: usize = 8;
 /// A bundle of fewer points is taken only if no bigger one fits.
 const WANTED_POINTS_MIN: f64 = 1.25;
 
-/// A broker that reserves headroom prefers bundles of at most this many points.
-const SMALL_POINTS: f64 = 5.0;
-
 /// How many more bundles to examine for a cheaper move.
 const CHEAPER_TRIED: usize = 16;
 
@@ -160,14 +157,7 @@ impl<'a> Round<'a> {
         let ratio = slope(to) / slope(from);
         let (hot, cold) = (self.score(from), self.score(to));
         let to_level = (hot - self.targets.level).min((self.targets.level - cold) / ratio);
-        // Small bundles swing less, and let a broker adjust its headroom.
-        let most = if self.model.node(to).has_headroom_reserve() {
-            SMALL_POINTS / ratio
-        } else {
-            f64::INFINITY
-        };
         (to_level - self.targets.below / 4.0)
-            .min(most)
             .max(WANTED_POINTS_MIN)
             .min((hot - cold) / (1.0 + ratio))
     }

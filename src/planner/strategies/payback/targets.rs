@@ -2,6 +2,8 @@
 
 use super::config::Config;
 use crate::planner::engine::model::{Model, Node};
+use crate::planner::engine::worth::ERRORS_DEDUCTED;
+use crate::planner::input::score;
 
 /// The biggest bundle is expected to reach this multiple of its lasting load periodically.
 const SWING: f64 = 1.15;
@@ -13,16 +15,12 @@ const RESERVE_RATIO: f64 = 0.45;
 /// A broker within this share of the level needs no move: loads vary by as much.
 const SLACK_RATIO: f64 = 0.1;
 
-/// A bundle that exceeds the level by this multiple of the trigger keeps the cluster uneven in any
-/// case.
-const UNFIXABLE_RATIO: f64 = 1.6;
-
 /// A tight cluster is evened out from this share of the trigger on.
 pub(super) const EARLY_RATIO: f64 = 0.8;
 
 /// The scores that a round aims at.
 ///
-/// A cluster is *tight* if bursts or a big bundle use up most of the allowed spread. Then it pays
+/// A cluster is *tight* if the headroom for bursts uses up much of the allowed spread. Then it pays
 /// to act earlier and to fill the coldest broker more exactly.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Targets {
@@ -49,14 +47,16 @@ impl Targets {
         model.reserve(|burst_height| (burst_height * RESERVE_RATIO).min(room));
         let level = level(model);
         let slack = (level * SLACK_RATIO).min(config.tolerance_points);
-        let is_tight = model.nodes.iter().any(Node::has_headroom_reserve)
-            || excess > slack && excess < config.trigger_points * UNFIXABLE_RATIO;
+        let is_tight = model.nodes.iter().any(Node::has_headroom_reserve);
         let close = slack.min(config.tolerance_points / 4.0);
+        // A cold broker should end within the tolerance even if the estimates are off.
+        let error = score::average(model.nodes.iter().map(|node| node.uncertainty().error));
+        let certain_slack = close.max(slack - ERRORS_DEDUCTED * error);
         Self {
             level,
             trigger: config.trigger_points * if is_tight { EARLY_RATIO } else { 1.0 },
             above: slack,
-            below: if is_tight { close } else { slack },
+            below: if is_tight { close } else { certain_slack },
         }
     }
 

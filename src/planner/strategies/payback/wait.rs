@@ -21,14 +21,13 @@ impl<'a> Round<'a> {
         let lasting = self.spread(Node::score);
         let threshold = self.targets.trigger;
         // The estimate lags behind a rising difference, so it need not quite reach the threshold.
-        let has_lasted =
-            lasting > threshold * LASTING_RATIO && self.spread(Node::steady) > threshold;
+        let has_lasted = lasting > threshold * LASTING_RATIO;
         let is_new = context
             .observed
             .is_some_and(|observed| observed < self.config.burst_time);
         // The reports would show a lack of headroom only in the next burst.
         let lacks_room = self.model.nodes.iter().any(Node::has_headroom_reserve)
-            && self.spread(Node::score) > self.config.tolerance_points;
+            && lasting > self.config.tolerance_points;
         if difference <= threshold && !lacks_room {
             Some(StopReason::BelowThreshold {
                 difference,

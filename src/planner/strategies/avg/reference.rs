@@ -1,0 +1,57 @@
+//! One round of reference mode, which decides exactly like Apache Pulsar, including its flaws.
+
+use super::config::Config;
+use super::hits::HitCounter;
+use super::pair::{Decision, Pair, RankedBroker, check_due, rank};
+use super::select::Partners;
+use crate::planner::engine::draft::Draft;
+use crate::planner::{BrokerLoad, ClusterLoad, Constraints, Mode, Plan, Score, StopReason, score};
+use std::collections::BTreeSet;
+
+pub(super) fn plan(
+    load: &ClusterLoad,
+    constraints: &Constraints,
+    config: &Config,
+    hits: &mut HitCounter,
+) -> Plan {
+    let mut draft = Draft::new(load, constraints, |report| rounded_score(report, config));
+    draft.explained = config.explain_bundles;
+    let ranking = rank(&mut draft, &BTreeSet::new());
+    let pairs = pair_by_rank(&ranking);
+    hits.count_like_reference(&pairs, config);
+
+    for pair in &pairs {
+        let verdict = hits.verdict(pair, config);
+        let outcome = check_due(&verdict, config).and_then(|()| {
+            // Pulsar restarts the counts before it knows whether any bundle can move.
+            hits.forget(pair.hot.id);
+            hits.forget(pair.cold.id);
+            let partners = Partners::new(pair, config.weights);
+            let wanted = partners.wanted(config)?;
+            Ok(partners.choose(wanted, Mode::Reference, &mut draft))
+        });
+        Decision { verdict, outcome }.explain_in(&mut draft.plan);
+        if pair.hot.id == pair.cold.id {
+            draft.stop(pair.hot.id, StopReason::Middle);
+        }
+    }
+    draft.finish()
+}
+
+/// Pulsar converts a score into a ratio and back. The rounding can decide at a threshold.
+fn rounded_score(report: &BrokerLoad, config: &Config) -> Option<Score> {
+    let mut score = score(report, config.weights, Mode::Reference)?;
+    score.points = score.points / 100.0 * 100.0;
+    Some(score)
+}
+
+/// Pairs the hottest broker with the coldest, the second with the second, and so on. The broker in
+/// the middle of an odd number is its own partner.
+fn pair_by_rank<'a>(ranking: &[RankedBroker<'a>]) -> Vec<Pair<'a>> {
+    let hottest_first = ranking.iter().rev();
+    hottest_first
+        .zip(ranking)
+        .take(ranking.len().div_ceil(2))
+        .map(|(&hot, &cold)| Pair { hot, cold })
+        .collect()
+}
