@@ -219,7 +219,6 @@ impl Settings {
             self.measure = None;
             self.measures_traffic = false;
         }
-        self.metadata.spreads_jobs = !self.jobs.is_empty();
         if self.measures_traffic {
             self.balancer.get_or_insert_with(traffic::default_balancer);
         }
@@ -227,6 +226,7 @@ impl Settings {
             self.balancer
                 .get_or_insert_with(|| Strategy::Payback.into());
         }
+        self.metadata.spreads_jobs = !self.jobs.is_empty() && self.balancer.is_some();
         self.config.session_ttl = cluster.registry.ttl();
         self.check_arguments().map(|()| cluster)
     }

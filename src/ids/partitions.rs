@@ -62,10 +62,19 @@ impl Namespace {
         Some((job, index.parse().ok()?))
     }
 
-    /// The name of the job, as constraints spell it, if this is the namespace of its partition.
+    /// The name of the job, if this is the namespace of its partition.
     pub(crate) fn job_name(&self) -> Option<Self> {
         let (job, _) = self.job()?;
         Self::new(job).ok()
+    }
+
+    /// The name that stands for all partitions of its job in constraints. It differs from the
+    /// job's name, because a namespace may have that name too.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn job_key(&self) -> Option<Self> {
+        let (job, _) = self.job()?;
+        Self::new(format!("{job}~job")).ok()
     }
 }
 

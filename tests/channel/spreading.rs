@@ -84,7 +84,9 @@ fn balancer(strategy: Strategy) -> LeaderBalancer {
     let shedder = strategy.settings(Mode::Safe).build().unwrap();
     let mut schedule = Schedule::default();
     schedule.interval = Duration::from_millis(10);
-    LeaderBalancer::new(Balancer::new(shedder, Default::default()), schedule)
+    let mut limits = deedbook::balance::Config::default();
+    limits.cool_down = Duration::from_secs(5);
+    LeaderBalancer::new(Balancer::new(shedder, limits), schedule)
 }
 
 #[test]
@@ -100,19 +102,18 @@ fn each_job_is_spread_under_every_strategy() {
 }
 
 #[test]
-fn jobs_are_spread_when_no_process_has_a_balancer_and_another_service_leads() {
+fn jobs_are_spread_when_another_service_without_a_balancer_leads() {
     let shop = Shop::new();
     let _web = shop.start_leader();
-    let a = start(shop.worker("a"));
+    let a = start(shop.worker("a").balance(balancer(Strategy::Count)));
     shop.settle(&[&a], 6);
-    let b = start(shop.worker("b"));
+    let b = start(shop.worker("b").balance(balancer(Strategy::Count)));
     shop.settle(&[&a, &b], 3);
-    assert!(a.balancing().is_none());
 
     // The next worker takes over the spreading.
     a.close(LIMIT).wait().unwrap();
     shop.settle(&[&b], 6);
-    let c = start(shop.worker("c"));
+    let c = start(shop.worker("c").balance(balancer(Strategy::Count)));
     shop.settle(&[&b, &c], 3);
 }
 
@@ -167,7 +168,7 @@ fn constraint_that_names_a_job_covers_all_its_partitions() {
         secondary: [name("a"), name("b")].into(),
         ..Allowed::default()
     };
-    shop.config.constraints.allowed = [(VIDEOS.parse().unwrap(), allowed)].into();
+    shop.config.constraints.allowed = [("shop/videos~job".parse().unwrap(), allowed)].into();
     let _web = shop.start_leader();
     let workers =
         ["a", "b", "c"].map(|broker| start(shop.worker(broker).balance(balancer(Strategy::Count))));

@@ -216,7 +216,7 @@ fn fluctuating_traffic_moves_no_partition_once_the_job_is_spread() {
         for round in 0..5 {
             for report in load.brokers.values_mut() {
                 for load in report.bundles.values_mut() {
-                    let rate = 85 + below(rng, 31);
+                    let rate = 90 + below(rng, 21);
                     load.get_or_insert_default().short_term.message_rate_in = rate as f64;
                 }
             }

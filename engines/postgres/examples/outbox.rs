@@ -5,7 +5,7 @@
 //! `insert into outbox (part, body) values (7, 'hello')` appears in the table `delivered`. To add
 //! partitions, roll out a higher `PARTITIONS`, and let producers use them afterwards.
 
-use deedbook::{HookError, Served};
+use deedbook::{HookError, Served, balance::ByCount};
 use deedbook_postgres::{FencedStore, Options};
 use sqlx::{PgPool, query, raw_sql};
 use std::{env, error::Error, time::Duration};
@@ -54,7 +54,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let builder = store.join::<()>(name.parse()?).await?.serves([]);
     let task = move |index, served| deliver(pool.clone(), index, served);
     let builder = builder.run("shop/outbox", partitions, Handle::current(), task);
-    let worker = builder.start()?;
+    let worker = builder.balance(ByCount::default()).start()?;
     terminated.recv().await;
     worker.close(Duration::from_secs(10)).await?; // hands its partitions over first
     Ok(())

@@ -6,13 +6,14 @@
 //! row, so two coordinators cannot both move a partition.
 
 use super::LeaderBalancer;
-use crate::balance::{Balancer, ByCount, Reported, counted_load};
+use crate::balance::{Balancer, Reported, counted_load};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, SessionToken};
 use crate::planner::count::CountShedder;
 use crate::planner::{Constraints, Plan, Traffic};
 use crate::protocol::Protocol;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The share of the newest report in the average traffic of a partition.
 const SMOOTHING: f64 = 0.2;
@@ -27,31 +28,37 @@ pub(super) enum Scope {
     /// While this broker leads: all bundles, except the partitions of jobs with a coordinator.
     Cluster,
     /// The partitions of the jobs that this broker coordinates.
-    Jobs(PartitionTraffic),
+    Jobs(PartitionTraffic, CoolDowns),
 }
 
 /// The moving average of each partition's traffic.
 #[derive(Debug, Default)]
 pub(super) struct PartitionTraffic(BTreeMap<BundleId, Traffic>);
 
-/// The session that coordinates each job. Workers of release 0.3.0 coordinate nothing.
+/// Keeps a partition that has moved for its traffic in place, so that a wandering hot spot does not
+/// restart tasks in every round. Counts do not fluctuate, so other partitions need no cool-down.
+#[derive(Debug, Default)]
+pub(super) struct CoolDowns {
+    duration: Duration,
+    workers: Vec<BrokerId>,
+    /// The owners in the last round, of the partitions that were weighed by traffic.
+    owners: BTreeMap<BundleId, BrokerId>,
+    moved_at: BTreeMap<BundleId, Tick>,
+}
+
+/// The session that coordinates each job. Workers without a balancer, and those of release 0.3.0,
+/// coordinate nothing.
 struct Coordinators<'a>(BTreeMap<&'a str, SessionToken>);
 
 impl LeaderBalancer {
     /// Creates the loop that spreads a worker's jobs. It takes its schedule and its limits from the
-    /// worker's own balancer, if there is one.
-    pub(crate) fn for_jobs(own: Option<&Self>) -> Self {
-        let mut spreading = match own {
-            Some(own) => {
-                let limits = own.balancer.config.clone();
-                let balancer = Balancer::new(Box::<CountShedder>::default(), limits);
-                let mut spreading = Self::new(balancer, own.schedule.clone());
-                spreading.switch(own.switch);
-                spreading
-            }
-            None => ByCount::default().into(),
-        };
-        spreading.scope = Scope::Jobs(PartitionTraffic::default());
+    /// worker's own balancer.
+    pub(crate) fn for_jobs(own: &Self) -> Self {
+        let limits = own.balancer.config.clone();
+        let balancer = Balancer::new(Box::<CountShedder>::default(), limits);
+        let mut spreading = Self::new(balancer, own.schedule.clone());
+        spreading.switch(own.switch);
+        spreading.scope = Scope::Jobs(PartitionTraffic::default(), CoolDowns::new(own.cool_down()));
         spreading
     }
 }
@@ -97,7 +104,7 @@ impl Scope {
     fn coordinator(&self, protocol: &Protocol) -> Option<SessionToken> {
         match self {
             Self::Cluster => None,
-            Self::Jobs(_) => own_session(protocol),
+            Self::Jobs(..) => own_session(protocol),
         }
     }
 }
@@ -165,8 +172,9 @@ impl PartitionTraffic {
     fn weights(&self) -> BTreeMap<&BundleId, f64> {
         let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (bundle, traffic) in &self.0 {
-            let job = bundle.namespace().job().map(|(job, _)| job);
-            jobs.entry(job).or_default().push((bundle, *traffic));
+            jobs.entry(job_of(bundle))
+                .or_default()
+                .push((bundle, *traffic));
         }
         let mut weights = BTreeMap::new();
         for partitions in jobs.into_values() {
@@ -190,6 +198,46 @@ fn weight(traffic: Traffic, average: Traffic) -> f64 {
     let measured = by_messages.midpoint(by_bytes.unwrap_or(by_messages));
     let confidence = average.messages() / (average.messages() + QUIET_RATE);
     1.0 + (measured - 1.0) * confidence
+}
+
+impl CoolDowns {
+    fn new(duration: Duration) -> Self {
+        Self {
+            duration,
+            ..Self::default()
+        }
+    }
+
+    /// Records the owners of a round, and returns the partitions that must stay.
+    pub(super) fn update(
+        &mut self,
+        now: Tick,
+        traffic: &PartitionTraffic,
+        reports: &[Reported],
+    ) -> Vec<BundleId> {
+        let workers = Vec::from_iter(reports.iter().map(|report| report.broker.clone()));
+        if workers != self.workers {
+            // A new worker has to be filled, also with partitions that have just moved.
+            *self = Self::new(self.duration);
+            self.workers = workers;
+        }
+        let busy = traffic
+            .0
+            .iter()
+            .filter(|(_, average)| **average != Traffic::default());
+        let weighed_jobs = BTreeSet::from_iter(busy.map(|(bundle, _)| job_of(bundle)));
+        for report in reports {
+            let bundles = report.load.bundles.keys();
+            for bundle in bundles.filter(|bundle| weighed_jobs.contains(&job_of(bundle))) {
+                let before = self.owners.insert(bundle.clone(), report.broker.clone());
+                if before.is_some_and(|before| before != report.broker) {
+                    self.moved_at.insert(bundle.clone(), now);
+                }
+            }
+        }
+        self.moved_at.retain(|_, at| now.since(*at) < self.duration);
+        self.moved_at.keys().cloned().collect()
+    }
 }
 
 impl<'a> Coordinators<'a> {
@@ -218,4 +266,8 @@ impl<'a> Coordinators<'a> {
 
 fn own_session(protocol: &Protocol) -> Option<SessionToken> {
     protocol.session().map(|holder| holder.session)
+}
+
+fn job_of(bundle: &BundleId) -> Option<&str> {
+    bundle.namespace().job().map(|(job, _)| job)
 }

@@ -26,18 +26,21 @@ impl LeaderBalancer {
         let mut constraints = served_namespaces::constraints(protocol, &brokers);
         // A leader that balances by count plans the moves of partitions too, and then leaves them
         // to their coordinators. If they were pinned, it would move other bundles in their place.
-        if matches!(self.scope, Scope::Jobs(_)) || !self.shedder().ignores_load() {
+        if matches!(self.scope, Scope::Jobs(..)) || !self.shedder().ignores_load() {
             self.scope.pin_others(protocol, &mut constraints);
         }
         let view = match &mut self.scope {
             Scope::Cluster => self.view_of(now, table, &brokers, (reports, profiles)),
-            Scope::Jobs(traffic) => {
+            Scope::Jobs(traffic, cool_downs) => {
                 reports.retain(|report| {
                     now.since(report.at) <= self.schedule.report_ttl
                         && protocol.is_destination(&report.broker)
                 });
                 let weighed = traffic.weigh(now, protocol, &brokers, &reports);
-                self.look(now, table, weighed, |_| true)
+                let cooling_down = cool_downs.update(now, traffic, &weighed);
+                let mut view = self.look(now, table, weighed, |_| true);
+                view.load.recently_moved.extend(cooling_down);
+                view
             }
         };
         (view, constraints)

@@ -86,7 +86,7 @@ impl<T> Channel<T> {
 
     /// Turns this broker's [balancer](crate::channel::Builder::balance) on or off, or pauses it.
     /// Unless it is on, no round or move starts after this returns. Returns `false` if the broker
-    /// has no balancer. With or without one, the switch also applies to the spreading of its
+    /// has no balancer. The switch also applies to the spreading of its
     /// [jobs](crate::channel::Builder::run).
     pub fn switch_balancing(&self, switch: Switch) -> bool {
         self.core().protocol.check_may_read();

@@ -32,14 +32,16 @@ impl<T> Builder<T> {
     /// A broker with jobs and no handler serves nothing else. One with a handler must say what it
     /// [serves](Self::serves). The handler is not called for the partitions of jobs.
     ///
-    /// The workers of a job spread its partitions evenly among themselves, whichever broker leads.
-    /// They use the schedule and the limits of their [balancer](Self::balance), if they have one.
+    /// Workers with a [balancer](Self::balance) spread each job evenly among themselves, whatever
+    /// its strategy and whichever broker leads. Without one, partitions move to a new worker only
+    /// if the leader balances by count.
     /// With [`balance_by_traffic`](Self::balance_by_traffic), a partition counts by the traffic
     /// that its task [records](Served::record_traffic).
     ///
     /// # Examples
     ///
     /// ```
+    /// use deedbook::balance::ByCount;
     /// use deedbook::{Channel, Cluster, HookError};
     /// use std::time::Duration;
     /// use tokio::runtime::Handle;
@@ -53,7 +55,7 @@ impl<T> Builder<T> {
     ///             }
     ///             Ok(())
     ///         });
-    ///     Ok(builder.start()?)
+    ///     Ok(builder.balance(ByCount::default()).start()?)
     /// }
     /// ```
     pub fn run<F>(

@@ -27,7 +27,7 @@ pub(crate) struct Runner {
     pub(super) partitions: BTreeMap<BundleId, (Arc<Job>, u32)>,
     pub(super) retry_interval: Duration,
     pub(crate) open: Arc<OpenBundles<()>>,
-    /// Set in a channel that has jobs.
+    /// Set in a channel that has jobs and a balancer.
     pub(crate) spreader: OnceLock<Spreader>,
     claims: Vec<Claim>,
     /// Guards the partitions between `acquire` and `release`. No task is called while it is held.

@@ -15,6 +15,7 @@ use crate::sync::{self, Mutex};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::io;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -53,15 +54,15 @@ struct Input<'a> {
 }
 
 impl Spreader {
-    /// Starts the thread, if the broker has jobs. `own` is the balancer that it was built with.
+    /// Starts the thread, if the broker has jobs and was built with a balancer of its `own`.
     pub(crate) fn start(
         core: &Arc<Core>,
         loads: &Arc<dyn LoadStore>,
         own: Option<&LeaderBalancer>,
     ) -> io::Result<()> {
-        if core.jobs.partitions.is_empty() {
+        let Some(own) = own.filter(|_| !core.jobs.partitions.is_empty()) else {
             return Ok(());
-        }
+        };
         let balancer = LeaderBalancer::for_jobs(own);
         let round = balancer.schedule().interval;
         let interval = round.clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
@@ -107,7 +108,9 @@ impl Spreader {
             return;
         }
         drop(balancer);
-        let reports = Cell::new(loads.collect());
+        // The store may be the application's. If it panics, the round does without new weights.
+        let reports = catch_unwind(AssertUnwindSafe(|| loads.collect()));
+        let reports = Cell::new(reports.unwrap_or_default());
         let prepared = self.balancer.lock().prepare(now, &Input { core, reports });
         if let Some(prepared) = prepared {
             let planned = prepared.plan();

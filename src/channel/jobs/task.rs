@@ -56,6 +56,7 @@ struct Running {
     /// Makes the task a request in flight, for which `release` waits during the grace period.
     served: Served,
     cancelled: Pending<()>,
+    rejected: Pending<()>,
 }
 
 /// A planned move: the broker still holds the partition under a valid lease, so no successor runs.
@@ -83,6 +84,7 @@ impl Runner {
             let job = Arc::<Job>::clone(job);
             task.running = Some(Running {
                 served: served.clone(),
+                rejected: served.0.opened.rejected(),
                 work: Box::pin(async move { (job.task)(index, served).await }),
                 cancelled,
             });
@@ -129,6 +131,7 @@ impl Future for Task {
         let may_continue = self.may_run() || self.may_finish();
         let ended = if let Some(running) = &mut self.running
             && may_continue
+            && Pin::new(&mut running.rejected).poll(context).is_pending()
             && Pin::new(&mut running.cancelled).poll(context).is_pending()
         {
             std::task::ready!(poll_catching_panic(running.work.as_mut(), context))

@@ -6,7 +6,7 @@ use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::channel::runtime::spawn::spawn;
-use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared};
+use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared, SpreadJobs};
 use crate::protocol::Event;
 use crate::sync::Mutex;
 use crate::sync::mpsc::{self, Receiver, Sender};
@@ -40,12 +40,18 @@ pub(crate) fn placement(
     balancer: Option<&LeaderBalancer>,
 ) -> (Box<dyn Placement>, PlacementKind) {
     let chosen = match balancer {
+        Some(balancer) if given.is_none() => {
+            placement_for(balancer.shedder(), None).map(SpreadJobs::around)
+        }
         Some(balancer) => placement_for(balancer.shedder(), given),
         None => given,
     };
     match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {
         Some(shared) => (Box::new(shared.clone()), PlacementKind::ByLoad(shared)),
-        None => (Box::<AtRandom>::default(), PlacementKind::IgnoresLoad),
+        None => (
+            SpreadJobs::around(Box::<AtRandom>::default()),
+            PlacementKind::IgnoresLoad,
+        ),
     }
 }
 

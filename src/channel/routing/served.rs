@@ -58,6 +58,9 @@ pub(crate) struct Opened<T> {
 struct Waiters {
     lost: WaitList<Loss>,
     regained: WaitList<bool>,
+    /// Whether storage has rejected the fencing token.
+    is_rejected: bool,
+    rejected: WaitList<()>,
     /// Whether the last `split` hook is no longer needed.
     is_split_cancelled: bool,
     split_cancelled: WaitList<()>,
@@ -156,6 +159,7 @@ impl<T> Served<T> {
         {
             reject(opened.bundle.clone(), opened.fence);
         }
+        opened.set_rejected();
     }
 }
 
@@ -217,6 +221,21 @@ impl<T> Opened<T> {
         if let Some(waiting) = regained {
             waiting.complete(loss.is_none());
         }
+    }
+
+    /// Completes when storage rejects the fencing token, even after the ownership has ended.
+    pub(crate) fn rejected(&self) -> Pending<()> {
+        let answer = |waiters: &Waiters| waiters.is_rejected.then_some(());
+        self.wait_for(answer, |waiters| &mut waiters.rejected)
+    }
+
+    fn set_rejected(&self) {
+        let mut guard = self.waiters.lock();
+        let waiters = guard.get_or_insert_default();
+        waiters.is_rejected = true;
+        let waiting = mem::take(&mut waiters.rejected);
+        drop(guard);
+        waiting.complete(());
     }
 
     /// Completes when the current `split` hook is no longer needed.

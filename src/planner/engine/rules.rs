@@ -105,7 +105,7 @@ impl<'a> Rules<'a> {
             return None;
         }
         let own = self.allowed.get(namespace);
-        own.or_else(|| self.allowed.get(&namespace.job_name()?))
+        own.or_else(|| self.allowed.get(&namespace.job_key()?))
     }
 
     /// Whether a namespace may use a broker.

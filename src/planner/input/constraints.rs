@@ -21,7 +21,8 @@ pub struct Constraints {
     pub drained: BTreeSet<BrokerId>,
     /// Bundles that must not move. Default: none.
     pub pinned: BTreeSet<BundleId>,
-    /// Namespaces and jobs whose bundles must not move. Default: `pulsar/system`.
+    /// Namespaces whose bundles must not move. Here and in `allowed`, `shop/emails~job` stands for
+    /// all partitions of the job `shop/emails`. Default: `pulsar/system`.
     pub excluded_namespaces: BTreeSet<Namespace>,
     /// The brokers that a namespace or a job may use. A broker that is primary for one takes no
     /// bundles of unlisted namespaces, as in Apache Pulsar. Default: no namespace is listed.
@@ -228,7 +229,7 @@ impl Constraints {
         excluded.contains(namespace)
             || heartbeat_of(namespace).is_some()
             || namespace
-                .job_name()
+                .job_key()
                 .is_some_and(|job| excluded.contains(&job))
     }
 }

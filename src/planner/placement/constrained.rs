@@ -1,7 +1,6 @@
 //! Placement under constraints, around any other placement.
 
 use super::Placement;
-use super::job_counts::JobCounts;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::engine::rules::{BrokerCounts, Rules};
 use crate::planner::{ClusterLoad, Constraints, DenyReason, Plan, Profiles};
@@ -21,7 +20,6 @@ const UNKNOWN_TOPICS: u64 = 1;
 /// - Of the remaining brokers, keeps those with the newest version, and of these the ones with the
 ///   fewest other namespaces of the bundle's anti-affinity group. These are Apache Pulsar's
 ///   filters, in their order.
-/// - In a channel, offers a partition of a job first to the brokers with the fewest of that job.
 /// - Places the heartbeat namespace of a broker only on that broker.
 /// - Places pinned bundles and those of excluded namespaces like others: they stay on their broker
 ///   as long as they have one.
@@ -53,7 +51,6 @@ pub struct Constrained {
     locations: BTreeMap<BundleId, BundleLocation>,
     /// Whether it follows the table, which is more current than any report.
     follows_table: bool,
-    jobs: JobCounts,
 }
 
 #[derive(Debug)]
@@ -75,7 +72,6 @@ impl Constrained {
             counted: BTreeMap::new(),
             locations: BTreeMap::new(),
             follows_table: false,
-            jobs: JobCounts::default(),
         }
     }
 
@@ -183,20 +179,6 @@ impl Constrained {
         (has.saturating_add(more) > max).then_some(DenyReason::TooManyTopics { max })
     }
 
-    /// Lets the inner placement choose among brokers that may all have the bundle.
-    fn choose(&mut self, bundle: &BundleId, legal: &[BrokerId]) -> Option<BrokerId> {
-        // Reports need not list partitions, so only the table can tell where they are.
-        let Some(job) = bundle.namespace().job_name().filter(|_| self.follows_table) else {
-            return self.inner.place(bundle, legal);
-        };
-        self.jobs.locate(bundle, None);
-        let emptiest = self.jobs.emptiest(&job, legal);
-        let chosen = self.inner.place(bundle, &emptiest);
-        let chosen = chosen.or_else(|| self.inner.place(bundle, legal));
-        self.jobs.locate(bundle, chosen.as_ref());
-        chosen
-    }
-
     /// Records that a bundle goes to a broker.
     fn note(&mut self, bundle: &BundleId, broker: &BrokerId) {
         if self.constraints.topics_max.is_none() && self.constraints.anti_affinity.is_empty() {
@@ -226,14 +208,14 @@ impl Constrained {
 impl Placement for Constrained {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         if self.constraints.allows_every_broker(bundle.namespace()) {
-            return self.choose(bundle, candidates);
+            return self.inner.place(bundle, candidates);
         }
         let barred = self.barred(bundle, candidates);
         let mut legal = Cow::Borrowed(candidates);
         if !barred.is_empty() {
             legal.to_mut().retain(|broker| !barred.contains_key(broker));
         }
-        let chosen = self.choose(bundle, &legal)?;
+        let chosen = self.inner.place(bundle, &legal)?;
         self.note(bundle, &chosen);
         Some(chosen)
     }
@@ -291,7 +273,6 @@ impl Placement for Constrained {
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.inner.follow(bundle, broker);
-        self.jobs.locate(bundle, broker);
         self.follows_table = true;
         match (broker, self.locations.get(bundle)) {
             (Some(broker), Some(known)) if known.placed && known.broker == *broker => {}

@@ -7,13 +7,13 @@ mod by_plan;
 mod constrained;
 mod emptiest;
 mod expected_loads;
-mod job_counts;
 mod kind;
 mod least_loaded;
 mod least_long_term;
 mod least_usage;
 mod round_robin;
 mod shared;
+mod spread_jobs;
 mod sticky;
 mod unloads;
 
@@ -27,6 +27,7 @@ pub use least_long_term::LeastLongTermMessageRate;
 pub use least_usage::{LeastReportedUsage, LeastResourceUsage, UsageConfig};
 pub use round_robin::{InTurn, RoundRobin};
 pub use shared::Shared;
+pub(crate) use spread_jobs::SpreadJobs;
 pub use sticky::Sticky;
 
 use super::{ClusterLoad, DenyReason, Plan, Profiles};

@@ -9,7 +9,7 @@ use clap::Args;
 use deedbook::channel::CommandError;
 use deedbook::ids::{BrokerId, Namespace, Position};
 use deedbook::log::Members;
-use deedbook::protocol::signals::is_signal;
+use deedbook::protocol::signals::{balancing_off, is_signal};
 use deedbook::state::View;
 use deedbook::table::Table;
 use humantime::parse_duration;
@@ -165,7 +165,8 @@ impl Delete {
     }
 }
 
-/// The live brokers that hold a bundle of the targets, are about to get one, or run their job.
+/// The live brokers that hold a bundle of the targets, are about to get one, or name them in
+/// `run` or `serves`.
 fn servers(table: &Table, members: &Members, targets: &[Target]) -> Vec<BrokerId> {
     let mut servers = BTreeSet::new();
     for Target { namespace, .. } in targets {
@@ -173,11 +174,13 @@ fn servers(table: &Table, members: &Members, targets: &[Target]) -> Vec<BrokerId
             servers.extend(row.record.holder().map(|holder| &holder.broker));
             servers.extend(row.record.destination());
         }
-        // A broker accepts every ordinary namespace by default, so that proves no use.
-        if namespace.job().is_some() {
-            let brokers = members.sessions().values().map(|member| &member.broker);
-            servers.extend(brokers.filter(|broker| members.serves(broker, namespace)));
-        }
+        // By default a broker accepts every namespace, even a reserved one. That proves no use.
+        let names_it = |broker: &&BrokerId| {
+            members.serves(broker, namespace)
+                && (namespace.job().is_some() || !members.serves(broker, balancing_off()))
+        };
+        let brokers = members.sessions().values().map(|member| &member.broker);
+        servers.extend(brokers.filter(names_it));
     }
     servers.retain(|broker| members.session_of(broker).is_some());
     servers.into_iter().cloned().collect()

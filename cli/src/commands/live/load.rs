@@ -204,7 +204,7 @@ impl LiveCluster {
             reserved.contains(broker.as_str()) || host.is_some_and(|host| reserved.contains(host))
         };
         for namespace in self.history.table().facts().namespaces.keys() {
-            let job: Option<Namespace> = namespace.job().and_then(|(job, _)| job.parse().ok());
+            let job = namespace.job_key();
             // Workers spread their partitions themselves, and would undo moves by load.
             if job.is_some() && self.strategy() != Strategy::Count {
                 given.excluded_namespaces.insert(namespace.clone());

@@ -118,6 +118,8 @@ fn served_job_or_namespace_is_deleted_only_by_force() {
     let builder = shop.worker("app", &[("shop/carts", 1)]).handler(Ignore);
     let app = start(builder.serves(["shop/carts".parse().unwrap()]));
     let carts = create(&app, "shop/carts");
+    let idle = shop.run(&["delete", "shop/carts", "--namespace"]);
+    assert_eq!(idle.0, Status::False);
     app.place(&carts).wait_result().unwrap();
     until("both are served", || app.owned().len() == 2);
 

@@ -1,10 +1,19 @@
 //! Keeps jobs spread when their partitions are placed, so that no round has to move them again.
 
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
+use crate::planner::{ClusterLoad, DenyReason, Placement, Plan, Profiles};
+
+/// Offers a partition first to the brokers with the fewest of its job, and lets another placement
+/// choose among those. It wraps only default placements: the application's own sees all brokers.
+#[derive(Debug)]
+pub(crate) struct SpreadJobs {
+    inner: Box<dyn Placement>,
+    jobs: JobCounts,
+}
 
 /// How many partitions each broker has, or is about to get.
 #[derive(Debug, Default)]
-pub(super) struct JobCounts {
+struct JobCounts {
     locations: IdMap<BundleId, BrokerId>,
     /// By broker and job. No count is zero, and no map is empty.
     counts: IdMap<BrokerId, IdMap<Namespace, usize>>,
@@ -17,9 +26,51 @@ struct Fullness {
     of_all_jobs: usize,
 }
 
+impl SpreadJobs {
+    pub(crate) fn around(inner: Box<dyn Placement>) -> Box<dyn Placement> {
+        let jobs = JobCounts::default();
+        Box::new(Self { inner, jobs })
+    }
+}
+
+impl Placement for SpreadJobs {
+    fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let Some(job) = bundle.namespace().job_name() else {
+            return self.inner.place(bundle, candidates);
+        };
+        self.jobs.locate(bundle, None);
+        let emptiest = self.jobs.emptiest(&job, candidates);
+        let chosen = self.inner.place(bundle, &emptiest);
+        let chosen = chosen.or_else(|| self.inner.place(bundle, candidates));
+        self.jobs.locate(bundle, chosen.as_ref());
+        chosen
+    }
+
+    fn observe(&mut self, load: &ClusterLoad) {
+        self.inner.observe(load);
+    }
+
+    fn observe_profiles(&mut self, profiles: &Profiles) {
+        self.inner.observe_profiles(profiles);
+    }
+
+    fn adopt(&mut self, plan: &Plan) {
+        self.inner.adopt(plan);
+    }
+
+    fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+        self.inner.follow(bundle, broker);
+        self.jobs.locate(bundle, broker);
+    }
+
+    fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        self.inner.deny(bundle, broker)
+    }
+}
+
 impl JobCounts {
     /// The candidates with the fewest partitions of a job and, among those, of all jobs.
-    pub(super) fn emptiest(&self, job: &Namespace, candidates: &[BrokerId]) -> Vec<BrokerId> {
+    fn emptiest(&self, job: &Namespace, candidates: &[BrokerId]) -> Vec<BrokerId> {
         let fullness = |broker: &BrokerId| match self.counts.get(broker) {
             Some(counts) => Fullness {
                 of_job: counts.get(job).copied().unwrap_or(0),
@@ -34,7 +85,7 @@ impl JobCounts {
     }
 
     /// Records where a bundle is, if it is a partition of a job.
-    pub(super) fn locate(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
+    fn locate(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         let Some(job) = bundle.namespace().job_name() else {
             return;
         };
