@@ -32,10 +32,19 @@ pub(super) enum Key {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum StoredItem {
     Bundle(StoredBundle),
-    Slow { broker: u32 },
+    Slow {
+        broker: u32,
+    },
     Streak(StoredStreak),
-    Recovery { position: u64, crashes: u32 },
-    CrashLoop { broker: u32, seconds: u64 },
+    Recovery {
+        position: u64,
+        crashes: u32,
+        successes: u32,
+    },
+    CrashLoop {
+        broker: u32,
+        seconds: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -180,6 +189,7 @@ impl StoredItem {
             Item::Recovery(recovery) => Self::Recovery {
                 position: recovery.position.get(),
                 crashes: recovery.crashes,
+                successes: recovery.successes,
             },
         }
     }
@@ -217,9 +227,14 @@ impl StoredItem {
             Self::CrashLoop { broker, seconds } => {
                 Item::CrashLoop(names.broker(broker)?, Duration::from_secs(seconds))
             }
-            Self::Recovery { position, crashes } => Item::Recovery(Recovery {
+            Self::Recovery {
+                position,
+                crashes,
+                successes,
+            } => Item::Recovery(Recovery {
                 position: Position::new(position),
                 crashes,
+                successes,
             }),
         })
     }

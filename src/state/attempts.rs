@@ -17,7 +17,7 @@ pub(crate) const FAILURES_MAX: u32 = 3;
 pub struct Attempts {
     pub(crate) bundles: IdMap<BundleId, BundleAttempts>,
     pub(crate) brokers: IdMap<BrokerId, BrokerAttempts>,
-    /// Kept only while some bundle has a record.
+    /// Kept until the next crash, while some bundle has a record.
     pub(crate) recovery: Option<Recovery>,
 }
 
@@ -100,6 +100,8 @@ pub(crate) struct Recovery {
     pub(crate) position: Position,
     /// How many brokers had died.
     pub(crate) crashes: u32,
+    /// How many such bundles have been opened since the last crash.
+    pub(crate) successes: u32,
 }
 
 impl Attempts {
@@ -125,6 +127,15 @@ impl Attempts {
 
     pub(crate) fn crashes(&self, bundle: &BundleId) -> u32 {
         self.of(bundle).map_or(0, |record| record.crashes)
+    }
+
+    /// Whether the cause of a bundle's crashes may be gone, because another bundle that seemed about
+    /// as deadly has been opened after `since`.
+    pub(crate) fn may_have_recovered(&self, bundle: &BundleId, since: Position) -> bool {
+        let crashes = self.crashes(bundle);
+        self.recovery.is_some_and(|recovery| {
+            since < recovery.position && (1..=recovery.crashes).contains(&(crashes / 2))
+        })
     }
 
     /// Whether an attempt that began at this position came after a window of its broker had closed.

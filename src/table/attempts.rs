@@ -137,6 +137,7 @@ impl AttemptFold {
             record.current = None;
         }
         if crashes.is_some() {
+            self.attempts.recovery = None;
             self.copy_crash_count(bundle, after);
         }
     }
@@ -326,7 +327,12 @@ impl AttemptFold {
         let crashes = self.attempts.crashes(attempt.bundle);
         // One crash says nothing: it hits all bundles that are opened beside its cause.
         if crashes > 1 {
+            let earlier = self
+                .attempts
+                .recovery
+                .map_or(0, |recovery| recovery.successes);
             self.attempts.recovery = Some(Recovery {
+                successes: earlier.saturating_add(1),
                 position: attempt.ended,
                 crashes,
             });

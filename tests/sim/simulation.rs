@@ -133,3 +133,9 @@ fn cluster_on_files_passes_and_is_deterministic() {
     });
     assert_eq!(hashes[0], hashes[1]);
 }
+
+/// In this run, a lone broker opens dozens of bundles beside one that kills it.
+#[test]
+fn bystanders_of_a_deadly_bundle_are_not_retried_with_it() {
+    Chaos::new(1275, 2_999).run(|_| {}).unwrap();
+}

@@ -169,13 +169,23 @@ impl Destinations {
         except: Option<&BrokerId>,
         worst: Rank,
     ) -> Option<BrokerId> {
-        self.choose_with(
-            view,
-            bundle,
-            view.table.attempts().of(bundle),
-            except,
-            worst,
-        )
+        // Bundles that crashed together have tried the brokers in the same order. After a rollback,
+        // that order would send all of them to one broker.
+        let starts_afresh = |attempts: &BundleAttempts| {
+            let since = Row::version_of(view.table.get(bundle));
+            view.table.attempts().may_have_recovered(bundle, since)
+                && view
+                    .members
+                    .destinations()
+                    .iter()
+                    .all(|broker| attempts.tried.contains(broker))
+        };
+        let attempts = view
+            .table
+            .attempts()
+            .of(bundle)
+            .filter(|attempts| !starts_afresh(attempts));
+        self.choose_with(view, bundle, attempts, except, worst)
     }
 
     /// The next broker to try for a bundle that has just failed on this one. The log shows that

@@ -193,14 +193,14 @@ impl<'a> Cleanup<'a> {
             })
             .collect();
         let mut overrides = Vec::new();
-        let probe = self.outage_probe();
+        let early = self.early_retries();
         for (bundle, row) in without_holder {
             if overrides.len() == room {
                 break;
             }
             let next = match &row.record {
                 Record::Assigning { destination } => {
-                    self.replacement_for(bundle, row, destination, probe == Some(bundle))
+                    self.replacement_for(bundle, row, destination, early.contains(bundle))
                 }
                 Record::Splitting { cuts, .. } => {
                     let source = self.new_source(bundle, None);
@@ -224,7 +224,7 @@ impl<'a> Cleanup<'a> {
         bundle: &BundleId,
         row: &Row,
         destination: &BrokerId,
-        is_probe: bool,
+        is_early: bool,
     ) -> Option<Record> {
         let view = self.view;
         let config = &view.config;
@@ -239,8 +239,8 @@ impl<'a> Cleanup<'a> {
             {
                 return None;
             }
-            Destination::Unassigned { crashes } if is_live && !is_probe => {
-                self.crash_backoff(bundle, row, crashes)
+            Destination::Unassigned { crashes } if is_live && !is_early => {
+                self.crash_backoff(bundle, crashes)
             }
             // It may have joined since the member list.
             Destination::Broker(_)

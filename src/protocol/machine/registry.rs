@@ -86,6 +86,18 @@ impl Machine {
         let is_leaving = self.view.has_leaving_holder();
         let now = self.view.now;
         self.view.members.record_changes(now, &update, is_leaving);
+        // The others may have lost their sessions to the same outage, even if this one survived it.
+        if update.ends_outage
+            && let Some(session) = self.view.session.alive_mut()
+        {
+            let newest = self
+                .view
+                .members
+                .list()
+                .map(Members::newest)
+                .unwrap_or_default();
+            session.oldest_peer = Some(SessionToken::at(read_to.max(newest)));
+        }
         self.publish_peers();
         self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();

@@ -27,6 +27,8 @@ pub(crate) struct MemberList {
     /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
     /// is gone.
     pub(crate) last_departure: Option<Tick>,
+    /// When the registry last answered again after an outage.
+    pub(crate) reconnected_at: Tick,
     /// When a list last showed a new broker.
     pub(crate) last_arrival: Tick,
     /// The longest time between two departures since a broker joined between two of them.
@@ -51,6 +53,8 @@ pub(crate) struct MemberList {
 pub(crate) struct ListUpdate {
     /// How far the table had read when the list was requested.
     pub(crate) read_to: Position,
+    /// Whether several requests before it went unanswered.
+    pub(crate) ends_outage: bool,
     /// Whether it differs from the list before.
     pub(crate) changed: bool,
     /// Whether a session that could get bundles leaves, or is over.
@@ -159,6 +163,7 @@ impl MemberList {
         }
         // Older requests that were never answered are useless from here on.
         self.read_to.retain(|open, _| *open > request);
+        let ends_outage = self.list.is_some() && request - self.answered > 2;
         self.answered = request;
         let changed = self.list.as_ref() != Some(&list);
         let stays = |session| {
@@ -179,6 +184,7 @@ impl MemberList {
         self.set(list);
         Some(ListUpdate {
             read_to,
+            ends_outage,
             changed,
             has_departure,
             has_arrival,
@@ -218,6 +224,9 @@ impl MemberList {
         }
         if update.has_departure || is_leaving {
             self.last_departure = Some(now);
+        }
+        if update.ends_outage {
+            self.reconnected_at = now;
         }
         if update.has_arrival {
             self.has_arrival = true;

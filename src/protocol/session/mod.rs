@@ -68,7 +68,8 @@ pub(crate) struct LiveSession {
     pub(crate) valid_until: Tick,
     /// The first member list requested after it began, and so must contain it.
     pub(crate) listed_from: u64,
-    /// The oldest session of a broker in that list, which may be this one.
+    /// The oldest session of a broker in that list, which may be this one. An outage of the
+    /// registry raises it above all sessions from before.
     pub(crate) oldest_peer: Option<SessionToken>,
 }
 
