@@ -54,7 +54,9 @@ impl Channel {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn join(cluster: impl Into<Cluster>, broker: BrokerId) -> Builder {
-        Builder::new(broker).cluster(cluster).rules(RULES_VERSION)
+        let mut builder = Builder::new(broker).cluster(cluster);
+        builder.settings.startup.rules = RULES_VERSION;
+        builder
     }
 
     /// Returns a builder for a guest: a proxy or a tool that never owns a bundle and never leads.
@@ -350,9 +352,13 @@ impl<T> Builder<T> {
     /// version once all members support a newer one, after which older releases cannot read the
     /// log. Set 1 for as long as you may need to downgrade; that version has no prepared handovers
     /// and no merges. Default: [`RULES_VERSION`].
+    ///
+    /// A version that is set here also keeps snapshots in the oldest format of that version, which
+    /// omits failed attempts.
     #[doc(alias = "protocol_version")]
     pub const fn rules(mut self, version: u32) -> Self {
         self.settings.startup.rules = version;
+        self.settings.startup.is_pinned = true;
         self
     }
 

@@ -3,7 +3,7 @@
 use super::error::Error;
 use crate::ids::{BundleId, Epoch, Position};
 use crate::log::EventLog;
-use crate::snapshot::{BLOCK_BYTES, FORMAT_VERSION, Sealed, Writer};
+use crate::snapshot::{ATTEMPTS_SINCE, BLOCK_BYTES, Sealed, Writer};
 use crate::table::{Feed, Replay, Table};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,9 +17,9 @@ pub struct Config {
     pub step_items: usize,
     /// The approximate size of a snapshot block, in bytes. Default [`BLOCK_BYTES`].
     pub block_bytes: usize,
-    /// The newest snapshot format that all readers of the log know. Default [`FORMAT_VERSION`]. Set
-    /// it to 2 while brokers of release 0.3.0 or older run; snapshots then omit failed attempts. A
-    /// channel does that by itself.
+    /// The newest snapshot format that all readers of the log know. The format of the previous
+    /// snapshot counts as known too. Default 2, which release 0.3.0 reads, and which omits failed
+    /// attempts. A channel takes it from what the members announce.
     pub format_max: u32,
 }
 
@@ -28,7 +28,7 @@ impl Default for Config {
         Self {
             step_items: 1_024,
             block_bytes: BLOCK_BYTES,
-            format_max: FORMAT_VERSION,
+            format_max: ATTEMPTS_SINCE - 1,
         }
     }
 }

@@ -54,8 +54,18 @@ impl Table {
         sink: Box<dyn SnapshotSink>,
         horizon: Position,
     ) -> Result<(), snapshot::Error> {
-        let mut writer =
-            self.begin_snapshot(sink, horizon, BLOCK_BYTES, snapshot::FORMAT_VERSION)?;
+        self.save_up_to(sink, horizon, snapshot::ATTEMPTS_SINCE - 1)
+    }
+
+    /// Like [`save`](Self::save), for readers that know the formats up to `format_max`.
+    #[doc(hidden)]
+    pub fn save_up_to(
+        &self,
+        sink: Box<dyn SnapshotSink>,
+        horizon: Position,
+        format_max: u32,
+    ) -> Result<(), snapshot::Error> {
+        let mut writer = self.begin_snapshot(sink, horizon, BLOCK_BYTES, format_max)?;
         for (bundle, row) in self.stored().rows_after(None) {
             writer.write_row(bundle, row)?;
         }
@@ -73,8 +83,8 @@ impl Table {
     ) -> Result<Writer, snapshot::Error> {
         let rules_version = self.facts().rules_version;
         // Under protocol version 1, any reader may be of the first release.
-        let may_store_attempts =
-            rules_version >= OFFERS_SINCE && format_max >= snapshot::ATTEMPTS_SINCE;
+        let may_store_attempts = rules_version >= OFFERS_SINCE
+            && (self.had_stored_attempts || format_max >= snapshot::ATTEMPTS_SINCE);
         let version = if may_store_attempts && !self.attempts().is_empty() {
             snapshot::ATTEMPTS_SINCE
         } else {

@@ -18,7 +18,7 @@ impl AsyncHandler for CannotOpen {
 }
 
 #[test]
-fn snapshots_have_failed_attempts_only_after_the_last_older_member_has_left() {
+fn snapshots_have_failed_attempts_only_without_older_and_pinned_members() {
     let (cluster, clock) = manual_cluster();
     let mut policy = Policy::default();
     policy.entries_max = 1;
@@ -36,19 +36,32 @@ fn snapshots_have_failed_attempts_only_after_the_last_older_member_has_left() {
         .unwrap();
     until(|| leader.members().is_alive(older));
     assert!(leader.on(&whole()).assign(name("b")).wait_result().is_err());
-    let served = here(&leader, 0).fence();
 
-    let format_since_failure = || {
-        let mut snapshot = cluster.log().snapshot().ok()??;
-        let head = snapshot.next_block().ok()??;
-        (snapshot.horizon().get() > served.get()).then(|| head[8])
+    // Waits until the failed bundle is back, and for a snapshot that covers that.
+    let next_format = || {
+        let served = here(&leader, 0).fence();
+        let format = || {
+            let mut snapshot = cluster.log().snapshot().ok()??;
+            let head = snapshot.next_block().ok()??;
+            (snapshot.horizon().get() > served.get()).then(|| head[8])
+        };
+        advance_until(&clock, &[&leader], || format().is_some());
+        format().unwrap()
     };
-    advance_until(&clock, &[&leader], || format_since_failure().is_some());
-    assert_eq!(format_since_failure(), Some(2));
+    assert_eq!(next_format(), 2);
 
-    // That snapshot has lost the failure, so it takes another one.
+    let pinned = start(join("pinned").rules(2).serves([]));
     cluster.registry().leave(older).unwrap();
     until(|| !leader.members().is_alive(older));
     assert!(leader.transfer(&whole(), &name("b")).wait_result().is_err());
-    advance_until(&clock, &[&leader], || format_since_failure() == Some(3));
+    assert_eq!(next_format(), 2);
+
+    pinned.close(LIMIT).wait().unwrap();
+    until(|| leader.members().session_of(&name("pinned")).is_none());
+    assert!(leader.transfer(&whole(), &name("b")).wait_result().is_err());
+    if next_format() == 2 {
+        // That compaction began before the member left, and has lost the failure.
+        assert!(leader.transfer(&whole(), &name("b")).wait_result().is_err());
+        assert_eq!(next_format(), 3);
+    }
 }

@@ -1,12 +1,14 @@
 //! Brokers get bundles as fast as is safe, and all of them agree on what is safe.
 
 use super::scene::*;
+use deedbook::compactor::{Attempt, Config, End, Progress};
 use deedbook::ids::{BundleId, KeyRange};
 use deedbook::planner::AvoidReason;
 use deedbook::protocol::Request;
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 fn served_by(cluster: &SimulatedCluster, name: &str) -> usize {
     cluster
@@ -309,4 +311,115 @@ fn failing_tasks_close_the_window_of_a_worker_until_one_keeps_running() {
         cluster.advance(seconds(wait)).unwrap();
         assert_eq!(avoided_by(&cluster, "good").len(), avoided);
     }
+}
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Serves 24 of 25 bundles, and then runs a release that dies in every `acquire`.
+fn after_bad_release(names: &[&str], lasts: u64) -> SimulatedCluster {
+    let mut cluster = cluster(names);
+    create(&mut cluster, 25);
+    for (index, name) in (0..24).zip(names.iter().cycle()) {
+        change(&mut cluster, name, &bundle(index, 25), assign(name));
+    }
+    cluster.break_hooks(
+        HookFault::crashes()
+            .in_hook(HookKind::Acquire)
+            .lasting(seconds(lasts)),
+    );
+    for name in names {
+        cluster.restart(&broker(name));
+    }
+    cluster.advance(seconds(lasts)).unwrap();
+    for name in names {
+        cluster.restart(&broker(name));
+    }
+    cluster.advance(seconds(1)).unwrap();
+    cluster
+}
+
+fn time_to_serve(cluster: &mut SimulatedCluster, count: usize) -> u64 {
+    let is_done = |_: &u64| {
+        cluster.advance(seconds(1)).unwrap();
+        NAMES
+            .iter()
+            .map(|name| served_by(cluster, name))
+            .sum::<usize>()
+            >= count
+    };
+    (1..1_000).find(is_done).unwrap_or(u64::MAX)
+}
+
+#[test]
+fn rollback_is_quick_although_a_client_asks_for_an_unused_bundle() {
+    let times = [false, true].map(|asks| {
+        let mut cluster = after_bad_release(&["a"], 1_800);
+        if asks {
+            locate(&mut cluster, "a", &bundle(24, 25));
+        }
+        time_to_serve(&mut cluster, 24 + usize::from(asks))
+    });
+    assert!(
+        times.iter().all(|time| *time <= 120),
+        "without and with: {times:?}"
+    );
+}
+
+#[test]
+fn rollback_of_three_brokers_is_quick_and_spreads_the_bundles() {
+    let results = [60, 600].map(|lasts| {
+        let mut cluster = after_bad_release(&NAMES, lasts);
+        let time = time_to_serve(&mut cluster, 24);
+        (time, NAMES.map(|name| served_by(&cluster, name)))
+    });
+    let is_good = |(time, counts): &(u64, [usize; 3])| {
+        *time <= 120 && counts.iter().all(|count| *count <= 16)
+    };
+    assert!(results.iter().all(is_good), "{results:?}");
+}
+
+#[test]
+fn recovery_of_the_store_does_not_pile_up_partitions() {
+    let results = [8, 14, 30].map(|outage| {
+        let mut builder = seeded(outage);
+        for name in NAMES {
+            builder = builder.configured_by(broker(name), |worker, runtime| {
+                worker.run("shop/outbox", 12, runtime, |_, _| std::future::pending())
+            });
+        }
+        let mut cluster = builder.build().unwrap();
+        cluster.advance(seconds(5)).unwrap();
+        let partitions = Vec::from_iter(cluster.table().rows().map(|(bundle, _)| bundle.clone()));
+        for (partition, name) in partitions.iter().zip(NAMES.iter().cycle()) {
+            change(&mut cluster, name, partition, transfer(name));
+        }
+        for (later, name) in (0..).zip(NAMES) {
+            cluster.cut_log(&broker(name), seconds(outage + later));
+            cluster.cut_registry(&broker(name), seconds(outage + later));
+        }
+        cluster.advance(seconds(outage + 30)).unwrap();
+        (outage, NAMES.map(|name| served_by(&cluster, name)))
+    });
+    assert!(
+        results.iter().all(|(_, counts)| !counts.contains(&12)),
+        "{results:?}"
+    );
+}
+
+/// `deedbook log compact` and programs for 0.3.0 compact like this.
+#[test]
+fn default_compactor_writes_a_format_that_release_0_3_reads() {
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    cluster.break_hooks(HookFault::fails().on_broker(broker("b")));
+    change(&mut cluster, "a", &bundle(0, 1), transfer("b"));
+    let (epoch, _) = cluster.members().leader_holder().unwrap();
+    let mut attempt = Attempt::new(
+        cluster.log().clone(),
+        epoch,
+        End::CaughtUp,
+        Config::default(),
+    );
+    while !matches!(attempt.step(Duration::ZERO).unwrap(), Progress::Done(_)) {}
+    let mut snapshot = cluster.log().snapshot().unwrap().unwrap();
+    assert_eq!(snapshot.next_block().unwrap().unwrap()[8], 2);
 }

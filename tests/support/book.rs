@@ -37,7 +37,11 @@ pub(crate) fn compacted(table: &Table) -> Table {
 pub(crate) fn saved(table: &Table) -> Table {
     let (sender, written) = mpsc::channel();
     table
-        .save(Box::new(ChannelSink(sender)), table.next())
+        .save_up_to(
+            Box::new(ChannelSink(sender)),
+            table.next(),
+            deedbook::snapshot::FORMAT_VERSION,
+        )
         .unwrap();
     load(table, written.iter().collect())
 }

@@ -60,7 +60,8 @@ fn call_registry(
     match *call {
         RegistryCall::Register(registration) => {
             let mut metadata = core.problems.metadata.clone();
-            metadata.snapshot_format = Some(snapshot::FORMAT_VERSION);
+            let is_pinned = core.protocol.read().machine.startup().is_pinned;
+            metadata.snapshot_format = (!is_pinned).then_some(snapshot::FORMAT_VERSION);
             let metadata = metadata.to_string();
             let register =
                 |()| registry.register_with_metadata(&core.broker, registration, &metadata);

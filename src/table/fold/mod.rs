@@ -58,6 +58,8 @@ pub struct Table {
     signal_rows: SignalRows,
     offers: IdMap<BundleId, Offer>,
     attempts: AttemptFold,
+    /// Whether it began with a snapshot that stores attempts, so that all readers know that format.
+    pub(super) had_stored_attempts: bool,
     /// Built on first use, then kept up to date.
     indexes: OnceLock<Indexes>,
     /// A reused buffer for the rows that an entry changes.
@@ -102,6 +104,7 @@ impl Default for Table {
             indexes: OnceLock::new(),
             offers: IdMap::default(),
             attempts: AttemptFold::default(),
+            had_stored_attempts: false,
             resolved: Resolved::default(),
             next: Position::ZERO.next(),
         }
@@ -171,6 +174,7 @@ impl Table {
         if let Some(bundle) = attempts.bundles.keys().filter(is_stray).min().cloned() {
             return Err(Error::StrayAttempts { bundle });
         }
+        self.had_stored_attempts = true;
         self.attempts.attempts = attempts;
         Ok(self)
     }
