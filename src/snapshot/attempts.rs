@@ -4,7 +4,9 @@
 use super::format::NUMBER_BYTES_MAX;
 use crate::ids::{BrokerId, BundleId, KeyRange, Position};
 use crate::log::codec::{self, Dictionary};
-use crate::state::{AttemptState, Attempts, BundleAttempts, FailureKind, Recovery, Scope, Streak};
+use crate::state::{
+    AttemptState, Attempts, BundleAttempts, FailureKind, Recovery, Scope, StopOrder, Streak,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,6 +19,7 @@ pub(super) enum Item {
     Streak(BrokerId, Scope, Streak),
     Recovery(Recovery),
     CrashLoop(BrokerId, Duration),
+    StopOrder(BundleId, StopOrder),
 }
 
 /// What the list is sorted by.
@@ -27,6 +30,7 @@ pub(super) enum Key {
     Streak(BrokerId, Scope),
     Recovery,
     CrashLoop(BrokerId),
+    StopOrder(BundleId),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -45,6 +49,16 @@ pub(super) enum StoredItem {
         broker: u32,
         seconds: u64,
     },
+    StopOrder(StoredOrder),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StoredOrder {
+    namespace: u32,
+    lower: u32,
+    upper: u32,
+    /// An index into [`ORDERS`].
+    order: u32,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -88,6 +102,8 @@ const KINDS: &[FailureKind] = &[
     FailureKind::Crashed,
 ];
 
+const ORDERS: &[StopOrder] = &[StopOrder::Unload, StopOrder::Suspend];
+
 /// Lists the attempts in their stored order.
 pub(super) fn to_items(attempts: &Attempts) -> Vec<Item> {
     let mut items = Vec::new();
@@ -104,6 +120,9 @@ pub(super) fn to_items(attempts: &Attempts) -> Vec<Item> {
         for (scope, streak) in &record.streaks {
             items.push(Item::Streak(broker.clone(), scope.clone(), *streak));
         }
+    }
+    for (bundle, order) in &attempts.stop_orders {
+        items.push(Item::StopOrder(bundle.clone(), *order));
     }
     items.extend(attempts.recovery.map(Item::Recovery));
     items.sort_by_cached_key(Item::key);
@@ -124,6 +143,7 @@ pub(super) fn from_items(items: BTreeMap<Key, Item>) -> Attempts {
                 attempts.brokers.entry(broker).or_default().crash_loop = Some(longest)
             }
             Item::Recovery(recovery) => attempts.recovery = Some(recovery),
+            Item::StopOrder(bundle, order) => _ = attempts.stop_orders.insert(bundle, order),
         }
     }
     attempts
@@ -137,6 +157,7 @@ impl Item {
             Self::Streak(broker, scope, _) => Key::Streak(broker.clone(), scope.clone()),
             Self::CrashLoop(broker, _) => Key::CrashLoop(broker.clone()),
             Self::Recovery(_) => Key::Recovery,
+            Self::StopOrder(bundle, _) => Key::StopOrder(bundle.clone()),
         }
     }
 }
@@ -186,6 +207,12 @@ impl StoredItem {
                 broker: names.broker_number(&broker),
                 seconds: longest.as_secs(),
             },
+            Item::StopOrder(bundle, order) => Self::StopOrder(StoredOrder {
+                namespace: names.namespace_number(bundle.namespace()),
+                lower: bundle.range().lower(),
+                upper: bundle.range().upper(),
+                order: to_tag(ORDERS, &order),
+            }),
             Item::Recovery(recovery) => Self::Recovery {
                 position: recovery.position.get(),
                 crashes: recovery.crashes,
@@ -226,6 +253,11 @@ impl StoredItem {
             }
             Self::CrashLoop { broker, seconds } => {
                 Item::CrashLoop(names.broker(broker)?, Duration::from_secs(seconds))
+            }
+            Self::StopOrder(stored) => {
+                let range = KeyRange::new(stored.lower, stored.upper)?;
+                let bundle = BundleId::new(names.namespace(stored.namespace)?, range);
+                Item::StopOrder(bundle, from_tag(ORDERS, stored.order)?)
             }
             Self::Recovery {
                 position,

@@ -19,6 +19,16 @@ pub struct Attempts {
     pub(crate) brokers: IdMap<BrokerId, BrokerAttempts>,
     /// Kept until the next crash, while some bundle has a record.
     pub(crate) recovery: Option<Recovery>,
+    /// The bundles that no broker may attempt to open.
+    pub(crate) stop_orders: IdMap<BundleId, StopOrder>,
+}
+
+/// An operator's command that found no broker to carry it out. The first broker that may change the
+/// row does so. A suspension is the greater order, because an unload must not end one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum StopOrder {
+    Unload,
+    Suspend,
 }
 
 /// The attempts to open one bundle since the last one that succeeded.
@@ -108,7 +118,7 @@ impl Attempts {
     /// Whether there are no records.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.bundles.is_empty() && self.brokers.is_empty()
+        self.bundles.is_empty() && self.brokers.is_empty() && self.stop_orders.is_empty()
     }
 
     #[inline]

@@ -68,7 +68,7 @@ mod view;
 pub use attempts::Attempts;
 pub(crate) use attempts::{
     AttemptState, BrokerAttempts, BundleAttempts, FAILURES_MAX, FailureKind, Recovery, Scope,
-    Streak,
+    StopOrder, Streak,
 };
 pub use effect::{Accepted, Fact, Verdict};
 pub use entry::{Body, CHANGES_MAX, Change, Entry, PARTS_MAX, Signature};

@@ -14,7 +14,7 @@ use super::notice::Notice;
 use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position, SessionToken};
 use crate::state::{
     AttemptState, Attempts, BrokerAttempts, BundleAttempts, Change, FAILURES_MAX, FailureKind,
-    Offer, Record, Recovery, Row, Scope, Signature, State, Streak,
+    Offer, Record, Recovery, Row, Scope, Signature, State, StopOrder, Streak,
 };
 use std::borrow::Borrow;
 use std::time::Duration;
@@ -69,7 +69,9 @@ impl AttemptFold {
         let attempts = &self.attempts;
         is_routine
             && (attempts.is_empty()
-                || attempts.of(bundle).is_none() && !attempts.brokers.contains_key(author))
+                || attempts.of(bundle).is_none()
+                    && !attempts.stop_orders.contains_key(bundle)
+                    && !attempts.brokers.contains_key(author))
     }
 
     /// Folds an accepted change of an existing row.
@@ -81,6 +83,7 @@ impl AttemptFold {
         cause: Cause<'_>,
     ) {
         use Record::{Assigning, Owned, Releasing, Splitting};
+        self.end_stop_order(bundle, before, after);
         if !is_wanted(&after.record) {
             return self.forget(bundle);
         }
@@ -194,6 +197,24 @@ impl AttemptFold {
             }
             Notice::Served if is_owner => self.succeed(attempt),
             Notice::Failed if is_owner => self.fail(attempt, FailureKind::AcquireFailed),
+            // If the row has changed, a broker has started, and may be opening the bundle already.
+            Notice::Unload | Notice::Suspend
+                if change.expected == row.version && !is_stopped(&row.record) =>
+            {
+                let order = match notice {
+                    Notice::Suspend => StopOrder::Suspend,
+                    _ => StopOrder::Unload,
+                };
+                let standing = self
+                    .attempts
+                    .stop_orders
+                    .entry(bundle.clone())
+                    .or_insert(order);
+                *standing = order.max(*standing);
+            }
+            Notice::Resume if change.expected == row.version => {
+                self.attempts.stop_orders.remove(bundle);
+            }
             Notice::CrashLoop => {
                 let seconds = change.expected.get();
                 let longest = (seconds > 0).then(|| Duration::from_secs(seconds));
@@ -242,6 +263,19 @@ impl AttemptFold {
             let record = self.record(bundle);
             record.crashes = crashes;
             record.failures = record.failures.max(crashes);
+        }
+    }
+
+    /// An order ends when it is carried out, or when a broker of a release that does not know such
+    /// orders has opened the bundle.
+    fn end_stop_order(&mut self, bundle: &BundleId, before: &Row, after: &Row) {
+        if self.attempts.stop_orders.is_empty() {
+            return;
+        }
+        let is_opened =
+            before.record.state() == State::Assigning && after.record.state() == State::Owned;
+        if is_opened || is_stopped(&after.record) {
+            self.attempts.stop_orders.remove(bundle);
         }
     }
 
@@ -500,6 +534,21 @@ fn is_wanted(record: &Record) -> bool {
     match record.destination() {
         Some(destination) => Destination::from_name(destination) != Destination::Suspended,
         None => matches!(record, Record::Owned { .. } | Record::Splitting { .. }),
+    }
+}
+
+/// Whether no broker has the bundle or is going to get it.
+pub(crate) fn is_stopped(record: &Record) -> bool {
+    record.holder().is_none() && !is_wanted(record)
+}
+
+impl StopOrder {
+    /// Where it sends its bundle. An unloaded bundle has no destination.
+    pub(crate) fn destination(self) -> Option<BrokerId> {
+        match self {
+            Self::Unload => None,
+            Self::Suspend => Some(Destination::Suspended.name()),
+        }
     }
 }
 

@@ -21,6 +21,7 @@ mod times;
 mod transition;
 
 #[doc(hidden)]
+pub(crate) use attempts::is_stopped;
 pub use destination::Destination;
 pub use digest::Digest;
 pub use error::Error;

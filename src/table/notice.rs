@@ -28,11 +28,19 @@ pub enum Notice {
     Stalled,
     /// Its sessions keep ending early, or no longer do. The leader writes this, about any bundle.
     CrashLoop,
+    /// It gives the bundle up although its `release` has not ended.
+    Unreleased,
+    /// It is a guest, and asks the next broker that starts to unload the bundle.
+    Unload,
+    /// It is a guest, and asks the next broker that starts to suspend the bundle.
+    Suspend,
+    /// It withdraws an [`Unload`](Self::Unload) or a [`Suspend`](Self::Suspend).
+    Resume,
 }
 
 impl Notice {
     /// All notices of this version.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 11] = [
         Self::Opening,
         Self::Unproven,
         Self::Served,
@@ -40,6 +48,10 @@ impl Notice {
         Self::Declined,
         Self::Stalled,
         Self::CrashLoop,
+        Self::Unreleased,
+        Self::Unload,
+        Self::Suspend,
+        Self::Resume,
     ];
 
     /// Stored; keep stable.
@@ -53,6 +65,10 @@ impl Notice {
             Self::Declined => "declined",
             Self::Stalled => "stalled",
             Self::CrashLoop => "crash-loop",
+            Self::Unreleased => "unreleased",
+            Self::Unload => "unload",
+            Self::Suspend => "suspend",
+            Self::Resume => "resume",
         }
     }
 
@@ -81,6 +97,7 @@ impl Notice {
 
     /// Encodes the notice. `began` identifies the attempt: it is the fencing token, or the version
     /// of a stalled offer. For a crash loop it is the longest session in seconds, or zero at its end.
+    /// For an operator's command it is the version of the row.
     #[must_use]
     pub fn to_change(self, bundle: &BundleId, broker: &BrokerId, began: Position) -> Change {
         let name =

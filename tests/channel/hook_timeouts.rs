@@ -1,7 +1,7 @@
 //! The timeout of a hook starts when it is called, and wake-ups extend it only for a limited time.
 
 use crate::setup::*;
-use deedbook::channel::HookTask;
+use deedbook::channel::{CommandError, HookTask};
 use deedbook::clock::ManualClock;
 use deedbook::protocol::Config;
 use deedbook::{
@@ -172,5 +172,31 @@ fn overdue_async_hook_is_dropped_before_its_bundle_is_acquired_again() {
             (failed.kind, &*failed.reason),
             (kind, "it timed out and was cancelled")
         );
+    }
+}
+
+#[test]
+fn command_of_another_broker_reports_a_release_that_timed_out() {
+    for command in ["transfer", "unload", "suspend", "drain"] {
+        let (cluster, clock) = manual_cluster();
+        let (calls, gates) = mpsc::channel();
+        let a = start(Channel::join(cluster.clone(), name("a")).handler(Blocking(calls)));
+        a.place(&whole()).wait_result().unwrap();
+        let b = start(Channel::join(cluster, name("b")));
+
+        let timeout = 100 * Config::default().hook_limit;
+        let result = match command {
+            "transfer" => b.on(&whole()).within(timeout).transfer(name("b")),
+            "unload" => b.on(&whole()).within(timeout).unload(),
+            "suspend" => b.on(&whole()).within(timeout).suspend(),
+            _ => b.on_broker(&name("a")).within(timeout).drain(),
+        };
+        advance_until(&clock, &[&a, &b], || result.get().is_some());
+        drop(gates);
+
+        let bundles = vec![whole()];
+        let expected = Err(CommandError::ReleaseTimedOut { bundles });
+        assert_eq!(result.wait_result(), expected, "{command}");
+        assert!(a.served().is_empty());
     }
 }

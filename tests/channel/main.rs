@@ -34,6 +34,7 @@ mod snapshot_format;
 mod spreading;
 mod spreading_settings;
 mod stepping_aside;
+mod stopped_cluster;
 mod stopping_order;
 mod stopping_tasks;
 mod stress;

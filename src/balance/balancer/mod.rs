@@ -434,6 +434,7 @@ impl Balancer {
         if !matches!(answer, Answer::TimedOut { .. } | Answer::Unknown { .. }) {
             self.in_table.remove(bundle);
         }
+        let answer = answer.ignoring_releases();
         if let (Some(began), Answer::Done { .. }) = (self.began.remove(bundle), &answer) {
             self.context
                 .hand_overs

@@ -64,6 +64,14 @@ pub enum CommandError {
     /// The channel closed before the result was known. The command may have taken effect.
     #[error("the channel was closed before the result was known")]
     Closed,
+    /// The transfer, unload, suspension or drain has taken effect, but the former owner's `release`
+    /// timed out. Writes that it had not flushed may be lost. Forced commands do not report this,
+    /// nor does a channel of [`Channel::builder`](crate::Channel::builder).
+    #[error("it took effect, but `release` timed out, so unflushed writes may be lost")]
+    ReleaseTimedOut {
+        /// The bundles that were given up before their `release` had ended, in order.
+        bundles: Vec<BundleId>,
+    },
 }
 
 /// The owner of a bundle.
@@ -128,6 +136,7 @@ pub(crate) fn command_result(answer: Answer) -> CommandResult {
         Answer::NotEmpty { left } => Err(CommandError::NotEmpty { left }),
         Answer::Unknown { last_seen } => Err(CommandError::Unknown { last_seen }),
         Answer::Closed => Err(CommandError::Closed),
+        Answer::ReleaseTimedOut { bundles, .. } => Err(CommandError::ReleaseTimedOut { bundles }),
         // Only lookups get these.
         Answer::Served { .. } | Answer::Nobody { .. } => {
             Err(CommandError::Unknown { last_seen: None })
@@ -150,10 +159,11 @@ pub(crate) fn lookup_result(answer: Answer) -> LookUpResult {
         Answer::Conflict { rejection, .. } => Err(LookUpError::Conflict { rejection }),
         Answer::TimedOut { last_seen } => Err(LookUpError::TimedOut { last_seen }),
         Answer::Closed => Err(LookUpError::Closed),
-        // Only commands get the last three.
+        // Only commands get the last four.
         Answer::Unknown { .. }
         | Answer::Superseded { .. }
         | Answer::Done { .. }
+        | Answer::ReleaseTimedOut { .. }
         | Answer::NotEmpty { .. } => Err(LookUpError::Unknown),
     }
 }

@@ -62,14 +62,33 @@ pub enum Answer {
     },
     /// The broker closed before the answer was known.
     Closed,
+    /// The request completed, but `release` timed out, so writes may be lost.
+    ReleaseTimedOut {
+        /// The position of the entry that completed it.
+        position: Position,
+        /// The fencing token of the new ownership, if there is one.
+        fence: Option<Fence>,
+        /// The bundles that were given up before their `release` had ended, in order.
+        bundles: Vec<BundleId>,
+    },
 }
 
 impl Answer {
+    /// The answer for a caller that only needs to know where the bundles are.
+    pub(crate) fn ignoring_releases(self) -> Self {
+        match self {
+            Self::ReleaseTimedOut {
+                position, fence, ..
+            } => Self::Done { position, fence },
+            other => other,
+        }
+    }
+
     /// Returns a label for the outcome, such as `timed_out`. Labels are stable across releases.
     #[must_use]
     pub const fn outcome(&self) -> &'static str {
         match self {
-            Self::Done { .. } => "done",
+            Self::Done { .. } | Self::ReleaseTimedOut { .. } => "done",
             Self::Served { .. } => "served",
             Self::Nobody { .. } => "nobody",
             Self::Conflict { .. } => "conflict",

@@ -137,6 +137,12 @@ impl<'a> Cleanup<'a> {
     /// The next record of a bundle whose holder is dead.
     fn without_holder(&mut self, bundle: &BundleId, row: &Row) -> Record {
         let view = self.view;
+        // Only a holder can cancel a split, and it then finds the order itself.
+        if let Some(order) = view.stop_order(bundle)
+            && row.record.state() != State::Splitting
+        {
+            return assigning(order.destination());
+        }
         match &row.record {
             Record::Splitting { cuts, .. } => Record::Splitting {
                 source: self.new_source(bundle, row.record.holder()),
@@ -231,6 +237,9 @@ impl<'a> Cleanup<'a> {
         // A live broker may be running hooks for the bundle, even if it is leaving. It passes the
         // bundle on by itself.
         let is_alive = view.members.list()?.session_of(destination).is_some();
+        if !is_alive && let Some(order) = view.stop_order(bundle) {
+            return Some(assigning(order.destination()));
+        }
         let is_live = view.is_live(bundle.namespace());
         let wait = match Destination::from_name(destination) {
             _ if is_alive => config.in_flight_limit,

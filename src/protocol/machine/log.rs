@@ -9,7 +9,7 @@ use crate::protocol::appends::lane::Purpose;
 use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::SessionSignal;
-use crate::state::{Entry, Fact, Rejection, State};
+use crate::state::{Change, Entry, Fact, Rejection, State};
 use crate::table::{Destination, Error, Notice, Table};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,12 +38,7 @@ impl Machine {
                 if Notice::fills(entry) && !matches!(rejection, Rejection::StaleSession { .. }) =>
             {
                 for notice in entry.changes() {
-                    self.destinations.tracker.watch(
-                        self.view.now,
-                        &notice.bundle,
-                        &self.view.table,
-                    );
-                    self.bundles.on_attempts_changed(&self.view, &notice.bundle);
+                    self.on_notice(notice);
                 }
                 Resolution::Rejected(rejection.clone())
             }
@@ -69,6 +64,26 @@ impl Machine {
         self.on_fact(applied.fact.as_ref());
         self.output.push(Command::Applied(applied));
         self.on_resolved(entry.id(), resolution);
+    }
+
+    fn on_notice(&mut self, change: &Change) {
+        let view = &self.view;
+        let bundle = &change.bundle;
+        self.destinations
+            .tracker
+            .watch(view.now, bundle, &view.table);
+        self.bundles.on_attempts_changed(view, bundle);
+
+        let notice = change.next.as_ref().and_then(Notice::from_record);
+        if let Some((Notice::Unreleased, owner)) = notice {
+            if *owner == view.me {
+                self.bundles.runs.on_reported(bundle);
+            }
+            // Programs for earlier releases expect such a command to succeed.
+            if !view.startup.is_legacy {
+                self.operations.on_unreleased(bundle, owner);
+            }
+        }
     }
 
     /// Repeats the changes of a rejected entry that only this broker may make. Commands request

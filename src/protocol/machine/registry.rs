@@ -164,6 +164,9 @@ impl Machine {
         if has_waiting || self.view.rules_to_raise().is_some() {
             self.schedule_cleanup(Duration::ZERO);
         }
+        if self.view.has_no_broker() {
+            self.operations.touch_steered();
+        }
         self.requests().begin_waiting();
     }
 

@@ -123,7 +123,7 @@ impl Ownership<'_> {
         !is_certain && (attempts.failures(bundle) > 0 || streaks.next().is_some())
     }
 
-    fn notify(&mut self, notice: Notice, bundle: &BundleId, row: &Row) {
+    pub(super) fn notify(&mut self, notice: Notice, bundle: &BundleId, row: &Row) {
         self.appends
             .append_notice(notice.to_change(bundle, &self.view.me, row.chosen_at()));
     }

@@ -1,11 +1,11 @@
 //! This broker gives a bundle up: because it leaves, or because the bundle's hook does not end.
 
-use super::{Ownership, Want, assigning};
+use super::{Ownership, Want, assigning, releasing};
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::timers::Timer;
-use crate::state::{Change, Record, Row};
-use crate::table::Destination;
+use crate::state::{Change, Record, Row, StopOrder};
+use crate::table::{Destination, Notice};
 use std::ops::RangeInclusive;
 
 /// The longest wait between two offers of a bundle that no broker takes, in retry intervals.
@@ -131,6 +131,24 @@ impl Ownership<'_> {
         }
     }
 
+    /// Takes a bundle out of service without opening it.
+    pub(super) fn follow_stop_order(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        want: Want,
+        order: StopOrder,
+    ) {
+        let destination = order.destination();
+        match want {
+            Want::Nothing => {}
+            Want::TakeOver(session) => self.take_over(bundle, row, session),
+            Want::Split(_) => self.cancel_change(bundle, row),
+            Want::Take | Want::Serve => self.append_step(bundle, row, releasing(row, destination)),
+            Want::Release(_) => self.finish_release(bundle, row, destination),
+        }
+    }
+
     /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as if
     /// it had failed: `is_mine` is false for what it gives up, and the fence stops late writes. The
     /// bundle's next hook here still waits for this one.
@@ -147,6 +165,10 @@ impl Ownership<'_> {
         }
         let is_served = self.bundles.serves(bundle, row.fence);
         match want {
+            // The command that moves the bundle must learn this before it completes.
+            Want::Release(_) if self.bundles.runs.is_unreported(bundle) => {
+                self.notify(Notice::Unreleased, bundle, row)
+            }
             Want::Release(destination) => self.finish_release(bundle, row, destination),
             Want::Split(_) if self.view.has_offers() => self.cancel_change(bundle, row),
             Want::Split(_) if !is_served => self.escape_split(bundle),

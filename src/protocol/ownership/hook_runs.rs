@@ -40,6 +40,8 @@ pub(crate) struct Run {
     has_ended_session: bool,
     /// Since when the next hook of its bundle has been waiting for this overdue `release`.
     awaited_since: Option<Tick>,
+    /// Whether the log says that its bundle is given up without waiting for it.
+    is_reported: bool,
 }
 
 impl Run {
@@ -77,6 +79,7 @@ impl HookRuns {
             alive_at: now,
             has_ended_session: false,
             awaited_since: None,
+            is_reported: false,
         };
         self.running.insert(id, run);
     }
@@ -179,6 +182,20 @@ impl HookRuns {
 
     pub(crate) fn is_overdue(&self, bundle: &BundleId) -> bool {
         self.overdue.contains_key(bundle)
+    }
+
+    /// Whether the bundle's `release` is overdue, and the log does not say so yet.
+    pub(crate) fn is_unreported(&self, bundle: &BundleId) -> bool {
+        let run = self.overdue.get(bundle).and_then(|id| self.get(*id));
+        run.is_some_and(|run| run.is_release() && !run.is_reported)
+    }
+
+    /// This broker has read its own notice about the bundle's overdue `release`.
+    pub(crate) fn on_reported(&mut self, bundle: &BundleId) {
+        let id = self.overdue.get(bundle);
+        if let Some(run) = id.and_then(|id| self.running.get_mut(id)) {
+            run.is_reported = true;
+        }
     }
 
     pub(crate) fn overdue_count(&self) -> usize {

@@ -119,6 +119,9 @@ impl Ownership<'_> {
         if self.view.log.is_stalled() {
             return;
         }
+        if let Some(order) = self.view.stop_order(bundle) {
+            return self.follow_stop_order(bundle, row, want, order);
+        }
         if matches!(want, Want::Take | Want::Serve | Want::Split(_))
             && let Some(backoff) = self.bundles.backoff(bundle, row.fence)
         {

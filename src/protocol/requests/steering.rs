@@ -3,7 +3,8 @@
 //!
 //! Only one party may end a release, an assignment or a split. Another broker appends that step
 //! anyway, and the party takes the rejected entry as a request to repeat it. So a live owner always
-//! stops serving before its bundle moves.
+//! stops serving before its bundle moves. If no broker runs, nobody could repeat a request, so
+//! `suspend` and a forced unload leave a [`StopOrder`] in the table instead.
 
 use crate::ids::{BundleId, Position};
 use crate::protocol::appends::lane::OperationId;
@@ -14,13 +15,16 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::ownership::{assigning, releasing};
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::goal::{Goal, Reach, Steering, Subject};
-use crate::state::{OFFERS_SINCE, Record, Row, State};
-use crate::table::Destination;
+use crate::state::{OFFERS_SINCE, Record, Row, State, StopOrder};
+use crate::table::{Destination, Notice, is_stopped};
 
 /// What a steered command does about the current row.
 enum Step {
     Append(Record),
+    Notify(Notice),
     Wait,
+    /// The table has a stop order, which is all that can be done without a broker.
+    Ordered,
     /// The row is heading for the goal.
     Follow,
     Superseded,
@@ -98,6 +102,14 @@ impl Requests<'_> {
                         .set_steering(id, Some(Steering { sent, ..steering }));
                     self.appends.append_step(bundle, row, next);
                 }
+                (Step::Notify(notice), Some(row)) => {
+                    let notice = notice.to_change(bundle, &view.me, row.version);
+                    self.appends.append_notice(notice);
+                }
+                (Step::Ordered, _) => {
+                    let position = view.table.next().previous();
+                    self.operations.finish_done(self.output, id, position);
+                }
                 (Step::Wait, _) => {}
                 (Step::Follow, _) => self.operations.set_steering(id, None),
                 _ => {
@@ -110,6 +122,9 @@ impl Requests<'_> {
     }
 
     fn next_step(&mut self, bundle: &BundleId, row: &Row, goal: &Goal, steering: Steering) -> Step {
+        if let Some(step) = self.stop_order_step(bundle, row, goal, steering) {
+            return step;
+        }
         let view = self.view;
         let target = match goal {
             Goal::OwnedBy(broker) => Some(broker.clone()),
@@ -170,6 +185,44 @@ impl Requests<'_> {
                 Step::Wait
             }
         }
+    }
+
+    /// The step that writes or withdraws a stop order, if the command needs one.
+    fn stop_order_step(
+        &self,
+        bundle: &BundleId,
+        row: &Row,
+        goal: &Goal,
+        steering: Steering,
+    ) -> Option<Step> {
+        let view = self.view;
+        let standing = view.stop_order(bundle);
+        let is_suspending = view.table.destination(bundle) == Some(Destination::Suspended);
+        let (order, notice) = match goal {
+            _ if steering.reach == Reach::Idle => return None,
+            Goal::Unloaded if !is_suspending => (StopOrder::Unload, Notice::Unload),
+            Goal::Unloaded | Goal::Suspended => (StopOrder::Suspend, Notice::Suspend),
+            _ => return standing.map(|_| Step::Notify(Notice::Resume)),
+        };
+
+        // The list must be newer than the row, or it could lack the broker that the row names.
+        let needs_order = view.has_no_broker()
+            && view.members.is_newer_than(row.version)
+            && view.is_live(bundle.namespace())
+            && !is_stopped(&row.record);
+        // The snapshots of protocol version 1 would lose the order.
+        if !needs_order || !view.has_offers() {
+            return None;
+        }
+        if standing < Some(order) {
+            return Some(Step::Notify(notice));
+        }
+
+        // A holder can serve on its lease after its session has ended. Each member list checks again.
+        let holder = row.record.holder();
+        let waited = view.now.since(steering.since);
+        let may_serve = holder.is_some_and(|holder| waited < view.takeover_delay(holder));
+        Some(if may_serve { Step::Wait } else { Step::Ordered })
     }
 
     /// The next step for a bundle that any broker may serve.

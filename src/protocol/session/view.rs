@@ -11,7 +11,7 @@ use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
 use crate::protocol::session::{LiveSession, Session};
 use crate::protocol::signals::SessionSignal;
-use crate::state::{AttemptState, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, View};
+use crate::state::{AttemptState, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, StopOrder, View};
 use crate::table::{Destination, Error, Table};
 use std::time::Duration;
 
@@ -156,6 +156,20 @@ impl BrokerView {
             None => SessionEnd::Unknown,
         };
         self.config.takeover_delay_after(end)
+    }
+
+    /// The order that an operator has left for a bundle. Deleting its namespace takes precedence.
+    pub(crate) fn stop_order(&self, bundle: &BundleId) -> Option<StopOrder> {
+        let order = self.table.attempts().stop_orders.get(bundle)?;
+        self.is_live(bundle.namespace()).then_some(*order)
+    }
+
+    /// Whether the member list has only guests.
+    pub(crate) fn has_no_broker(&self) -> bool {
+        self.members.list().is_some_and(|list| {
+            let mut members = list.sessions().values();
+            members.all(|member| list.is_guest(&member.broker))
+        })
     }
 
     /// Whether the member list shows that a session, which the entry at `seen` names, has ended.

@@ -19,9 +19,11 @@ use watcher::Watcher;
 pub(crate) struct WitnessRegistry {
     host: Arc<Host>,
     watcher: Watcher,
-    /// Called at each registration, with the reason if the session has no witness.
-    report: Box<dyn Fn(Option<&io::Error>) + Send + Sync>,
+    report: Report,
 }
+
+/// Called at each registration, with the reason if the session has no witness.
+type Report = Box<dyn Fn(Option<&io::Error>) + Send + Sync>;
 
 impl WitnessRegistry {
     /// Fails if the watcher's thread cannot be spawned.

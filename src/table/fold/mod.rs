@@ -416,8 +416,13 @@ impl Table {
             bundles,
             brokers,
             recovery,
+            stop_orders,
         } = self.attempts();
-        digest.with(bundles).with(brokers).with(recovery)
+        digest
+            .with(bundles)
+            .with(brokers)
+            .with(recovery)
+            .with(stop_orders)
     }
 
     /// The net changes from this table to a later one: first the removed rows, then the changed and

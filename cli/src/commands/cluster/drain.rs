@@ -140,6 +140,13 @@ impl Drain {
             match answer {
                 Some(Ok(_)) => return Ok(None),
                 Some(Err(CommandError::NotEmpty { .. })) => return Ok(continues()),
+                Some(Err(CommandError::ReleaseTimedOut { bundles })) => {
+                    return Ok(Some(format!(
+                        "{broker} is drained, but `release` timed out for {}, so unflushed writes \
+                         may be lost.",
+                        count(bundles.len(), "bundle")
+                    )));
+                }
                 Some(Err(error)) => {
                     return Ok(Some(format!(
                         "{broker} is not drained: {}.",

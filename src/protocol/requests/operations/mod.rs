@@ -6,7 +6,7 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::Touched;
-use crate::protocol::requests::goal::{Goal, Progress, Steering, Subject};
+use crate::protocol::requests::goal::{Goal, Progress, Reach, Steering, Subject};
 use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::session::view::BrokerView;
 use crate::state::State;
@@ -54,6 +54,10 @@ struct Operation {
     is_checked: bool,
     /// Whether it joined a change of unknown age.
     joined_late: bool,
+    /// Whether the operator has chosen not to wait for `release`.
+    is_forced: bool,
+    /// The bundles that it has moved before their `release` had ended.
+    unreleased: BTreeSet<BundleId>,
     finishing: Option<Box<Finishing>>,
 }
 
@@ -63,6 +67,13 @@ impl Operations {
         if self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle) {
             self.touched.push(bundle.clone());
         }
+    }
+
+    /// Marks all operations that still have steps to take.
+    pub(crate) fn touch_steered(&mut self) {
+        let steered = self.steered.keys().filter_map(|id| self.all.get(id));
+        let bundles = steered.filter_map(|operation| operation.subject.bundle());
+        self.touched.extend(bundles.cloned());
     }
 
     pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
@@ -140,6 +151,8 @@ impl Operations {
             tickets: BTreeSet::new(),
             is_checked: false,
             joined_late: false,
+            is_forced: false,
+            unreleased: BTreeSet::new(),
             finishing: None,
         };
         self.all.insert(id, operation);
@@ -168,6 +181,7 @@ impl Operations {
                 None => self.steered.remove(&id),
             };
             operation.accepted = steering.is_none();
+            operation.is_forced |= steering.is_some_and(|it| it.reach == Reach::Forced);
             operation.joined_late = last.is_some_and(|last| last.sent.is_none());
         }
     }
@@ -349,6 +363,25 @@ impl Operations {
         }
     }
 
+    /// An owner gives a bundle up before its `release` has ended. The commands that have asked for
+    /// that release will say so in their answers.
+    pub(crate) fn on_unreleased(&mut self, bundle: &BundleId, owner: &BrokerId) {
+        let of_bundle = self.by_bundle.get(bundle).into_iter().flatten();
+        for id in of_bundle.chain(self.drains.keys()) {
+            let Some(operation) = self.all.get_mut(id) else {
+                continue;
+            };
+            let has_asked = match &operation.subject {
+                Subject::Bundle(_, Goal::OwnedBy(_) | Goal::Unloaded | Goal::Suspended) => true,
+                Subject::Drained(broker, _) => broker == owner,
+                _ => false,
+            };
+            if has_asked && !operation.is_forced {
+                operation.unreleased.insert(bundle.clone());
+            }
+        }
+    }
+
     /// A namespace has ended: answers its deletion.
     pub(crate) fn on_namespace_ended(
         &mut self,
@@ -385,6 +418,18 @@ impl Operations {
 
     /// Ends an operation, and answers all requests that wait for it.
     pub(crate) fn finish(&mut self, output: &mut Output, id: OperationId, answer: &Answer) {
+        let answer = match (answer, self.all.get(&id)) {
+            (&Answer::Done { position, fence }, Some(operation))
+                if !operation.unreleased.is_empty() =>
+            {
+                &Answer::ReleaseTimedOut {
+                    position,
+                    fence,
+                    bundles: operation.unreleased.iter().cloned().collect(),
+                }
+            }
+            _ => answer,
+        };
         for ticket in self.remove(id) {
             output.answer_command(ticket, answer.clone());
         }

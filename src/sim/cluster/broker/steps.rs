@@ -204,6 +204,8 @@ impl SimulatedCluster {
                     hook: what,
                 } => self.run_hook(id, hook, &what),
                 protocol::Command::Answer { ticket, answer } => {
+                    // Tests written for earlier releases expect a move past a hung hook to be done.
+                    let answer = answer.ignoring_releases();
                     self.checkers.on_answer(&self.world, id, ticket, &answer);
                     self.finish_request(ticket, Outcome::Answered(answer));
                 }
