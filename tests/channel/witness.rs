@@ -295,3 +295,23 @@ fn unusable_directory_is_a_problem_that_names_the_cause() {
         assert!(problems.contains(cause), "{problems}");
     }
 }
+
+#[test]
+fn clusters_of_one_process_share_a_file_descriptor() {
+    let host = Host::new();
+    for log in (1..=5).map(LogId::new) {
+        let log = Arc::new(MemoryLog::new(log, host.clock.clone()));
+        let registry = Arc::new(LogRegistry::new(log.clone(), host.clock.clone(), TTL));
+        let cluster = Cluster::on(log, registry, host.clock.clone());
+        let builder = Channel::join(cluster, "a".parse().unwrap());
+        let broker = builder.witness_dir(Some(host.path(""))).start().unwrap();
+        assert!(broker.wait_ready(TIMEOUT));
+    }
+
+    assert_eq!(host.file_count(), 5);
+    for entry in fs::read_dir(&host.directory).unwrap() {
+        let file = File::open(entry.unwrap().path()).unwrap();
+        assert_eq!(file.metadata().unwrap().nlink(), 5);
+        assert!(file.try_lock_shared().is_err());
+    }
+}

@@ -12,8 +12,8 @@ use std::time::Duration;
 /// After this time the unlocked witness of another log is removed: that log may no longer exist.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// Guards the ids of this process's witnesses. Held to add one, or to copy them. Each costs a file
-/// descriptor for good, so brokers with the same log and directory share one.
+/// Guards the ids of this process's witnesses. Held to add one, or to copy them. Brokers with the
+/// same log and directory share one.
 static OWN_WITNESSES: LazyLock<Mutex<Vec<String>>> = LazyLock::new(Mutex::default);
 
 /// The processes of one cluster that share a witness directory.
@@ -43,7 +43,14 @@ impl Host {
             directory.touch(&witness);
             return Ok(witness.id);
         }
-        let id = directory.add(self.log)?;
+
+        // Each file costs a descriptor for good, and a process may join thousands of clusters.
+        let ids = OWN_WITNESSES.lock().clone();
+        let latest = ids.iter().rev().find_map(|id| directory.find(id));
+        let id = match latest.and_then(|own| directory.link(&own, self.log)) {
+            Some(id) => id,
+            None => directory.add(self.log)?,
+        };
         OWN_WITNESSES.lock().push(id.clone());
         Ok(id)
     }
@@ -93,7 +100,8 @@ impl Host {
     /// There are several if brokers of this process created theirs at the same moment.
     fn own_witnesses(&self, directory: &WitnessDir) -> Vec<Witness> {
         let ids = OWN_WITNESSES.lock().clone();
-        let found = ids.iter().filter_map(|id| directory.find(id));
-        found.filter(|it| it.belongs_to(self.log)).collect()
+        let log = self.log.to_string();
+        let of_log = ids.iter().filter(|id| id.starts_with(&log));
+        of_log.filter_map(|id| directory.find(id)).collect()
     }
 }

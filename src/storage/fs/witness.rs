@@ -140,6 +140,15 @@ impl WitnessDir {
         Ok(id)
     }
 
+    /// Gives a witness of this process another name, for another log. Returns the id of that name.
+    pub(crate) fn link(&self, own: &Witness, log: LogId) -> Option<String> {
+        let directory = &self.directory;
+        let (old_name, file) = own.id.split_once(' ')?;
+        let name = format!("{log}-{}", LogId::random());
+        rustix::fs::linkat(directory, old_name, directory, &name, AtFlags::empty()).ok()?;
+        Some(format!("{name} {file}"))
+    }
+
     /// Makes a witness look recently used, so that cleaners of old files leave it alone.
     pub(crate) fn touch(&self, witness: &Witness) {
         let now = Timespec {
