@@ -273,7 +273,7 @@ impl AttemptFold {
             return;
         }
         let is_opened =
-            before.record.state() == State::Assigning && after.record.state() == State::Owned;
+            after.record.state() == State::Owned && after.record.holder() != before.record.holder();
         if is_opened || is_stopped(&after.record) {
             self.attempts.stop_orders.remove(bundle);
         }

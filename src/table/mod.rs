@@ -20,8 +20,8 @@ mod slots;
 mod times;
 mod transition;
 
-#[doc(hidden)]
 pub(crate) use attempts::is_stopped;
+#[doc(hidden)]
 pub use destination::Destination;
 pub use digest::Digest;
 pub use error::Error;

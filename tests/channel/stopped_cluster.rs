@@ -21,21 +21,57 @@ impl OwnershipHandler for Acquires {
     }
 }
 
+/// Leaves each `release` for the test to complete.
+struct Releases(mpsc::Sender<Completion>);
+
+impl OwnershipHandler for Releases {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        let _ = self.0.send(done);
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Exit {
+    Close,
+    Crash,
+    CrashInRelease,
+}
+
 /// A cluster whose only broker, `a`, has served the bundle and is gone.
-fn stopped_cluster(crashes: bool) -> (Cluster, Arc<ManualClock>) {
+fn stopped_cluster(exit: Exit) -> (Cluster, Arc<ManualClock>) {
     let (cluster, clock) = manual_cluster_with(LIMIT);
-    let a = start(Channel::join(cluster.clone(), name("a")));
+    let (sender, releases) = mpsc::channel();
+    let a = start(Channel::join(cluster.clone(), name("a")).handler(Releases(sender)));
     a.place(&whole()).wait_result().unwrap();
-    until(|| a.read(|table| table.facts().rules_version) == 2);
-    if !crashes {
-        a.close(LIMIT).wait().unwrap();
+    until(|| a.status().rules_version == 2);
+    match exit {
+        Exit::Close => {
+            let closed = a.close(LIMIT);
+            releases.recv_timeout(LIMIT).unwrap().done();
+            closed.wait().unwrap();
+        }
+        Exit::Crash => drop(a),
+        Exit::CrashInRelease => {
+            let _unloading = a.unload(&whole());
+            let _release = releases.recv_timeout(LIMIT).unwrap();
+            drop(a);
+        }
     }
     (cluster, clock)
 }
 
 fn check_next_broker_obeys(suspends: bool) {
-    for (crashes, next) in [(false, "a"), (true, "a"), (true, "b")] {
-        let (cluster, clock) = stopped_cluster(crashes);
+    for (exit, next) in [
+        (Exit::Close, "a"),
+        (Exit::Crash, "a"),
+        (Exit::Crash, "b"),
+        (Exit::CrashInRelease, "a"),
+    ] {
+        let (cluster, clock) = stopped_cluster(exit);
         let guest = start(Channel::guest(cluster.clone(), name("operator")));
         let command = guest.on(&whole()).within(100 * LIMIT);
         let result = if suspends {
@@ -74,7 +110,7 @@ fn bundle_is_unloaded_while_no_broker_runs() {
 
 #[test]
 fn resume_withdraws_a_suspension_that_no_broker_has_seen() {
-    let (cluster, clock) = stopped_cluster(false);
+    let (cluster, clock) = stopped_cluster(Exit::Close);
     let guest = start(Channel::guest(cluster.clone(), name("operator")));
     let suspended = guest.on(&whole()).within(100 * LIMIT).suspend();
     advance_until(&clock, &[&guest], || suspended.get().is_some());

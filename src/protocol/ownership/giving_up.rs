@@ -141,11 +141,11 @@ impl Ownership<'_> {
     ) {
         let destination = order.destination();
         match want {
-            Want::Nothing => {}
-            Want::TakeOver(session) => self.take_over(bundle, row, session),
+            // Only the leader can redirect a release, so it takes what an earlier session holds.
+            Want::Nothing | Want::TakeOver(_) => {}
             Want::Split(_) => self.cancel_change(bundle, row),
             Want::Take | Want::Serve => self.append_step(bundle, row, releasing(row, destination)),
-            Want::Release(_) => self.finish_release(bundle, row, destination),
+            Want::Release(next) => self.finish_release(bundle, row, next),
         }
     }
 
