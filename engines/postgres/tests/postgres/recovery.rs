@@ -117,6 +117,19 @@ fn registration_waits_for_old_leases_after_data_loss() {
     assert!(!short.registry().members().unwrap().is_alive(session));
 }
 
+/// The recovery is timed like a lease, under the token that the first new session then gets.
+#[test]
+fn first_session_after_a_recovery_has_a_whole_lease() {
+    let server = Postgres::start();
+    let registry = server.connect(options().session_ttl(TTL)).registry();
+    registry.register(&broker(1)).unwrap();
+    server.crash();
+    server.run();
+    let session = eventually("the recovery ends", || registry.register(&broker(2)).ok());
+    // A lease is timed from the first list that shows it, so this holds however late it runs.
+    assert!(registry.members().unwrap().is_alive(session));
+}
+
 /// It may have read entries that were lost, so it must not pass the snapshot that replaces them.
 #[test]
 fn reader_resuming_from_a_recovery_is_sent_to_the_snapshot() {
