@@ -423,3 +423,42 @@ fn default_compactor_writes_a_format_that_release_0_3_reads() {
     let mut snapshot = cluster.log().snapshot().unwrap().unwrap();
     assert_eq!(snapshot.next_block().unwrap().unwrap()[8], 2);
 }
+
+/// For example, a firewall drops the worker's connection attempts.
+#[test]
+fn worker_whose_tasks_fail_slowly_loses_its_partitions_and_stays_avoided() {
+    let timeouts = Arc::new(tokio::sync::Notify::new());
+    let of_worker = Arc::clone(&timeouts);
+    let builder = seeded(1)
+        .configured_by(broker("good"), |worker, runtime| {
+            worker.run("shop/outbox", 3, runtime, |_, _| std::future::pending())
+        })
+        .configured_by(broker("bad"), move |worker, runtime| {
+            let timeouts = Arc::clone(&of_worker);
+            worker.run("shop/outbox", 3, runtime, move |_, _| {
+                let timeouts = Arc::clone(&timeouts);
+                async move {
+                    timeouts.notified().await;
+                    Err("connection timed out".into())
+                }
+            })
+        });
+    let mut cluster = builder.build().unwrap();
+    cluster.advance(seconds(5)).unwrap();
+    let partitions = Vec::from_iter(cluster.table().rows().map(|(bundle, _)| bundle.clone()));
+
+    // The second time stands for a probe, which must not pass for a success before it fails.
+    for sent in [&partitions[..], &partitions[..1]] {
+        for partition in sent {
+            change(&mut cluster, "good", partition, transfer("bad"));
+        }
+        cluster.advance(seconds(1)).unwrap();
+        assert_eq!(served_by(&cluster, "bad"), sent.len());
+        for _ in 0..6 {
+            cluster.advance(seconds(60)).unwrap();
+            timeouts.notify_waiters();
+        }
+        assert_eq!(served_by(&cluster, "good"), 3);
+        assert_eq!(avoided_by(&cluster, "good").len(), 1);
+    }
+}

@@ -4,8 +4,8 @@ use super::runner::{Failing, Runner};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
 use crate::clock::Tick;
-use crate::ids::{BundleId, Fence};
-use crate::protocol::{Ask, Mine, Protocol, Request};
+use crate::ids::BundleId;
+use crate::protocol::{Ask, Protocol, Request};
 use crate::state::{AttemptState, Record};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,16 +13,11 @@ use std::sync::Arc;
 /// After this many failures in a row, a partition has failed on this broker, as if in `acquire`.
 const FAILURES_MAX: u32 = 5;
 
-/// After earlier failures, a task has to run for this many retry intervals to count as a success.
-const PROOF_INTERVALS: u32 = 32;
-
 /// Checks all partitions once in each retry interval. Every broker that runs a job does this, so it
 /// does not depend on the leader; of conflicting requests the first one wins.
 #[derive(Debug, Default)]
 pub(crate) struct Keeper {
     due: Tick,
-    /// When each ownership whose outcome the cluster waits for counts as a success.
-    proven_at: BTreeMap<(BundleId, Fence), Tick>,
 }
 
 impl Keeper {
@@ -41,16 +36,16 @@ impl Keeper {
         let partitions = jobs.partitions.keys();
         let repairs = partitions.filter_map(|bundle| repair(protocol, bundle));
         let mut requests = Vec::from_iter(repairs);
-        let failing = jobs.failing(now);
-        for bundle in self.proven(jobs, protocol, now) {
-            if failing.iter().all(|failing| failing.bundle != bundle) {
+        for bundle in jobs.partitions.keys() {
+            let attempt = protocol.table().attempts().current(bundle);
+            if attempt == Some(AttemptState::Unproven) && jobs.is_proven(bundle, now) {
                 requests.push(Ask::ReportTask {
-                    bundle,
+                    bundle: bundle.clone(),
                     outcome: Ok(()),
                 });
             }
         }
-        for failing in failing {
+        for failing in jobs.failing(now) {
             // Without another broker, the task is simply restarted here.
             if failing.is_in_backoff
                 && failing.failures >= FAILURES_MAX
@@ -63,26 +58,6 @@ impl Keeper {
             }
         }
         requests
-    }
-
-    /// The unproven partitions that this broker has served for long enough.
-    fn proven(&mut self, jobs: &Runner, protocol: &Protocol, now: Tick) -> Vec<BundleId> {
-        let known = std::mem::take(&mut self.proven_at);
-        let from_now = now.after(jobs.retry_interval.saturating_mul(PROOF_INTERVALS));
-        let mut proven = Vec::new();
-        for bundle in jobs.partitions.keys() {
-            if protocol.table().attempts().current(bundle) == Some(AttemptState::Unproven)
-                && let Mine::Yes { fence } = protocol.is_mine(now, bundle)
-            {
-                let ownership = (bundle.clone(), fence);
-                let proven_at = known.get(&ownership).copied().unwrap_or(from_now);
-                self.proven_at.insert(ownership, proven_at);
-                if now >= proven_at {
-                    proven.push(bundle.clone());
-                }
-            }
-        }
-        proven
     }
 
     /// Checks the partitions of a channel, and submits the requests. Returns the next check.

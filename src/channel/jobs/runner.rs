@@ -10,6 +10,7 @@ use crate::channel::routing::served::Served;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::{self, Completer, Pending};
+use crate::state::Scope;
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,9 +18,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The longest backoff, in retry intervals. A task that runs for this long resets its failure
-/// count.
+/// The longest backoff, in retry intervals. A task that runs for this long resets its backoff,
+/// and is no longer a problem.
 const BACKOFF_MAX: u32 = 32;
+
+/// A task that has run for this many retry intervals was working, even if it then fails. The default
+/// of five minutes is above the usual timeouts for connecting.
+const PROOF_MAX: u32 = 300;
 
 /// The partitions of this broker's jobs, and the hooks for their bundles.
 pub(crate) struct Runner {
@@ -32,6 +37,9 @@ pub(crate) struct Runner {
     claims: Vec<Claim>,
     /// Guards the partitions between `acquire` and `release`. No task is called while it is held.
     owned: Arc<Mutex<BTreeMap<BundleId, Owned>>>,
+    /// Guards for how long the last failed task of each job had run, unless that had proved itself.
+    /// It may be locked inside `owned`.
+    failed_after: Mutex<BTreeMap<Scope, Duration>>,
 }
 
 /// One ownership of a partition.
@@ -39,7 +47,9 @@ pub(crate) struct Runner {
 struct Owned {
     /// When the running task was started.
     running_since: Option<Tick>,
-    /// How many tasks have failed in a row.
+    /// How often the backoff has doubled.
+    doublings: u32,
+    /// How many tasks have failed in a row, with no run of [`PROOF_MAX`] between them.
     failures: u32,
     /// The error of the last task that failed.
     error: Option<String>,
@@ -75,6 +85,7 @@ impl Runner {
             spreader: OnceLock::new(),
             claims,
             owned: Arc::default(),
+            failed_after: Mutex::default(),
         }
     }
 
@@ -91,6 +102,20 @@ impl Runner {
             })
         });
         failing.collect()
+    }
+
+    /// Whether a partition's task has run for long enough to count as a success. A task that waits
+    /// for a timeout looks healthy, so it has to outlast the last failure of its job clearly.
+    pub(super) fn is_proven(&self, bundle: &BundleId, now: Tick) -> bool {
+        let job = Scope::of(bundle.namespace());
+        let failed_after = self.failed_after.lock().get(&job).copied();
+        let enough = failed_after.unwrap_or_default().saturating_mul(2).clamp(
+            self.retry_interval.saturating_mul(BACKOFF_MAX),
+            self.retry_interval.saturating_mul(PROOF_MAX),
+        );
+        let owned = self.owned.lock();
+        let since = owned.get(bundle).and_then(|owned| owned.running_since);
+        since.is_some_and(|since| now.since(since) >= enough)
     }
 
     fn has_recovered(&self, owned: &Owned, now: Tick) -> bool {
@@ -162,12 +187,22 @@ impl Runner {
             return release.done();
         }
         if self.has_recovered(owned, now) {
-            (owned.failures, owned.error) = (0, None);
+            owned.doublings = 0;
+            owned.error = None;
         }
-        owned.running_since = None;
+        let ran_for = now.since(owned.running_since.take().unwrap_or(now));
+        let was_working = ran_for >= self.retry_interval.saturating_mul(PROOF_MAX);
+        if was_working {
+            owned.failures = 0;
+        }
         if error.is_some() {
-            let intervals = 2_u32.saturating_pow(owned.failures).min(BACKOFF_MAX);
+            if !was_working {
+                let job = Scope::of(bundle.namespace());
+                self.failed_after.lock().insert(job, ran_for);
+            }
             owned.failures = owned.failures.saturating_add(1);
+            let intervals = 2_u32.saturating_pow(owned.doublings).min(BACKOFF_MAX);
+            owned.doublings = owned.doublings.saturating_add(1);
             owned.backoff = Some(now.after(self.retry_interval.saturating_mul(intervals)));
             owned.error = error;
         }
