@@ -153,10 +153,12 @@ impl Fleet {
                         .count()
                 }))
             });
-            let spread = |of: &Vec<usize>| of.iter().max().unwrap() - of.iter().min().unwrap();
+            let spread = |per_worker: &Vec<usize>| {
+                per_worker.iter().max().unwrap() - per_worker.iter().min().unwrap()
+            };
             let is_even = runs.len() == PARTITIONS
                 && runs.iter().all(|(_, partition)| progresses(partition))
-                && counts.iter().all(|of| spread(of) <= 1);
+                && counts.iter().all(|per_worker| spread(per_worker) <= 1);
             if is_even {
                 println!("{stage}: emails, videos and totals are {counts:?}");
             }
