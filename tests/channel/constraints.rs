@@ -1,5 +1,6 @@
 //! A broker's constraints also hold against members that do not know them.
 
+use crate::lagging::{compact, gated};
 use crate::setup::*;
 use deedbook::channel::Builder;
 use deedbook::clock::{Clock, ManualClock};
@@ -85,7 +86,16 @@ impl Shop {
     }
 
     fn start(&self, broker: &'static str, constraints: &Constraints) -> Channel {
-        let builder = Channel::join(self.cluster.clone(), name(broker));
+        self.start_on(self.cluster.clone(), broker, constraints)
+    }
+
+    fn start_on(
+        &self,
+        cluster: Cluster,
+        broker: &'static str,
+        constraints: &Constraints,
+    ) -> Channel {
+        let builder = Channel::join(cluster, name(broker));
         let hooks = Hooks(broker, Arc::clone(&self.acquired));
         let started = start(configure(builder, constraints).handler(hooks));
         until(|| self.gateway.members().session_of(&name(broker)).is_some());
@@ -164,20 +174,71 @@ fn takeover_by_the_leader_of_another_service_uses_only_the_secondary() {
     assert!(!shop.acquired.lock().contains(&"c"));
 }
 
-#[test]
-fn forbidden_transfers_fail_without_interrupting_the_owner() {
+/// Fills two brokers through the gateway, and tries to move the bundles of `a` to `b`.
+#[track_caller]
+fn assert_transfers_are_declined(constraints: &Constraints) {
     let shop = Shop::new();
-    let brokers = ["a", "b"].map(|broker| shop.start(broker, &primary_a(&[])));
+    let brokers = ["a", "b"].map(|broker| shop.start(broker, constraints));
     shop.look_up_all(&brokers);
     shop.advance_until(&brokers, || {
-        shop.gateway.status().rules_version >= 2 && brokers[0].owned().len() == 12
+        let owned = brokers.iter().flat_map(Channel::owned).count();
+        shop.gateway.status().rules_version >= 2 && owned == 12
     });
+    assert!(!brokers[0].owned().is_empty());
     for bundle in brokers[0].owned() {
         let moved = shop.gateway.transfer(&bundle, &name("b"));
         assert!(moved.wait_for(LIMIT).unwrap().unwrap().is_err());
     }
-    assert_eq!(*shop.acquired.lock(), ["a"; 12]);
+    assert_eq!(shop.acquired.lock().len(), 12, "an owner was interrupted");
     shop.assert_nobody_is_blamed();
+}
+
+#[test]
+fn transfer_to_a_forbidden_broker_is_declined() {
+    assert_transfers_are_declined(&primary_a(&[]));
+}
+
+#[test]
+fn transfer_to_a_secondary_is_declined_while_the_primary_is_available() {
+    assert_transfers_are_declined(&primary_a(&["b"]));
+}
+
+#[test]
+fn transfer_beyond_the_limit_on_topics_is_declined() {
+    assert_transfers_are_declined(&Constraints {
+        topics_max: Some(6),
+        ..Constraints::default()
+    });
+}
+
+#[test]
+fn forbidden_assignment_in_a_snapshot_is_declined() {
+    let shop = Shop::new();
+    let gate = Arc::default();
+    let lagging = gated(&shop.cluster, Arc::clone(&shop.clock), &gate);
+    let constraints = primary_a(&[]);
+    let brokers = [
+        shop.start("a", &constraints),
+        shop.start_on(lagging, "b", &constraints),
+    ];
+    let table = shop.gateway.snapshot();
+    let (bundle, _) = table
+        .rows()
+        .find(|(bundle, _)| *bundle.namespace() == carts())
+        .unwrap();
+
+    let closed = gate.lock();
+    let _assigned = shop.gateway.on(bundle).assign(name("b"));
+    until(|| {
+        shop.leader
+            .row(bundle)
+            .is_some_and(|row| row.record.destination().is_some())
+    });
+    compact(&shop.cluster, &shop.leader);
+    drop(closed);
+
+    shop.advance_until(&brokers, || !shop.acquired.lock().is_empty());
+    assert_eq!(*shop.acquired.lock(), ["a"]);
 }
 
 #[test]

@@ -8,10 +8,10 @@
 use super::{Destinations, Rank};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
+use crate::protocol::Refused;
 use crate::protocol::session::view::BrokerView;
 use crate::state::State;
 use crate::table::{Destination, RowChange};
-use std::slice;
 
 /// An assignment or an offer to this broker.
 #[derive(Debug)]
@@ -22,11 +22,17 @@ pub(crate) struct Incoming {
 }
 
 impl Destinations {
-    /// Whether an outsider has sent a bundle that this broker may not have, even as a last resort.
+    /// Whether an outsider offers a transfer that this broker would have refused as a command.
     pub(crate) fn forbids(&self, view: &BrokerView, bundle: &BundleId) -> bool {
-        let only_me = slice::from_ref(&view.me);
-        self.is_from_outsider(view, bundle)
-            && self.placement.bar(bundle, &view.me, only_me).is_some()
+        if !self.is_from_outsider(view, bundle) {
+            return false;
+        }
+        // The offered bundle counts for this broker already, so `check` would not test the limit.
+        if self.placement.exceeds_topics_max(&view.me) {
+            return true;
+        }
+        let verdict = self.check(view, bundle, view.me.clone());
+        matches!(verdict, Err(Refused::Barred { .. }))
     }
 
     /// Whether an outsider has sent a bundle that this broker would not have placed here: it is
@@ -78,9 +84,12 @@ impl Destinations {
     }
 
     fn is_from_outsider(&self, view: &BrokerView, bundle: &BundleId) -> bool {
-        let incoming = self.incoming.get(bundle);
-        let Some(sender) = incoming.and_then(|incoming| incoming.sender.as_ref()) else {
+        let Some(incoming) = self.incoming.get(bundle) else {
             return false;
+        };
+        // A snapshot does not name the sender. A peer with the same constraints passes the check.
+        let Some(sender) = &incoming.sender else {
+            return true;
         };
         // A guest may be too new, or too short-lived, to be in the member list.
         let session = view.members.list().and_then(|list| list.session_of(sender));
