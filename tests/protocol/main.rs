@@ -78,6 +78,7 @@ mod scene;
 mod sessions;
 mod signals;
 mod slow_hooks;
+mod slow_tasks;
 mod split;
 mod splitting;
 mod stale_members;

@@ -37,8 +37,10 @@ impl Keeper {
         let repairs = partitions.filter_map(|bundle| repair(protocol, bundle));
         let mut requests = Vec::from_iter(repairs);
         for bundle in jobs.partitions.keys() {
-            let attempt = protocol.table().attempts().current(bundle);
-            if attempt == Some(AttemptState::Unproven) && jobs.is_proven(bundle, now) {
+            if let Some(attempts) = protocol.table().attempts().of(bundle)
+                && attempts.current == Some(AttemptState::Unproven)
+                && jobs.is_proven(bundle, attempts, now)
+            {
                 requests.push(Ask::ReportTask {
                     bundle: bundle.clone(),
                     outcome: Ok(()),

@@ -10,7 +10,7 @@ use crate::channel::routing::served::Served;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::{self, Completer, Pending};
-use crate::state::Scope;
+use crate::state::{BundleAttempts, Scope};
 use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,8 +37,8 @@ pub(crate) struct Runner {
     claims: Vec<Claim>,
     /// Guards the partitions between `acquire` and `release`. No task is called while it is held.
     owned: Arc<Mutex<BTreeMap<BundleId, Owned>>>,
-    /// Guards for how long the last failed task of each job had run, unless that had proved itself.
-    /// It may be locked inside `owned`.
+    /// Guards the longest time that a task of each job has taken to fail, below [`PROOF_MAX`]. It
+    /// may be locked inside `owned`.
     failed_after: Mutex<BTreeMap<Scope, Duration>>,
 }
 
@@ -105,14 +105,22 @@ impl Runner {
     }
 
     /// Whether a partition's task has run for long enough to count as a success. A task that waits
-    /// for a timeout looks healthy, so it has to outlast the last failure of its job clearly.
-    pub(super) fn is_proven(&self, bundle: &BundleId, now: Tick) -> bool {
+    /// for a timeout looks healthy, so it has to outlast the failures of its job clearly.
+    pub(super) fn is_proven(
+        &self,
+        bundle: &BundleId,
+        attempts: &BundleAttempts,
+        now: Tick,
+    ) -> bool {
+        let shortest = self.retry_interval.saturating_mul(BACKOFF_MAX);
+        let longest = self.retry_interval.saturating_mul(PROOF_MAX);
         let job = Scope::of(bundle.namespace());
-        let failed_after = self.failed_after.lock().get(&job).copied();
-        let enough = failed_after.unwrap_or_default().saturating_mul(2).clamp(
-            self.retry_interval.saturating_mul(BACKOFF_MAX),
-            self.retry_interval.saturating_mul(PROOF_MAX),
-        );
+        let enough = match self.failed_after.lock().get(&job) {
+            Some(failed_after) => failed_after.saturating_mul(2).clamp(shortest, longest),
+            // It has failed on another worker, and the log does not say how long that took.
+            None if attempts.failures > attempts.crashes => longest,
+            None => shortest,
+        };
         let owned = self.owned.lock();
         let since = owned.get(bundle).and_then(|owned| owned.running_since);
         since.is_some_and(|since| now.since(since) >= enough)
@@ -131,7 +139,8 @@ impl Runner {
         now: Tick,
         new_task: impl Fn(&Arc<Job>, u32, Served, Pending<()>) -> Option<HookTask>,
     ) -> Option<Tick> {
-        let (mut tasks, mut backoffs) = (Vec::new(), Vec::new());
+        let mut tasks = Vec::new();
+        let mut backoffs = Vec::new();
         for (bundle, owned) in self.owned.lock().iter_mut() {
             if let Some(until) = owned.backoff.filter(|until| now < *until) {
                 backoffs.push(until);
@@ -198,7 +207,9 @@ impl Runner {
         if error.is_some() {
             if !was_working {
                 let job = Scope::of(bundle.namespace());
-                self.failed_after.lock().insert(job, ran_for);
+                let mut failed_after = self.failed_after.lock();
+                let longest = failed_after.entry(job).or_default();
+                *longest = ran_for.max(*longest);
             }
             owned.failures = owned.failures.saturating_add(1);
             let intervals = 2_u32.saturating_pow(owned.doublings).min(BACKOFF_MAX);
@@ -214,8 +225,10 @@ impl OwnershipHandler for Runner {
         let Some((job, _)) = self.partitions.get(bundle) else {
             return done.fail("this broker does not run the partition");
         };
-        let (open, owned) = (Arc::clone(&self.open), Arc::clone(&self.owned));
-        let (claims, bundle) = (self.claims.clone(), bundle.clone());
+        let open = Arc::clone(&self.open);
+        let owned = Arc::clone(&self.owned);
+        let claims = self.claims.clone();
+        let bundle = bundle.clone();
         let hook = async move {
             for claim in claims {
                 claim(bundle.clone(), fence).await?;
