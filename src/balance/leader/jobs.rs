@@ -10,13 +10,10 @@ use crate::balance::{Balancer, Reported, counted_load};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, SessionToken};
 use crate::planner::count::CountShedder;
-use crate::planner::{Constraints, Plan, Traffic};
+use crate::planner::{AverageTraffic, Constraints, Plan, Traffic};
 use crate::protocol::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-
-/// The share of the newest report in the average traffic of a partition.
-const SMOOTHING: f64 = 0.2;
 
 /// The messages per second and partition at which a job's traffic counts half. The rates of a
 /// quieter job are mostly chance, so its partitions count as nearly equal.
@@ -33,7 +30,7 @@ pub(super) enum Scope {
 
 /// The moving average of each partition's traffic.
 #[derive(Debug, Default)]
-pub(super) struct PartitionTraffic(BTreeMap<BundleId, Traffic>);
+pub(super) struct PartitionTraffic(BTreeMap<BundleId, AverageTraffic>);
 
 /// Keeps a partition that has moved for its traffic in place, so that a wandering hot spot does not
 /// restart tasks in every round. Counts do not fluctuate, so other partitions need no cool-down.
@@ -138,9 +135,11 @@ impl PartitionTraffic {
 
         self.0
             .retain(|bundle, _| counts(bundle) && protocol.table().get(bundle).is_some());
-        for (bundle, load) in measured.iter().flat_map(|report| &report.load.bundles) {
-            if let Some(load) = load.filter(|_| counts(bundle)) {
-                self.record(bundle, load.short_term);
+        for report in measured {
+            for (bundle, load) in &report.load.bundles {
+                if let Some(load) = load.filter(|_| counts(bundle)) {
+                    self.record(bundle, report.at, load.short_term);
+                }
             }
         }
         let weights = self.weights();
@@ -160,11 +159,14 @@ impl PartitionTraffic {
         reports
     }
 
-    fn record(&mut self, bundle: &BundleId, traffic: Traffic) {
-        let is_valid = |amount: f64| amount.is_finite() && amount >= 0.0;
+    fn record(&mut self, bundle: &BundleId, measured_at: Tick, traffic: Traffic) {
+        // Averages have single precision.
+        let is_valid = |amount: f64| (0.0..f64::from(f32::MAX)).contains(&amount);
         if is_valid(traffic.messages()) && is_valid(traffic.bytes()) {
-            let average = self.0.entry(bundle.clone()).or_insert(traffic);
-            *average = *average * (1.0 - SMOOTHING) + traffic * SMOOTHING;
+            self.0
+                .entry(bundle.clone())
+                .and_modify(|average| average.record(measured_at, traffic))
+                .or_insert_with(|| AverageTraffic::new(measured_at, traffic));
         }
     }
 
@@ -174,7 +176,7 @@ impl PartitionTraffic {
         for (bundle, traffic) in &self.0 {
             jobs.entry(job_of(bundle))
                 .or_default()
-                .push((bundle, *traffic));
+                .push((bundle, traffic.get()));
         }
         let mut weights = BTreeMap::new();
         for partitions in jobs.into_values() {
@@ -224,7 +226,7 @@ impl CoolDowns {
         let busy = traffic
             .0
             .iter()
-            .filter(|(_, average)| **average != Traffic::default());
+            .filter(|(_, average)| average.get() != Traffic::default());
         let weighed_jobs = BTreeSet::from_iter(busy.map(|(bundle, _)| job_of(bundle)));
         for report in reports {
             let bundles = report.load.bundles.keys();

@@ -4,6 +4,7 @@
 //! `greedy` try moves on the resulting [`Model`]. The other safe strategies read it as a
 //! [`LastingLoad`].
 
+mod average_traffic;
 mod background;
 mod cluster;
 mod dimension;
@@ -16,6 +17,7 @@ mod noise;
 mod observer;
 mod series;
 
+pub(crate) use average_traffic::AverageTraffic;
 pub(in crate::planner) use cluster::{Model, Step};
 pub(in crate::planner) use dimension::{Dimension, Report};
 pub(in crate::planner) use estimator::Estimator;

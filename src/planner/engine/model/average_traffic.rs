@@ -1,0 +1,44 @@
+//! The lasting traffic of a single bundle, for callers that have no reports of whole brokers.
+
+use super::level::{Level, Smoothing};
+use crate::clock::Tick;
+use crate::planner::Traffic;
+
+/// The moving average of the shared estimate, without its detection of steps. That needs the hit
+/// counts of a strategy to tell a step from a burst.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AverageTraffic {
+    messages: Level,
+    bytes: Level,
+    measured_at: Tick,
+}
+
+impl AverageTraffic {
+    pub(crate) fn new(measured_at: Tick, sample: Traffic) -> Self {
+        Self {
+            messages: Level::new(sample.messages()),
+            bytes: Level::new(sample.bytes()),
+            measured_at,
+        }
+    }
+
+    /// Adds a sample, unless an earlier round has seen it already.
+    pub(crate) fn record(&mut self, measured_at: Tick, sample: Traffic) {
+        if measured_at <= self.measured_at {
+            return;
+        }
+        let smoothing = Smoothing::after(Some(measured_at.since(self.measured_at)));
+        self.messages.average(sample.messages(), smoothing);
+        self.bytes.average(sample.bytes(), smoothing);
+        self.measured_at = measured_at;
+    }
+
+    /// Returns the average, with both directions counted as incoming.
+    pub(crate) fn get(&self) -> Traffic {
+        Traffic {
+            message_rate_in: self.messages.value(),
+            throughput_in: self.bytes.value(),
+            ..Traffic::default()
+        }
+    }
+}
