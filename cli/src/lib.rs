@@ -38,8 +38,8 @@ pub use error::Error;
 pub use load::{REPORT_BYTES_MAX, parse_report};
 pub use scenario::parse_scenario;
 
-use clap::Parser;
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{CommandFactory, Parser};
 use commands::Command;
 use printer::Printer;
 use std::ffi::OsString;
@@ -94,7 +94,7 @@ pub fn run<A: Into<OsString> + Clone>(
     };
     let arguments = match Arguments::try_parse_from(&args) {
         Ok(arguments) => arguments,
-        Err(error) => return answer(&error, &args, out, err),
+        Err(error) => return answer(&with_cluster_tip(error), &args, out, err),
     };
     let is_json = arguments.json;
     let mut printer = Printer { is_json, out, err };
@@ -113,6 +113,22 @@ fn report(error: &Error, err: &mut dyn Write) -> Status {
         Error::Interrupted => Status::Interrupted,
         _ => Status::Unusable,
     }
+}
+
+/// Points from a mistake such as `deedbook status` to `deedbook cluster ADDRESS status`.
+fn with_cluster_tip(mut error: clap::Error) -> clap::Error {
+    if error.kind() == ErrorKind::InvalidSubcommand
+        && let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
+        && let Some(cluster) = Arguments::command().find_subcommand("cluster")
+        && cluster.find_subcommand(name).is_some()
+    {
+        let tip = format!("for a running cluster, use `deedbook cluster ADDRESS {name}`");
+        error.insert(
+            ContextKind::Suggested,
+            ContextValue::StyledStrs(vec![tip.into()]),
+        );
+    }
+    error
 }
 
 /// Prints what the argument parser returned: help and version are data, the rest is an error.

@@ -86,6 +86,10 @@ fn wrong_arguments_are_reported_on_standard_error() {
             vec!["plan"],
             "error: the following required arguments were not provided:",
         ),
+        (
+            vec!["drain"],
+            "error: unrecognized subcommand 'drain'\n...\n[..]`deedbook cluster ADDRESS drain`",
+        ),
         (vec!["plain"], "error: unrecognized subcommand 'plain'"),
         (
             vec!["log", "stat", SAMPLE, SAMPLE],
