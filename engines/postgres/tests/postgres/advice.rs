@@ -3,13 +3,15 @@
 use crate::brokers::LONG;
 use crate::command::{run, succeeds};
 use crate::server::{PATIENCE, Postgres, eventually, options, output, until};
+use deedbook::balance::{Balancer, LeaderBalancer, Schedule};
 use deedbook::channel::{AsyncHandler, Builder, Ignore};
-use deedbook::planner::{LoadReport, Resource};
-use deedbook::{BundleId, Channel, Fence, HookError, KeyRange};
+use deedbook::planner::{Constraints, LoadReport, Mode, Resource};
+use deedbook::{BundleId, Channel, Fence, HookError, KeyRange, Strategy};
 use deedbook_cli::Status;
 use serde_json::Value;
 use std::future::pending;
 use std::process::Command;
+use std::time::Duration;
 use tokio::runtime::Runtime;
 
 struct Shop {
@@ -169,6 +171,42 @@ fn advice_on_drains_and_load_can_be_followed() {
     // A worker needs no report.
     let _worker = start(shop.worker("worker", &[("shop/outbox", 1)]));
     shop.wait_until_well();
+}
+
+#[test]
+fn advice_on_an_imbalance_shows_why_the_bundles_stay() {
+    let shop = Shop::new();
+    let start_broker = |name| {
+        let shedder = Strategy::Avg.settings(Mode::Safe).build().unwrap();
+        let mut schedule = Schedule::default();
+        schedule.interval = Duration::from_millis(100);
+        let balancer = LeaderBalancer::new(Balancer::new(shedder, Default::default()), schedule);
+        start(shop.join(name).balance(balancer))
+    };
+    let busy = start_broker("busy");
+    let bundles = ["shop/carts", "shop/orders"].map(|namespace| create(&busy, namespace));
+    for bundle in &bundles {
+        busy.place(bundle).wait_result().unwrap();
+    }
+    busy.constrain(Constraints {
+        pinned: bundles.into(),
+        ..Constraints::default()
+    });
+    let idle = start_broker("idle");
+
+    let advice = eventually("the imbalance is listed", || {
+        for broker in [&busy, &idle] {
+            let amounts = broker.owned().into_iter().map(|bundle| (bundle, 40.0));
+            broker.report(
+                LoadReport::new()
+                    .amounts("sessions", amounts)
+                    .limit("sessions", 100.0),
+            );
+        }
+        shop.advice("imbalance")
+    });
+    let plan = shop.paste(&advice);
+    assert!(plan.contains("pinned"), "{plan}");
 }
 
 /// Fails to open `shop/fails`, and never ends opening anything else.
