@@ -9,23 +9,24 @@ use std::collections::BTreeMap;
 
 /// What these brokers would report if each bundle were equally busy.
 pub(super) fn count(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Reported> {
-    let busy = |count| Traffic {
+    let traffic_of = |count| Traffic {
         message_rate_in: count,
         ..Traffic::default()
     };
-    let each = BundleLoad {
-        short_term: busy(1.0),
+    let unit_load = BundleLoad {
+        short_term: traffic_of(1.0),
         ..BundleLoad::default()
     };
     let mut reports = list(now, table, brokers);
-    let all: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
+    let total: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
     for Reported { load, .. } in &mut reports {
         let count = load.bundles.len() as f64;
-        load.cpu = Some(Resource::new(count, all.max(1) as f64));
-        load.traffic = busy(count);
-        load.bundles
-            .values_mut()
-            .for_each(|bundle| *bundle = Some(each));
+        // Strategies compare resource usage, so a broker's share of the bundles stands in for it.
+        load.cpu = Some(Resource::new(count, total.max(1) as f64));
+        load.traffic = traffic_of(count);
+        for bundle_load in load.bundles.values_mut() {
+            *bundle_load = Some(unit_load);
+        }
     }
     reports
 }

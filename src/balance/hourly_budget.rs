@@ -8,20 +8,34 @@ use std::time::Duration;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// The moves that began within an hour, oldest first, each with its source and destination.
+/// The moves that began within the last hour, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct HourlyBudget(VecDeque<(Tick, BrokerId, Option<BrokerId>)>);
+pub(super) struct HourlyBudget {
+    moves: VecDeque<StartedMove>,
+}
+
+#[derive(Debug)]
+struct StartedMove {
+    at: Tick,
+    from: BrokerId,
+    /// `None` for an unload.
+    to: Option<BrokerId>,
+}
 
 impl HourlyBudget {
     pub(super) fn note(&mut self, now: Tick, from: &BrokerId, to: Option<&BrokerId>) {
-        self.0.push_back((now, from.clone(), to.cloned()));
+        self.moves.push_back(StartedMove {
+            at: now,
+            from: from.clone(),
+            to: to.cloned(),
+        });
     }
 
     /// Returns the remaining hourly budget.
     pub(super) fn left(&mut self, now: Tick, mut budget: Budget) -> Budget {
-        self.0.retain(|(at, ..)| now.since(*at) < HOUR);
-        for (_, from, to) in &self.0 {
-            budget.spend(from, to.as_ref());
+        self.moves.retain(|started| now.since(started.at) < HOUR);
+        for started in &self.moves {
+            budget.spend(&started.from, started.to.as_ref());
         }
         budget
     }

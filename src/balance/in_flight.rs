@@ -15,9 +15,9 @@ pub(super) struct InFlight {
     /// `None` for an assignment.
     pub(super) from: Option<BrokerId>,
     pub(super) to: BrokerId,
-    /// Whether plans count on it. They do not if its destination is presumed broken.
+    /// Whether plans assume that it will complete. They do not if its destination seems broken.
     pub(super) is_expected: bool,
-    /// The version of its row, if it is an offer to a broker that answers none.
+    /// The version of its row, if it is an offer to a broker that has stopped answering offers.
     pub(super) stalled: Option<Position>,
 }
 
@@ -35,15 +35,15 @@ pub(super) fn in_table(
         .filter_map(|bundle| Some((bundle, table.destination(bundle)?.broker()?)))
         .map(|(bundle, to)| {
             let avoided = avoided.get(to);
-            let stall = table
-                .offer(bundle)
-                .and(avoided)
-                .and_then(|avoided| avoided.stall);
+            // Only an offer can be withdrawn. After that, the owner has begun to release.
+            let is_stalled = table.offer(bundle).is_some()
+                && avoided.is_some_and(|avoided| avoided.stall.is_some());
+            let version = table.get(bundle).map(|row| row.version);
             let in_flight = InFlight {
                 from: holder(table, bundle).cloned(),
                 to: to.clone(),
                 is_expected: avoided.is_none_or(Avoided::is_awaited),
-                stalled: stall.and(table.get(bundle)).map(|row| row.version),
+                stalled: version.filter(|_| is_stalled),
             };
             (bundle.clone(), in_flight)
         })
@@ -56,6 +56,9 @@ pub(super) fn holder<'a>(table: &'a Table, bundle: &BundleId) -> Option<&'a Brok
 }
 
 /// Moves load in the reports from the sources of moves to their destinations.
+///
+/// Reports lag behind the table. Without this correction, the next round would see the same
+/// imbalance and move more bundles to fix it a second time.
 #[derive(Debug, Default)]
 pub(super) struct Projection {
     /// The bundles that a round has seen in flight, until the reports have caught up.
@@ -99,6 +102,8 @@ impl Projection {
         if self.tracked.is_empty() {
             return;
         }
+
+        // First take each tracked bundle out of the reports that list it at the wrong broker.
         let target = |bundle: &_| moving.get(bundle).copied().or(holder(table, bundle));
         let is_misplaced = |broker: &BrokerId, bundle: &BundleId| {
             self.tracked.contains_key(bundle) && target(bundle) != Some(broker)
@@ -111,21 +116,30 @@ impl Projection {
             self.tracked.entry(bundle.clone()).or_default().footprint = footprint;
             misplaced.insert(bundle);
         }
+
+        // Then add it to the right broker, and stop tracking it once no report needs correcting.
         self.tracked.retain(|bundle, tracked| {
             let is_moving = moving.contains_key(bundle);
-            let is_open = is_moving || misplaced.contains(bundle);
-            let found = target(bundle).and_then(|to| Some((to, load.brokers.get_mut(to)?)));
-            let Some((to, reported)) = found else {
-                return is_open;
+            let is_unsettled = is_moving || misplaced.contains(bundle);
+            let Some(to) = target(bundle) else {
+                return is_unsettled;
             };
+            let Some(reported) = load.brokers.get_mut(to) else {
+                return is_unsettled;
+            };
+            if !is_moving {
+                tracked.ended.get_or_insert(now);
+            }
             // A report from before the end of the move cannot list the bundle yet.
-            let may_lag = is_moving || reported.age >= now.since(*tracked.ended.get_or_insert(now));
-            let is_missing = (may_lag || is_open) && !reported.bundles.contains_key(bundle);
+            let may_lag = tracked
+                .ended
+                .is_none_or(|ended| reported.age >= now.since(ended));
+            let is_missing = (may_lag || is_unsettled) && !reported.bundles.contains_key(bundle);
             if is_missing {
                 let profile = profiles.entry(to.clone()).or_default();
                 tracked.footprint.add(bundle, reported, profile);
             }
-            is_open || is_missing
+            is_unsettled || is_missing
         });
     }
 }

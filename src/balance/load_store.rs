@@ -25,7 +25,7 @@ pub struct Reported {
 ///
 /// - keep the newest report of each broker, and no other;
 /// - give the arrival time of each report by the clock of the reader, never by that of the writer;
-/// - take a report without waiting for anything, because the caller may be a task.
+/// - accept a report without blocking, because the caller may be an async task.
 pub trait LoadStore: Debug + Send + Sync {
     /// Replaces the report of a broker.
     fn publish(&self, broker: &BrokerId, load: BrokerLoad);
@@ -71,7 +71,13 @@ pub trait LoadStore: Debug + Send + Sync {
 pub struct MemoryLoadStore {
     clock: Arc<dyn Clock>,
     /// Guards the reports, for as long as it takes to copy them.
-    reports: Mutex<BTreeMap<BrokerId, (Reported, Arc<Profile>)>>,
+    reports: Mutex<BTreeMap<BrokerId, StoredReport>>,
+}
+
+#[derive(Debug)]
+struct StoredReport {
+    reported: Reported,
+    profile: Arc<Profile>,
 }
 
 impl MemoryLoadStore {
@@ -96,15 +102,18 @@ impl LoadStore for MemoryLoadStore {
             load: report.load,
             at: self.clock.now(),
         };
-        let kept = (reported, Arc::new(report.profile));
-        self.reports.lock().insert(broker.clone(), kept);
+        let stored = StoredReport {
+            reported,
+            profile: Arc::new(report.profile),
+        };
+        self.reports.lock().insert(broker.clone(), stored);
     }
 
     fn profiles(&self) -> Profiles {
         let reports = self.reports.lock();
         reports
             .iter()
-            .map(|(broker, (_, profile))| (broker.clone(), Arc::clone(profile)))
+            .map(|(broker, stored)| (broker.clone(), Arc::clone(&stored.profile)))
             .collect()
     }
 
@@ -112,7 +121,7 @@ impl LoadStore for MemoryLoadStore {
         self.reports
             .lock()
             .values()
-            .map(|(reported, _)| reported.clone())
+            .map(|stored| stored.reported.clone())
             .collect()
     }
 

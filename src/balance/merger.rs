@@ -16,7 +16,7 @@ use std::time::Duration;
 /// to grow fourfold before it is split.
 const SMALL_SHARE: f64 = 0.125;
 
-/// The same in points of any resource or metric.
+/// The same limit for every resource and metric, in percentage points of the owner's capacity.
 const SMALL_POINTS: f64 = 100.0 * split::METRIC_SHARE_MAX * SMALL_SHARE;
 
 /// A bundle moves to its neighbour only if that broker stays at or below this many points.
@@ -30,8 +30,8 @@ pub struct MergeConfig {
     /// reports at most an eighth of each limit, and if it takes at most 6.25 % of its owner's
     /// capacity in every resource and metric. Default: the default for splits.
     pub split: split::Config,
-    /// How long both must have been small, as one leader has seen. Default: 25 h, so that load
-    /// which comes every day keeps its bundles.
+    /// How long the current leader must have seen both bundles small. Default: 25 h, so that
+    /// bundles with a daily peak are not merged every night.
     pub small_for: Duration,
     /// The minimum number of bundles that merges leave in a namespace. Default: 16.
     pub namespace_bundles_min: usize,
@@ -54,15 +54,11 @@ impl MergeConfig {
     fn is_small(&self, load: &BundleLoad) -> bool {
         let limits = &self.split;
         let sessions = load.producers.saturating_add(load.consumers);
-        let amounts = [
-            (load.topics as f64, limits.topics_max as f64),
-            (sessions as f64, limits.sessions_max as f64),
-            (load.short_term.messages(), limits.message_rate_max),
-            (load.short_term.bytes(), limits.bandwidth_max),
-        ];
-        amounts
-            .iter()
-            .all(|(amount, limit)| *amount <= limit * SMALL_SHARE)
+        let is_small = |amount: f64, limit: f64| amount <= limit * SMALL_SHARE;
+        is_small(load.topics as f64, limits.topics_max as f64)
+            && is_small(sessions as f64, limits.sessions_max as f64)
+            && is_small(load.short_term.messages(), limits.message_rate_max)
+            && is_small(load.short_term.bytes(), limits.bandwidth_max)
     }
 }
 
@@ -121,13 +117,20 @@ impl Reports {
     }
 }
 
+/// A bundle that has been small in every report since some time.
 #[derive(Debug)]
 struct Small {
     since: Tick,
     /// Its owner and its version, if this round has a report of it.
-    reported: Option<(BrokerId, Position)>,
+    reported: Option<Ownership>,
     /// Whether it was asked to move to its neighbour.
     was_moved: bool,
+}
+
+#[derive(Clone, Debug)]
+struct Ownership {
+    owner: BrokerId,
+    version: Position,
 }
 
 impl Merger {
@@ -158,10 +161,11 @@ impl Merger {
             let MergeStep::Move(transfer) = step else {
                 return true;
             };
-            self.small.get_mut(&transfer.bundle).is_some_and(|small| {
-                small.was_moved = admit(transfer);
-                small.was_moved
-            })
+            let Some(small) = self.small.get_mut(&transfer.bundle) else {
+                return false;
+            };
+            small.was_moved = admit(transfer);
+            small.was_moved
         });
         due
     }
@@ -174,9 +178,33 @@ impl Merger {
         mut reports: Reports,
         avoided: &BTreeMap<BrokerId, Avoided>,
     ) {
+        self.due.clear();
+        self.track_small_bundles(now, protocol, &reports, avoided);
+
+        let facts = protocol.table().facts();
+        if facts.rules_version < OFFERS_SINCE {
+            // Protocol version 1 has no merges.
+            return;
+        }
+        let excluded = &protocol.constraints().excluded_namespaces;
+        for namespace in facts.namespaces.keys() {
+            if !excluded.contains(namespace) && !namespace.is_fixed() {
+                self.plan(now, protocol, namespace, &mut reports);
+            }
+        }
+    }
+
+    fn track_small_bundles(
+        &mut self,
+        now: Tick,
+        protocol: &Protocol,
+        reports: &Reports,
+        avoided: &BTreeMap<BrokerId, Avoided>,
+    ) {
         let table = protocol.table();
         let constraints = protocol.constraints();
-        self.due.clear();
+        // A bundle without a report keeps its history. Otherwise the move to its neighbour, or one
+        // lost report, would restart the wait.
         self.small.retain(|bundle, small| {
             small.reported = None;
             table
@@ -188,7 +216,8 @@ impl Merger {
         let is_usable = |broker| protocol.is_destination(broker) && !avoided.contains_key(broker);
         for (broker, reported) in brokers.filter(|(broker, _)| is_usable(broker)) {
             for (bundle, load) in &reported.bundles {
-                let (Some(row), Some(load)) = (owned(table, broker, bundle), load) else {
+                let Some(load) = load else { continue };
+                let Some(row) = owned(table, broker, bundle) else {
                     continue;
                 };
                 if self.config.is_small(load)
@@ -201,21 +230,18 @@ impl Merger {
                         was_moved: false,
                     };
                     let small = self.small.entry(bundle.clone()).or_insert(new);
-                    small.reported = Some((broker.clone(), row.version));
+                    small.reported = Some(Ownership {
+                        owner: broker.clone(),
+                        version: row.version,
+                    });
                 } else {
                     self.small.remove(bundle);
                 }
             }
         }
-        if table.facts().rules_version >= OFFERS_SINCE {
-            for namespace in table.facts().namespaces.keys() {
-                if !constraints.excluded_namespaces.contains(namespace) && !namespace.is_fixed() {
-                    self.plan(now, protocol, namespace, &mut reports);
-                }
-            }
-        }
     }
 
+    /// Plans steps for the pairs of neighbours in one namespace, from the lowest keys up.
     fn plan(
         &mut self,
         now: Tick,
@@ -238,17 +264,20 @@ impl Merger {
         let mut bundles = bundles.into_iter().peekable();
         while room > 0
             && self.due.len() < self.config.merges_per_round_max
-            && let (Some(left), Some(right)) = (bundles.next(), bundles.peek())
+            && let Some(left) = bundles.next()
+            && let Some(right) = bundles.peek()
         {
             if let Some(step) = self.step(now, left, right, reports) {
                 self.due.push(step);
                 room -= 1;
+                // The right bundle cannot also merge with its other neighbour.
                 bundles.next();
             }
         }
     }
 
-    /// The next step for two neighbours. Each is tried once; then they have to stay small again.
+    /// Returns the next step for two neighbours. Each step is tried only once. If it fails, the
+    /// wait of `small_for` starts again, so a failing merge does not disturb clients every round.
     fn step(
         &mut self,
         now: Tick,
@@ -256,39 +285,39 @@ impl Merger {
         right: &BundleId,
         reports: &mut Reports,
     ) -> Option<MergeStep> {
-        let long_small = |bundle| {
+        let ownership_if_due = |bundle| {
             let small = self.small.get(bundle)?;
-            let is_long = now.since(small.since) >= self.config.small_for;
-            small.reported.clone().filter(|_| is_long)
+            let is_due = now.since(small.since) >= self.config.small_for;
+            small.reported.clone().filter(|_| is_due)
         };
-        let ((to, _), (from, expected)) = (long_small(left)?, long_small(right)?);
-        let bundle = right.clone();
-        if from == to {
+        let destination = ownership_if_due(left)?.owner;
+        let Ownership { owner, version } = ownership_if_due(right)?;
+        if owner == destination {
             self.small.remove(left);
             self.small.remove(right);
-            let expected = Some(expected);
-            let neighbour = left.clone();
             return Some(MergeStep::Merge(Merge {
-                bundle,
-                expected,
-                neighbour,
+                bundle: right.clone(),
+                expected: Some(version),
+                neighbour: left.clone(),
             }));
         }
+
+        // Only a broker that owns both bundles can merge them.
         let small = self.small.get_mut(right)?;
         if small.was_moved {
+            // The move failed, or one of the bundles has moved again.
             self.small.remove(right);
             return None;
         }
-        small.was_moved = reports.try_reserve(right, &from, &to);
-        if !small.was_moved {
+        if !reports.try_reserve(right, &owner, &destination) {
             return None;
         }
-        let to = Some(to);
+        small.was_moved = true;
         Some(MergeStep::Move(Transfer {
-            bundle,
-            expected,
-            from,
-            to,
+            bundle: right.clone(),
+            expected: version,
+            from: owner,
+            to: Some(destination),
         }))
     }
 }

@@ -1,7 +1,7 @@
 //! Turns plans into commands, and tracks how they ended.
 //!
-//! Below it are the planner, which knows loads and no log, and the protocol, which makes moves and
-//! knows no loads.
+//! This module connects the planner, which chooses moves but knows nothing about the log, with the
+//! protocol, which carries out moves but knows nothing about load.
 //!
 //! - [`Balancer`] turns one plan after another into transfers, a few at a time.
 //! - [`Splitter`] splits bundles that stay too big.
@@ -87,10 +87,11 @@ pub(crate) fn placement_for(
     }
 }
 
-/// Returns the row of a bundle, if this broker owns it and nothing is prepared for it.
+/// Returns the row of a bundle, if this broker owns it and no transfer or merge is offered.
 fn owned<'a>(table: &'a Table, broker: &BrokerId, bundle: &BundleId) -> Option<&'a Row> {
-    let row = table
-        .get(bundle)
-        .filter(|_| table.offer(bundle).is_none())?;
+    let row = table.get(bundle)?;
+    if table.offer(bundle).is_some() {
+        return None;
+    }
     matches!(&row.record, Record::Owned { owner } if owner.broker == *broker).then_some(row)
 }

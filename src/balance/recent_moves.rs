@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The bundles that leaders have moved recently. Every broker that may lead keeps this, so that a
-/// new leader knows the moves before its time.
+/// new leader respects the cool-downs of its predecessor's moves.
 ///
 /// Bundles that leave a closing broker, or that have lost their owner, do not count: load did not
 /// decide where they went. Nor do splits, merges and probes, which move nothing.
@@ -66,9 +66,9 @@ impl RecentMoves {
             return;
         }
         for change in entry.changes() {
-            if let Some(row) = table
-                .get(&change.bundle)
-                .filter(|row| row.version == position)
+            // The row has this version only if the entry was accepted.
+            if let Some(row) = table.get(&change.bundle)
+                && row.version == position
                 && let Some(source) = row.record.holder()
                 && begins_move(table, &change.bundle, row.record.state())
             {
@@ -77,6 +77,7 @@ impl RecentMoves {
                 self.moved.insert(change.bundle.clone(), departure);
             }
         }
+        // This runs for every entry of the leader, so it must not scan all moves each time.
         if now >= self.sweep_at {
             let kept = self.kept;
             self.moved.retain(|_, moved| now.since(moved.at) < kept);

@@ -1,4 +1,4 @@
-//! The load store of the engines on a server.
+//! The load store that the engines for PostgreSQL and etcd share.
 
 use super::load_store::{LoadStore, Reported};
 use crate::clock::Clock;
@@ -49,7 +49,8 @@ struct Known {
 }
 
 impl<T: Transport> RemoteLoads<T> {
-    /// A store whose reports arrive, by `clock`, when it first reads them.
+    /// Creates a store. The clocks of other hosts cannot be trusted, so the age of a report counts
+    /// from when this store first reads it, by `clock`.
     pub fn new(transport: T, clock: Arc<dyn Clock>) -> Self {
         let waiting = Mutex::default();
         let known = Mutex::default();
@@ -73,7 +74,7 @@ impl<T: Transport> RemoteLoads<T> {
 }
 
 impl<T: Transport> Sender<T> {
-    /// Sends these reports, and then those that have come meanwhile.
+    /// Sends these reports, and then those that were published in the meantime.
     fn send(self: &Arc<Self>, reports: BTreeMap<BrokerId, LoadReport>) {
         let sender = Arc::downgrade(self);
         self.transport.send(reports).on_answer(move |_| {
@@ -120,11 +121,17 @@ impl<T: Transport> LoadStore for RemoteLoads<T> {
             let mut before = std::mem::take(&mut *known);
             for (broker, report) in fetched {
                 let old = before.remove(&broker);
-                let is_new =
-                    |(stamp, _): &(u64, _)| old.as_ref().is_none_or(|old| old.stamp != *stamp);
-                let new = report.filter(is_new);
-                let new = new.map(|(stamp, report)| self.arrive(broker.clone(), stamp, report));
-                known.extend(new.or(old).map(|newest| (broker, newest)));
+                let old_stamp = old.as_ref().map(|old| old.stamp);
+                let newest = match report {
+                    Some((stamp, report)) if Some(stamp) != old_stamp => {
+                        Some(self.arrive(broker.clone(), stamp, report))
+                    }
+                    // An unchanged report keeps its arrival time, so that it can become stale.
+                    _ => old,
+                };
+                if let Some(newest) = newest {
+                    known.insert(broker, newest);
+                }
             }
         }
         known.values().map(|entry| entry.reported.clone()).collect()

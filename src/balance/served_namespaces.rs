@@ -9,23 +9,26 @@ use std::collections::BTreeSet;
 /// The broker's constraints, with an entry for each namespace that some of `brokers` do not serve.
 pub(crate) fn constraints(protocol: &Protocol, brokers: &[BrokerId]) -> Constraints {
     let given = protocol.constraints();
-    let mut last = None;
     let mut constraints = given.clone();
     let Some(members) = protocol.members() else {
         return constraints;
     };
+    // Rows are ordered by namespace, so this visits each namespace once.
+    let mut previous = None;
     for (bundle, _) in protocol.table().rows() {
         let namespace = bundle.namespace();
-        if last.replace(namespace) != Some(namespace)
-            && let Some(allowed) = restrict(given, members, brokers, namespace)
-        {
+        if previous == Some(namespace) {
+            continue;
+        }
+        previous = Some(namespace);
+        if let Some(allowed) = restrict(given, members, brokers, namespace) {
             constraints.allowed.insert(namespace.clone(), allowed);
         }
     }
     constraints
 }
 
-/// `None` if all brokers serve the namespace.
+/// Narrows the allowed brokers of a namespace to those that serve it. Returns `None` if all do.
 fn restrict(
     given: &Constraints,
     members: &Members,
@@ -54,6 +57,7 @@ fn restrict(
     Some(Allowed {
         primary: usable.iter().filter(is_primary).cloned().collect(),
         secondary: usable,
+        // `usable` already reflects the given minimum, so the secondaries must always be allowed.
         primaries_min: usize::MAX,
     })
 }

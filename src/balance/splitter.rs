@@ -57,7 +57,7 @@ pub struct Splitter {
     fresh: SplitStrategy,
     switch: Switch,
     planned: Vec<SplitOrder>,
-    under_way: BTreeMap<BundleId, SplitOrder>,
+    in_flight: BTreeMap<BundleId, SplitOrder>,
 }
 
 impl SplitOrder {
@@ -87,7 +87,7 @@ impl Splitter {
             strategy,
             switch: Switch::On,
             planned: Vec::new(),
-            under_way: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
         })
     }
 
@@ -99,7 +99,7 @@ impl Splitter {
         }
     }
 
-    /// Plans one round. Drops the rest of the previous round, because this one knows more.
+    /// Plans one round. Drops the rest of the previous round, because this one has newer reports.
     pub fn round(&mut self, table: &Table, load: ClusterLoad, topics: Topics) -> SplitPlan {
         self.round_with(table, load, &Profiles::new(), topics)
     }
@@ -118,6 +118,7 @@ impl Splitter {
         for (broker, reported) in &mut load.brokers {
             let bundles = &mut reported.bundles;
             bundles.retain(|bundle, _| owned(table, broker, bundle).is_some());
+            // The number of partitions never changes.
             bundles.retain(|bundle, _| !bundle.namespace().is_fixed());
         }
         let splitting = table.in_flight();
@@ -125,8 +126,8 @@ impl Splitter {
         let splitting = splitting.map(|(bundle, _)| bundle.clone());
         let context = SplitContext {
             topics,
-            splitting: splitting.chain(self.under_way.keys().cloned()).collect(),
-            bundles: counts(&load, table),
+            splitting: splitting.chain(self.in_flight.keys().cloned()).collect(),
+            bundles: bundle_counts(&load, table),
         };
         let plan = self.strategy.plan_with(&load, profiles, &context);
         let order = |split: &Split| {
@@ -144,22 +145,23 @@ impl Splitter {
             return Vec::new();
         }
         let due = std::mem::take(&mut self.planned);
-        let asked = due.iter().cloned();
-        self.under_way
-            .extend(asked.map(|order| (order.split.bundle.clone(), order)));
+        for order in &due {
+            self.in_flight
+                .insert(order.split.bundle.clone(), order.clone());
+        }
         due
     }
 
     /// Records how a split ended.
     pub fn on_answer(&mut self, bundle: &BundleId, answer: Answer) -> Option<SplitReport> {
-        let order = self.under_way.remove(bundle)?;
+        let order = self.in_flight.remove(bundle)?;
         Some(SplitReport { order, answer })
     }
 
     /// Returns the requested splits that have not ended.
     #[doc(alias = "in_flight")]
     pub fn under_way(&self) -> impl Iterator<Item = &SplitOrder> {
-        self.under_way.values()
+        self.in_flight.values()
     }
 
     /// Forgets the planned splits and the strategy's memory. Splits in flight continue.
@@ -170,26 +172,26 @@ impl Splitter {
 }
 
 /// Counts the bundles of the reported namespaces.
-fn counts(load: &ClusterLoad, table: &Table) -> BTreeMap<Namespace, usize> {
+fn bundle_counts(load: &ClusterLoad, table: &Table) -> BTreeMap<Namespace, usize> {
     let bundles = load
         .brokers
         .values()
         .flat_map(|report| report.bundles.keys());
     let namespaces: BTreeSet<_> = bundles.map(BundleId::namespace).collect();
-    let counted = namespaces.into_iter();
-    counted
-        .map(|namespace| (namespace.clone(), count(table, namespace)))
+    namespaces
+        .into_iter()
+        .map(|namespace| (namespace.clone(), bundle_count(table, namespace)))
         .collect()
 }
 
 /// Counts the bundles of a namespace, without parents that are already split.
-fn count(table: &Table, namespace: &Namespace) -> usize {
+fn bundle_count(table: &Table, namespace: &Namespace) -> usize {
     let is_part = |(_, row): &(&BundleId, &Row)| row.record != Record::Deleted;
     table.rows_of(namespace).filter(is_part).count()
 }
 
-/// Returns where the strategy cuts a bundle that a user wants to split at once, by its known
-/// topics; and the version of its row.
+/// Chooses the cuts for a split that a user has requested, from the bundle's known topics. Returns
+/// the version of the bundle's row, and the cuts.
 ///
 /// # Errors
 ///
@@ -223,7 +225,7 @@ pub fn find_cuts(
     if state != State::Owned {
         return Err(Refused::WrongState { bundle, state });
     }
-    let count = count(table, bundle.namespace());
+    let count = bundle_count(table, bundle.namespace());
     match strategy.cut(&bundle, topics, count) {
         Ok(cuts) => Ok((row.version, cuts)),
         Err(why) => Err(Refused::StaysWhole { bundle, why }),

@@ -1,7 +1,11 @@
 //! Records, changes and entries, and the rules that accept or reject them.
 //!
-//! The log, which carries entries, and the table, which folds them, build on it. Everything here is
-//! pure.
+//! A [`Record`] is the state of one bundle. A [`Change`] replaces a record, provided that nobody
+//! has changed it since its author read it. An [`Entry`] is one append to the log, and its changes
+//! apply together or not at all.
+//!
+//! The log stores entries without validating them. Every reader validates them with
+//! [`resolve_entry`], which is a pure function, so all readers accept the same ones.
 //!
 //! # The transitions
 //!

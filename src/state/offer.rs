@@ -1,4 +1,4 @@
-//! Offers: what is prepared for a bundle while its owner serves it.
+//! Offers, which let a transfer or a merge be prepared while the owner still serves the bundle.
 
 use super::entry::Change;
 use super::record::{Record, Row};

@@ -1,5 +1,5 @@
-//! The rule that table, compactor and protocol share: is this entry accepted, and what does it
-//! change?
+//! Decides whether an entry is accepted, and what it changes. The table, the compactor and the
+//! protocol all use this rule.
 //!
 //! It is pure: the result depends on the earlier entries and on this one, never on clocks or on
 //! which brokers are alive.
@@ -62,6 +62,7 @@ pub(crate) fn resolve_into(
     let rows = &mut resolved.rows;
     check_author(view, entry.signature())?;
     let fact = match &entry.body {
+        // Handled above.
         Body::Changes(_) => return Ok(None),
         Body::CreateNamespace {
             namespace,
@@ -90,6 +91,9 @@ pub(crate) fn resolve_into(
 }
 
 /// Rejects an author whose session or epoch is superseded.
+///
+/// An append can be delayed for any length of time, so it may reach the log after its broker has
+/// restarted or another leader has been elected.
 fn check_author(view: &impl View, signature: Signature<'_>) -> Result<(), Rejection> {
     let Holder { broker, session } = signature.author;
     if let Some(highest) = view.session_of(broker).filter(|highest| *highest > session) {
@@ -137,9 +141,13 @@ pub(crate) fn resolve_changes(
             count: changes.len(),
         });
     }
+
+    // `Owned -> Assigning` is an offer in an ordinary entry, but a takeover in one that carries the
+    // leader's epoch.
     let has_offers = view.rules_version() >= OFFERS_SINCE && signature.epoch.is_none();
     let merge = has_offers.then(|| Merge::detect(view, changes)).flatten();
-    // The changes of an entry mostly share a namespace, which is then looked up once.
+
+    // The changes of an entry usually share a namespace, so remember the last lookup.
     let mut last = None;
     for change in changes {
         let bundle: &BundleId = change.bundle.borrow();
@@ -155,37 +163,47 @@ pub(crate) fn resolve_changes(
             forced: signature.epoch.is_some(),
             phase,
         };
+
         let current = view.row(bundle);
         if current.is_none() && change.expected == Position::ZERO && change.next.is_some() {
             // Some bundle has held these keys since the namespace was created. A new bundle can
-            // only come from a split.
+            // only come from a split or a merge.
             return Err(Rejection::Overlaps {
                 bundles: view.covering(bundle),
             });
         }
         let after = match (current, &change.next) {
             (Some(current), Some(next))
-                if merge.is_some() || has_offers && is_offer_change(current, next) =>
+                if merge.is_some() || (has_offers && is_offer_change(current, next)) =>
             {
                 let table = if merge.is_some() { MERGES } else { OFFERS };
                 let after = resolve_by(table, Some(current), change, context)?;
-                if let (Some(destination), None) = (destination(next).cloned(), &merge) {
+                // A merge has one offer for both of its bundles, which is added after the loop.
+                if merge.is_none()
+                    && let Some(destination) = destination(next).cloned()
+                {
                     offers.push((bundle.clone(), Offer::Transfer { destination }));
                 }
                 after.map(|after| keep_row_if_offer(current, after))
             }
             _ => resolve_change(current, change, context)?,
         };
+
+        // The children appear in the same entry that deletes their parent, so that every key
+        // belongs to exactly one bundle at every position.
         let parent = current.filter(|current| current.record.state() == State::Splitting);
-        let split_children = parent.map(|parent| split_children(bundle, parent, after.as_ref()));
+        let children = parent.map(|parent| split_children(bundle, parent, after.as_ref()));
         rows.push((bundle.clone(), after));
-        if let Some(split_children) = split_children {
-            rows.extend(split_children);
+        if let Some(children) = children {
+            rows.extend(children);
         }
     }
     if let Some(merge) = merge {
         merge.add_to(resolved, position);
     }
+
+    // Each change was validated against the table before the entry, so two changes of the same
+    // bundle could both have passed.
     if let Some((_, duplicate)) = first_repeated(resolved.rows.iter().map(|(bundle, _)| bundle)) {
         return Err(Rejection::DuplicateBundle {
             bundle: duplicate.clone(),
@@ -194,7 +212,8 @@ pub(crate) fn resolve_changes(
     Ok(None)
 }
 
-/// The new row. An offer leaves the row unchanged, except for its version.
+/// Returns the new row. An offer is written as `Assigning`, but the owner continues to serve the
+/// bundle, so only the row's version changes.
 fn keep_row_if_offer(current: &Row, after: Row) -> Row {
     match after.record {
         Record::Assigning { .. } => Row {
@@ -212,14 +231,16 @@ enum Merge {
 }
 
 impl Merge {
-    /// Recognises the two changes of a merge.
+    /// Recognises a merge. It has no record of its own: it is an entry that makes the same change
+    /// to two adjacent bundles with the same owner.
     fn detect(
         view: &impl View,
         changes: &[Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>],
     ) -> Option<Self> {
         let [left, right] = changes else { return None };
         let next = [left.next.as_ref()?, right.next.as_ref()?];
-        let (left, right): (&BundleId, &BundleId) = (left.bundle.borrow(), right.bundle.borrow());
+        let left: &BundleId = left.bundle.borrow();
+        let right: &BundleId = right.bundle.borrow();
         let merged = left.merged_with(right)?;
         let record = &view.row(left)?.record;
         let Record::Owned { owner } = record else {
@@ -249,6 +270,7 @@ impl Merge {
         match self {
             Self::Offered { left, right } => resolved.offers.push((left, Offer::Merge { right })),
             Self::Done { merged, owner } => {
+                // The two parts may have had different fencing tokens. A new one exceeds both.
                 let row = Row {
                     record: Record::Owned { owner },
                     version: position,
@@ -267,19 +289,17 @@ fn split_children(
     current: &Row,
     after: Option<&Row>,
 ) -> Vec<(BundleId, Option<Row>)> {
-    let (
-        Record::Splitting {
-            source: Some(source),
-            cuts,
-        },
-        Some(after),
-    ) = (&current.record, after)
+    let Record::Splitting {
+        source: Some(source),
+        cuts,
+    } = &current.record
     else {
         return Vec::new();
     };
-    if after.record != Record::Deleted {
+    // A split that is cancelled or taken over creates no children.
+    let Some(after) = after.filter(|after| after.record == Record::Deleted) else {
         return Vec::new();
-    }
+    };
     let row = Row {
         record: Record::Owned {
             owner: source.clone(),
@@ -306,6 +326,8 @@ fn create_namespace(
             namespace: namespace.clone(),
         });
     }
+    // A removed namespace leaves no version to compare with. Without this check, a delayed entry
+    // could bring back a namespace that was created and deleted in the meantime.
     if applied < view.floor() {
         return Err(Rejection::StaleView {
             applied,
@@ -328,6 +350,7 @@ fn create_namespace(
     Ok(Fact::NamespaceCreated(namespace.clone()))
 }
 
+/// Begins the deletion of a namespace. Its rows remain until their owners have released them.
 fn mark_namespace(
     view: &impl View,
     namespace: &Namespace,
@@ -337,6 +360,7 @@ fn mark_namespace(
         Phase::BeingDeleted => Err(Rejection::NamespaceBeingDeleted {
             namespace: namespace.clone(),
         }),
+        // The author may mean an earlier namespace with the same name.
         Phase::Live if applied < view.floor() => Err(Rejection::StaleView {
             applied,
             floor: view.floor(),
@@ -345,6 +369,7 @@ fn mark_namespace(
     }
 }
 
+/// Completes the deletion of a namespace by removing all its rows.
 fn end_namespace(
     view: &impl View,
     namespace: &Namespace,

@@ -28,13 +28,14 @@ pub fn resolve_change(
 /// Whether a change is one of [`OFFERS`].
 pub(super) fn is_offer_change(current: &Row, next: &Record<impl Borrow<BrokerId>>) -> bool {
     match (current.record.state(), next.state()) {
-        // With another holder a newer session takes the bundle over.
+        // If the holder stays, this withdraws an offer. Otherwise it is the ordinary transition by
+        // which a restarted broker reclaims its bundle.
         (State::Owned, State::Owned) => holder(next) == holder(&current.record),
         (from, to) => find(OFFERS, from, to).is_some(),
     }
 }
 
-/// Like [`resolve_change`], by one table of rules.
+/// Like [`resolve_change`], but with the given table of rules.
 #[inline(always)]
 pub(super) fn resolve_by(
     table: &'static [Rule],
@@ -44,13 +45,15 @@ pub(super) fn resolve_by(
 ) -> Result<Option<Row>, Rejection> {
     let rule = validate(table, current, change, context)
         .map_err(|fault| fault.into_rejection(current, change, context))?;
-    Ok(current
-        .zip(change.next.as_ref())
-        .map(|(current, next)| Row {
-            fence: next_fence(current, next, rule, context.position),
-            record: next.map(|name| name.borrow().clone()),
-            version: context.position,
-        }))
+    let Some((current, next)) = current.zip(change.next.as_ref()) else {
+        // The change removes the row.
+        return Ok(None);
+    };
+    Ok(Some(Row {
+        fence: next_fence(current, next, rule, context.position),
+        record: next.map(|name| name.borrow().clone()),
+        version: context.position,
+    }))
 }
 
 /// Like [`resolve_change`] for a change with a record, but changes the row in place.
@@ -78,15 +81,17 @@ fn validate(
     change: &Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>,
     context: Context<'_>,
 ) -> Result<&'static Rule, Fault> {
+    // This comparison settles races: the first of two conflicting changes gives the row a new
+    // version, so every reader rejects the second.
     let found = Row::version_of(current);
     if change.expected != found {
         return Err(Fault::Version);
     }
     let next = change.next.as_ref();
     let to = next.map_or(State::Init, Record::state);
-    let (Some(rule), Some(current)) = (find(table, Row::state_of(current), to), current) else {
-        return Err(Fault::Transition);
-    };
+    // No rule starts from an absent row.
+    let current = current.ok_or(Fault::Transition)?;
+    let rule = find(table, current.record.state(), to).ok_or(Fault::Transition)?;
     if !is_authorized(rule.by, &current.record, context.author) {
         return Err(Fault::Author(rule.by));
     }
@@ -98,7 +103,7 @@ fn validate(
     Ok(rule)
 }
 
-/// What is wrong with a change: a [`Rejection`] without its details.
+/// What is wrong with a change: a [`Rejection`] without its details, which a replay does not need.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Fault {
     Version,
@@ -202,6 +207,7 @@ fn meets_condition(
         Term::CutsDivide => cuts_of(next).is_some_and(|cuts| cuts.divide(bundle.range())),
         Term::NamespaceStays => live,
         Term::NamespaceStaysIfDestination => live || next.destination().is_none(),
+        // The resolver creates the children itself, so an entry cannot get them wrong.
         Term::ChildrenAreBorn => true,
     }
 }
@@ -213,8 +219,11 @@ fn cuts_of<Broker>(record: &Record<Broker>) -> Option<&Cuts> {
     }
 }
 
-/// The fence of the new record. An owner that this entry chooses gets its position. An owner that
-/// was chosen earlier keeps its fence. Without an owner there is none.
+/// Returns the fencing token of the new record.
+///
+/// If this entry chooses the owner, the token is the entry's position. Positions only increase, so
+/// it exceeds the token of every earlier owner. An owner that was chosen earlier keeps its token,
+/// and a record without an owner has none.
 fn next_fence<Broker>(
     current: &Row,
     next: &Record<Broker>,

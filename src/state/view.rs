@@ -1,4 +1,4 @@
-//! The state of the fold, as the rules see it.
+//! The part of a table that the rules need in order to validate an entry.
 
 use super::record::Row;
 use crate::ids::{BrokerId, BundleId, Epoch, Namespace, Position, SessionToken};
@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, BundleId, Epoch, Namespace, Position, SessionToken};
 /// The maximum number of covering bundles that a rejection lists.
 pub const COVERING_MAX: usize = 8;
 
-/// The state of the fold before an entry.
+/// The state of the table before an entry is applied.
 pub trait View {
     /// The row of a bundle, or `None` if it does not exist.
     fn row(&self, bundle: &BundleId) -> Option<&Row>;

@@ -42,6 +42,7 @@ impl<'a> Destination<'a> {
             Some("probe") => Self::Probe,
             Some("opening") => Self::Opening,
             Some("suspended") => Self::Suspended,
+            // A name from a later release also reads as unassigned, so the bundle gets an owner.
             Some(other) => {
                 let crashes = other.strip_prefix("unassigned-");
                 let crashes = crashes.and_then(|count| count.parse().ok()).unwrap_or(0);

@@ -1,7 +1,7 @@
 //! A hash that tells whether two tables are equal.
 
 use crate::ids::{BundleId, Holder};
-use crate::state::{Facts, Offer, Phase, Record, Row};
+use crate::state::{Facts, Offer, Phase, Record, Row, State};
 use siphasher::sip128::{Hasher128, SipHasher13};
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -16,7 +16,7 @@ impl Digest {
     #[cfg(feature = "sim")]
     pub(super) fn with(self, items: impl IntoIterator<Item = impl Hash>) -> Self {
         let hashes = items.into_iter().map(|item| {
-            let mut hasher = DigestHasher::new(4);
+            let mut hasher = DigestHasher::new(ItemKind::Extra);
             item.hash(&mut hasher.0);
             hasher.finish()
         });
@@ -31,10 +31,9 @@ impl Digest {
     ) -> Self {
         let rows = rows.map(|(bundle, row)| hash_row(bundle, row));
         let offers = offers.map(|(bundle, offer)| hash_offer(bundle, offer));
-        Self(
-            rows.chain(offers)
-                .fold(hash_facts(facts), u128::wrapping_add),
-        )
+        // Addition is commutative, so the rows need not be sorted.
+        let hashes = rows.chain(offers);
+        Self(hashes.fold(hash_facts(facts), u128::wrapping_add))
     }
 }
 
@@ -50,14 +49,25 @@ impl fmt::Debug for Digest {
     }
 }
 
+/// The first byte of each hashed item, so that items of different kinds never have the same input.
+/// Digests are compared across releases; keep the numbers stable.
+#[derive(Clone, Copy)]
+enum ItemKind {
+    Row = 1,
+    Facts = 2,
+    Offer = 3,
+    #[cfg(feature = "sim")]
+    Extra = 4,
+}
+
 /// Hashes values with a fixed width, little-endian. `std::hash` would use the byte order of the
 /// machine.
 struct DigestHasher(SipHasher13);
 
 impl DigestHasher {
-    fn new(kind: u8) -> Self {
+    fn new(kind: ItemKind) -> Self {
         let mut hasher = Self(SipHasher13::new());
-        kind.hash(&mut hasher.0);
+        (kind as u8).hash(&mut hasher.0);
         hasher
     }
 
@@ -88,7 +98,7 @@ impl DigestHasher {
 }
 
 fn hash_row(bundle: &BundleId, row: &Row) -> u128 {
-    let mut hasher = DigestHasher::new(1);
+    let mut hasher = DigestHasher::new(ItemKind::Row);
     let range = bundle.range();
     hasher.write_str(bundle.namespace().as_str());
     hasher
@@ -98,20 +108,17 @@ fn hash_row(bundle: &BundleId, row: &Row) -> u128 {
         .write_u64(row.version.get())
         .write_u64(row.fence.get());
     hasher.write_str(match row.record.state() {
-        crate::state::State::Init => "init",
-        crate::state::State::Free => "free",
-        crate::state::State::Assigning => "assigning",
-        crate::state::State::Owned => "owned",
-        crate::state::State::Releasing => "releasing",
-        crate::state::State::Splitting => "splitting",
-        crate::state::State::Deleted => "deleted",
+        State::Init => "init",
+        State::Free => "free",
+        State::Assigning => "assigning",
+        State::Owned => "owned",
+        State::Releasing => "releasing",
+        State::Splitting => "splitting",
+        State::Deleted => "deleted",
     });
     hasher.write_holder(row.record.holder());
-    hasher.write_str(
-        row.record
-            .destination()
-            .map_or("", |destination| destination.as_str()),
-    );
+    let destination = row.record.destination();
+    hasher.write_str(destination.map_or("", |destination| destination.as_str()));
     if let Record::Splitting { cuts, .. } = &row.record {
         for &cut in cuts.as_slice() {
             hasher.write_u64(cut.into());
@@ -121,7 +128,7 @@ fn hash_row(bundle: &BundleId, row: &Row) -> u128 {
 }
 
 fn hash_offer(bundle: &BundleId, offer: &Offer) -> u128 {
-    let mut hasher = DigestHasher::new(3);
+    let mut hasher = DigestHasher::new(ItemKind::Offer);
     hasher.write_str(bundle.namespace().as_str());
     hasher.write_u64(bundle.range().lower().into());
     match offer {
@@ -132,7 +139,7 @@ fn hash_offer(bundle: &BundleId, offer: &Offer) -> u128 {
 }
 
 fn hash_facts(facts: &Facts) -> u128 {
-    let mut hasher = DigestHasher::new(2);
+    let mut hasher = DigestHasher::new(ItemKind::Facts);
     hasher
         .write_u64(facts.epoch.get())
         .write_u64(facts.floor.get())

@@ -29,6 +29,8 @@ impl Table {
             facts,
             mut rows,
         } = snapshot;
+        // Rows are streamed into the table. If one cannot be read, the table will also find a gap
+        // in its keys, but the read error is the cause to report.
         let mut failure = None;
         let valid_rows = std::iter::from_fn(|| match rows.next()? {
             Ok(row) => Some(row),
@@ -143,7 +145,7 @@ pub enum Replay {
     Jumped,
     /// The table applied this many entries.
     Read(u64),
-    /// Nothing came in time.
+    /// No entry arrived before the timeout.
     Nothing,
     /// The table has applied everything in the log.
     CaughtUp,
@@ -153,6 +155,15 @@ pub enum Replay {
 enum ReadOutcome<T> {
     Jump(Box<Table>),
     Tail(T),
+    /// The tail was opened again, and nothing has been read from it yet.
+    Reopened,
+}
+
+/// What one step of a replay found in the tail.
+enum TailProgress {
+    Records,
+    TimedOut,
+    CaughtUp,
 }
 
 impl Feed {
@@ -204,6 +215,7 @@ impl Feed {
 
     /// As [`Tail::poll_ready`].
     pub(crate) fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
+        // Gathered items come before those of the tail.
         let tail = self.tail.as_mut().filter(|_| self.gathered.is_empty());
         let item = tail.map_or(Poll::Ready(None), |tail| tail.poll_ready(waker));
         if let Poll::Ready(Some(TailItem::Payload { position, .. })) = &item {
@@ -273,10 +285,15 @@ impl Feed {
         };
         let mut read_ahead = std::mem::take(&mut self.read_ahead);
         read_ahead.reserved_cpus = self.reserved_cpus;
+
+        // The log delivers whole batches, which may reach beyond `end` or past an entry that
+        // fails. Such records are read but not applied.
         let mut visit = |position: Position, replayed: Replayed<'_>| {
             read_to = replayed.end(position);
             let in_range = replayed.within(position, table.next()..end);
-            if let (Ok(()), Some((position, replayed))) = (&applied, in_range) {
+            if applied.is_ok()
+                && let Some((position, replayed)) = in_range
+            {
                 if let Replayed::Payload(Payload::Member(member)) = replayed {
                     on_member(position, member);
                 }
@@ -286,39 +303,49 @@ impl Feed {
         };
         let read = self.read(|tail| {
             if read_ahead.replay(tail, end, &mut visit)? {
-                return Ok(None);
+                return Ok(TailProgress::Records);
             }
-            let item = tail.next(limit)?;
-            if let Some(TailItem::Payload { position, payload }) = &item {
-                visit(*position, Replayed::Payload(payload));
-                return Ok(None);
+            // No batch is available, so wait for a single item.
+            match tail.next(limit)? {
+                Some(TailItem::Payload { position, payload }) => {
+                    visit(position, Replayed::Payload(&payload));
+                    Ok(TailProgress::Records)
+                }
+                Some(TailItem::CaughtUp { .. }) => Ok(TailProgress::CaughtUp),
+                None => Ok(TailProgress::TimedOut),
             }
-            Ok(Some(item.map_or(Replay::Nothing, |_| Replay::CaughtUp)))
         });
-        if let Ok(Some(ReadOutcome::Jump(snapshot))) = read {
-            let reports_changes = replay_state.on_change.is_some();
-            let rows = reports_changes.then(|| table.difference(&snapshot));
-            replay_state.report(snapshot.next().previous(), rows);
-            *table = *snapshot;
-            self.tally = Tally::default();
-            return Ok(Replay::Jumped);
-        }
+
+        let outcome = match read {
+            Ok(ReadOutcome::Jump(snapshot)) => {
+                let reports_changes = replay_state.on_change.is_some();
+                let rows = reports_changes.then(|| table.difference(&snapshot));
+                replay_state.report(snapshot.next().previous(), rows);
+                *table = *snapshot;
+                self.tally = Tally::default();
+                return Ok(Replay::Jumped);
+            }
+            Ok(ReadOutcome::Tail(TailProgress::Records) | ReadOutcome::Reopened) => {
+                Ok(Replay::Read(entries))
+            }
+            Ok(ReadOutcome::Tail(TailProgress::TimedOut)) => Ok(Replay::Nothing),
+            Ok(ReadOutcome::Tail(TailProgress::CaughtUp)) => Ok(Replay::CaughtUp),
+            Err(error) => Err(error),
+        };
+
         self.tally = replay_state.tally;
-        let has_caught_up = matches!(read, Ok(Some(ReadOutcome::Tail(Some(_)))));
-        if !has_caught_up {
+        // The hints and the read-ahead only speed up a backlog. Free them once it has been read.
+        if !matches!(outcome, Ok(Replay::Nothing | Replay::CaughtUp)) {
             self.hints = replay_state.hints;
             self.read_ahead = read_ahead;
         }
         self.next = table.next();
-        if read_to > self.next || read.is_err() {
+        if read_to > self.next || outcome.is_err() {
             // Some records were read but not applied. A later call reads them again.
             self.tail = None;
         }
         applied?;
-        Ok(match read? {
-            Some(ReadOutcome::Tail(Some(end))) => end,
-            _ => Replay::Read(entries),
-        })
+        outcome
     }
 
     /// Folds the existing entries into one table. An error is dropped here, and recurs at the next
@@ -330,6 +357,7 @@ impl Feed {
         let last = loop {
             let end = Position::new(u64::MAX);
             let mut on_member = |position, member: &Member| {
+                // Opening the log ends all earlier sessions.
                 if *member == Member::Opened {
                     members.clear();
                 }
@@ -370,9 +398,9 @@ impl Feed {
             return Ok(Some(item));
         }
         let item = match self.read(read_next)? {
-            Some(ReadOutcome::Jump(table)) => return Ok(Some(FeedItem::Jump(table))),
-            Some(ReadOutcome::Tail(item)) => item,
-            None => None,
+            ReadOutcome::Jump(table) => return Ok(Some(FeedItem::Jump(table))),
+            ReadOutcome::Tail(item) => item,
+            ReadOutcome::Reopened => None,
         };
         if let Some(TailItem::Payload { position, .. }) = &item {
             self.next = position.next();
@@ -380,23 +408,25 @@ impl Feed {
         Ok(item.map(FeedItem::Tail))
     }
 
+    /// Reads from the tail with `read_next`, or loads a snapshot if the next entries were trimmed.
     fn read<T>(
         &mut self,
         read_next: impl FnOnce(&mut dyn Tail) -> Result<T, ReadError>,
-    ) -> Result<Option<ReadOutcome<T>>, Error> {
+    ) -> Result<ReadOutcome<T>, Error> {
         if self.tail.is_none()
             && let Some(table) = self.open_tail()?
         {
-            return Ok(Some(ReadOutcome::Jump(table)));
+            return Ok(ReadOutcome::Jump(table));
         }
         let Some(tail) = &mut self.tail else {
-            return Ok(None);
+            return Ok(ReadOutcome::Reopened);
         };
         match read_next(tail.as_mut()) {
-            Ok(read) => Ok(Some(ReadOutcome::Tail(read))),
+            Ok(read) => Ok(ReadOutcome::Tail(read)),
             Err(ReadError::Trimmed { .. }) => {
                 self.tail = None;
-                Ok(self.open_tail()?.map(ReadOutcome::Jump))
+                let snapshot = self.open_tail()?;
+                Ok(snapshot.map_or(ReadOutcome::Reopened, ReadOutcome::Jump))
             }
             Err(error) => Err(error.into()),
         }
@@ -404,6 +434,8 @@ impl Feed {
 
     /// Opens the tail, or returns the table of a snapshot from which to continue.
     fn open_tail(&mut self) -> Result<Option<Box<Table>>, Error> {
+        // A new reader starts from the snapshot, which is faster than the history. A reader that
+        // is following the log skips entries only if it has to.
         let is_at_start = self.next <= Position::ZERO.next();
         if is_at_start && let Some(jump) = self.load_newer_snapshot()? {
             return Ok(Some(jump));

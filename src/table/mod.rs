@@ -1,10 +1,11 @@
 //! The table view: the owner of every bundle, rebuilt from the log.
 //!
-//! It builds on the rules of [`state`](crate::state), the [`log`](crate::log) and its
-//! [`snapshots`](crate::snapshot). The compactor, the protocol and the channel build on it. A
-//! [`Table`] is the fold of all accepted entries (invariant I1): every reader of a log gets the
-//! same table and the same [`Digest`], whichever snapshot it starts from. A [`Reader`] keeps a
-//! table up to date with a log. A [`Feed`] is for readers that apply entries themselves.
+//! A [`Table`] is the *fold* of a [`log`](crate::log): the result of applying, in order, every entry
+//! that the rules of [`state`](crate::state) accept. Every reader of a log gets the same table and
+//! the same [`Digest`], whichever [`snapshot`](crate::snapshot) it starts from (invariant I1).
+//!
+//! Use a [`Reader`] to keep a table up to date with a log, or a [`Feed`] to apply the entries
+//! yourself.
 
 mod attempts;
 mod destination;

@@ -122,12 +122,17 @@ impl Reader {
         if let Some(fatal_error) = &self.fatal_error {
             return Err(fatal_error.clone());
         }
-        // Repeats only after an entry that was applied before.
         while let Some(item) = read_next(&mut self.feed)? {
-            let event = self.table.apply_feed_item(item);
-            match event.inspect_err(|error| self.fatal_error = Some(error.clone()))? {
-                Some(event) => return Ok(Some(event)),
-                None => continue,
+            match self.table.apply_feed_item(item) {
+                Ok(Some(event)) => return Ok(Some(event)),
+                // The entry was applied before, so there is nothing to report.
+                Ok(None) => {}
+                Err(error) => {
+                    // The feed has moved past this entry. Reading on would skip it, and the table
+                    // would differ from those of other readers.
+                    self.fatal_error = Some(error.clone());
+                    return Err(error);
+                }
             }
         }
         Ok(None)
@@ -135,7 +140,7 @@ impl Reader {
 }
 
 impl Table {
-    /// Applies an item of a feed. None if it is an entry that was applied before.
+    /// Applies an item of a feed. Returns `None` for an entry that was applied before.
     pub(crate) fn apply_feed_item(&mut self, item: FeedItem) -> Result<Option<ReaderEvent>, Error> {
         let event = match item {
             FeedItem::Jump(table) => {

@@ -24,7 +24,14 @@ use crate::state::Entry;
 #[derive(Clone, Debug, Default)]
 pub struct Times {
     /// Positions and times, both increasing.
-    known: Vec<(Position, UnixTime)>,
+    known: Vec<Timestamp>,
+}
+
+/// The first position that was written in a given second.
+#[derive(Clone, Debug)]
+struct Timestamp {
+    position: Position,
+    time: UnixTime,
 }
 
 impl Times {
@@ -39,8 +46,8 @@ impl Times {
     /// the last known one comes from a slow clock and is ignored.
     pub fn note(&mut self, position: Position, time: UnixTime) {
         let last = self.known.last();
-        if last.is_none_or(|(last, known)| *last < position && *known < time) {
-            self.known.push((position, time));
+        if last.is_none_or(|last| last.position < position && last.time < time) {
+            self.known.push(Timestamp { position, time });
         }
     }
 
@@ -48,22 +55,24 @@ impl Times {
     /// or `None` if there is none.
     #[must_use]
     pub fn at(&self, position: Position) -> Option<UnixTime> {
-        let later = self.known.partition_point(|(at, _)| *at <= position);
-        let (_, time) = self.known.get(later.checked_sub(1)?)?;
-        Some(*time)
+        let later = self
+            .known
+            .partition_point(|known| known.position <= position);
+        let latest = self.known.get(later.checked_sub(1)?)?;
+        Some(latest.time)
     }
 
     /// The first known time.
     #[must_use]
     pub fn first(&self) -> Option<UnixTime> {
-        self.known.first().map(|(_, time)| *time)
+        self.known.first().map(|known| known.time)
     }
 
     /// Returns the first position that was written after a time, if any.
     #[must_use]
     pub fn after(&self, time: UnixTime) -> Option<Position> {
-        let later = self.known.partition_point(|(_, known)| *known <= time);
-        self.known.get(later).map(|(at, _)| *at)
+        let later = self.known.partition_point(|known| known.time <= time);
+        self.known.get(later).map(|known| known.position)
     }
 }
 

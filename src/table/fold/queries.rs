@@ -67,7 +67,11 @@ impl Table {
     /// Like [`offer`](Self::offer), for a caller that has the row.
     #[inline]
     pub(crate) fn offer_for(&self, bundle: &BundleId, row: Option<&Row>) -> Option<&Offer> {
-        (Row::state_of(row) == State::Owned).then(|| self.offer(bundle))?
+        // Only owned bundles have offers, so other rows need no lookup.
+        if Row::state_of(row) != State::Owned {
+            return None;
+        }
+        self.offer(bundle)
     }
 
     pub(in crate::table) fn offer_count(&self) -> usize {
@@ -127,7 +131,7 @@ impl Table {
         self.in_slots(self.indexes().deleted())
     }
 
-    /// The indexes. A table that is only being rebuilt needs none.
+    /// Returns the indexes. They are built on first use, so that a replay need not maintain them.
     fn indexes(&self) -> &Indexes {
         self.indexes.get_or_init(|| {
             let mut indexes = Indexes::default();

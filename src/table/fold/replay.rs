@@ -51,7 +51,9 @@ impl ReplayState<'_> {
     }
 
     pub(in crate::table) fn report(&mut self, position: Position, rows: Option<Vec<RowChange>>) {
-        if let (Some(on_change), Some(rows)) = (&mut self.on_change, rows) {
+        if let Some(on_change) = &mut self.on_change
+            && let Some(rows) = rows
+        {
             for row in &rows {
                 let before = row.before.as_ref();
                 let after = row.after.as_ref();
@@ -98,28 +100,33 @@ impl Table {
         entries: Entries<'_>,
     ) -> Result<(), Error> {
         self.rows.guess_new(&mut replay_state.hints, entries);
+
+        // In a large table, most lookups miss the CPU cache twice: for the hint that says where
+        // the row is, and for the row. Two cursors run ahead of the changes and prefetch both.
         let mut hint_cursor = entries.bundles();
         let mut row_cursor = entries.bundles();
         hint_cursor
             .by_ref()
             .take(PREFETCH_DISTANCE)
             .for_each(|bundle| replay_state.hints.prefetch(bundle));
-        let mut lead = PREFETCH_DISTANCE;
+        let mut head_start = PREFETCH_DISTANCE;
         let mut changes = Vec::new();
         let positions = (first.get()..).map(Position::new);
         for (position, entry) in positions.zip(entries.iter()) {
-            let count = std::mem::take(&mut lead) + entry.changes().len();
+            let count = std::mem::take(&mut head_start) + entry.changes().len();
             for bundle in row_cursor.by_ref().take(count) {
                 if let Some(later) = hint_cursor.next() {
                     replay_state.hints.prefetch(later);
                 }
                 self.rows.prefetch(&mut replay_state.hints, bundle);
             }
+
             if let Some(is_accepted) = self.apply_single_change(replay_state, position, entry) {
                 self.next = position.next();
                 replay_state.tally.count_entry(is_accepted);
                 continue;
             }
+
             changes.clear();
             changes.extend(entry.changes());
             let signature = entry.signature();
@@ -172,6 +179,7 @@ impl Table {
                 Phase::Live
             },
         };
+        // The end of a split creates rows, which cannot be done in place.
         let row = self.rows.row_mut(slot);
         let row = row.filter(|row| row.record.state() != State::Splitting)?;
         // Giving up a bundle that is marked as being opened counts as a failure.
@@ -184,6 +192,7 @@ impl Table {
         let before = (indexes.is_some() || replay_state.on_change.is_some()).then(|| row.clone());
         match change_row(row, &change, context) {
             Ok(()) => {}
+            // A notice is always rejected as a change, but the full fold has to record it.
             Err(_) if Notice::from_record(next).is_some() => return None,
             Err(Fault::Version) => return Some(false),
             // It may be an offer.
@@ -196,6 +205,7 @@ impl Table {
         if let Some(on_change) = &mut replay_state.on_change {
             on_change(position, bundle, before.as_ref(), Some(row));
         }
+        // Any change of a row ends its offer.
         if !self.offers.is_empty() {
             self.offers.remove(bundle);
         }

@@ -17,14 +17,15 @@ impl View for Table {
         let mut found = Vec::new();
         let mut key = bundle.range().lower();
         while found.len() < COVERING_MAX && bundle.range().contains(key) {
-            let Some((holder, _)) = self.at_key(bundle.namespace(), key) else {
+            let Some((covering, _)) = self.at_key(bundle.namespace(), key) else {
                 break;
             };
-            found.push(holder.clone());
-            if holder.range().upper() == u32::MAX {
+            found.push(covering.clone());
+            // Upper bounds are exclusive, except for the last one, which would be found again.
+            if covering.range().upper() == u32::MAX {
                 break;
             }
-            key = holder.range().upper();
+            key = covering.range().upper();
         }
         found
     }

@@ -91,6 +91,8 @@ impl<'a> Transition<'a> {
         let Some(after) = change.after.as_ref().map(|row| &row.record) else {
             return Self::Removed;
         };
+        // A split or a merge can recreate a bundle whose deleted row has not been removed yet, so
+        // absent and deleted rows are treated alike.
         let before = change.before.as_ref().map_or(&Deleted, |row| &row.record);
         let bundle = &change.bundle;
         let to = after.destination().map(Destination::from_name);
@@ -203,9 +205,11 @@ impl Table {
             None if self.offer_count() > 0 => {}
             _ => return None,
         }
+        // The bundle may be the right part, so look at its left neighbour.
         let key = bundle.range().lower().checked_sub(1)?;
         let (left, row) = self.at_key(bundle.namespace(), key)?;
         let is_part = matches!(self.offer(left)?, Offer::Merge { right } if right == bundle);
+        // One entry offered both parts. If their versions differ, this one has changed since.
         (is_part && self.get(bundle)?.version == row.version).then_some(left)
     }
 }
