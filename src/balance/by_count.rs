@@ -1,9 +1,8 @@
 //! Balancing by the number of bundles, for clusters whose brokers report no load.
 
 use super::balancer::Balancer;
-use super::config::Config;
+use super::config::{Config, Schedule};
 use super::leader::LeaderBalancer;
-use super::schedule::Schedule;
 use crate::planner::count::CountShedder;
 
 /// Gives all brokers the same number of bundles, as far as the constraints allow. It needs no load

@@ -32,16 +32,14 @@ mod recent_moves;
 #[doc(hidden)]
 pub mod remote_loads;
 mod round;
-mod schedule;
 mod served_namespaces;
 mod splitter;
-mod switch;
 mod transfer;
 
 pub use balancer::Balancer;
 pub use by_count::ByCount;
 pub use command::BalanceCommand;
-pub use config::Config;
+pub use config::{Config, Schedule, Switch};
 #[cfg(feature = "sim")]
 pub(crate) use leader::PlannedRound;
 pub use leader::{LeaderBalancer, RoundInput};
@@ -49,14 +47,15 @@ pub use load_store::{LoadStore, MemoryLoadStore, Reported};
 pub use merger::{MergeConfig, MergeStep};
 pub use recent_moves::{Departure, RecentMoves};
 pub use round::{LoadView, Round};
-pub use schedule::Schedule;
 pub use splitter::{SplitOrder, SplitReport, Splitter, find_cuts};
-pub use switch::Switch;
 pub use transfer::{MoveReport, Transfer};
 
 #[deprecated(note = "renamed to `BalanceCommand`")]
 #[doc(hidden)]
 pub use command::BalanceCommand as Order;
+#[deprecated(note = "renamed to `Schedule`")]
+#[doc(hidden)]
+pub use config::Schedule as Pace;
 #[deprecated(note = "renamed to `LeaderBalancer`")]
 #[doc(hidden)]
 pub use leader::LeaderBalancer as Rounds;
@@ -66,9 +65,6 @@ pub use recent_moves::RecentMoves as Recent;
 #[deprecated(note = "renamed to `LoadView`")]
 #[doc(hidden)]
 pub use round::LoadView as Picture;
-#[deprecated(note = "renamed to `Schedule`")]
-#[doc(hidden)]
-pub use schedule::Schedule as Pace;
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{Emptiest, Placement, Shedder};

@@ -1,7 +1,7 @@
 //! Splits bundles that stay too big: turns load and table into requests, and tracks how they ended.
 
+use super::config::Switch;
 use super::owned;
-use super::switch::Switch;
 use crate::ids::{BundleId, Cuts, Namespace, Position};
 use crate::planner::split::{
     Config, Split, SplitContext, SplitPlan, SplitStrategy, TopicLoad, Topics,

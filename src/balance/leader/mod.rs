@@ -9,14 +9,12 @@ pub(crate) use stages::PlannedRound;
 
 use super::balancer::Balancer;
 use super::command::BalanceCommand;
-use super::config::Config;
+use super::config::{Config, Schedule, Switch};
 use super::load_store::Reported;
 use super::merger::{MergeConfig, MergeStep, Merger};
 use super::recent_moves::RecentMoves;
 use super::round::{LoadView, Round};
-use super::schedule::Schedule;
 use super::splitter::{SplitReport, Splitter};
-use super::switch::Switch;
 use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch};
