@@ -352,13 +352,9 @@ impl<T> Builder<T> {
     /// version once all members support a newer one, after which older releases cannot read the
     /// log. Set 1 for as long as you may need to downgrade; that version has no prepared handovers
     /// and no merges. Default: [`RULES_VERSION`].
-    ///
-    /// A version that is set here also keeps snapshots in the oldest format of that version, which
-    /// omits failed attempts.
     #[doc(alias = "protocol_version")]
     pub const fn rules(mut self, version: u32) -> Self {
         self.settings.startup.rules = version;
-        self.settings.startup.is_pinned = true;
         self
     }
 

@@ -3,7 +3,7 @@
 use super::error::Error;
 use crate::ids::{BundleId, Epoch, Position};
 use crate::log::EventLog;
-use crate::snapshot::{ATTEMPTS_SINCE, BLOCK_BYTES, Sealed, Writer};
+use crate::snapshot::{BLOCK_BYTES, Sealed, Writer};
 use crate::table::{Feed, Replay, Table};
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,6 @@ pub struct Config {
     pub step_items: usize,
     /// The approximate size of a snapshot block, in bytes. Default [`BLOCK_BYTES`].
     pub block_bytes: usize,
-    /// The newest snapshot format that all readers of the log know. The format of the previous
-    /// snapshot counts as known too. Default 2, which release 0.3.0 reads, and which omits failed
-    /// attempts. A channel takes it from what the members announce.
-    pub format_max: u32,
 }
 
 impl Default for Config {
@@ -28,7 +24,6 @@ impl Default for Config {
         Self {
             step_items: 1_024,
             block_bytes: BLOCK_BYTES,
-            format_max: ATTEMPTS_SINCE - 1,
         }
     }
 }
@@ -237,12 +232,7 @@ impl Attempt {
             return Ok(Stage::Trim);
         }
         let sink = self.log.put_snapshot(horizon, self.epoch)?;
-        let writer = table.begin_snapshot(
-            sink,
-            horizon,
-            self.config.block_bytes,
-            self.config.format_max,
-        )?;
+        let writer = table.begin_snapshot(sink, horizon, self.config.block_bytes)?;
         self.report.horizon_after = horizon;
         Ok(Stage::Write(Box::new(SnapshotWrite {
             table,

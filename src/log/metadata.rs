@@ -5,7 +5,6 @@
 //! | line | meaning |
 //! | --- | --- |
 //! | `version 1` | comes first. A member that announces nothing has an empty text |
-//! | `snapshots VERSION` | it reads snapshots up to this format; without the line, up to 2 |
 //! | `guest` | it is not a broker |
 //! | `address ADDRESS` | where it listens |
 //! | `witness NAME BOOT_ID DEVICE INODE` | the file that its process locks until it exits |
@@ -24,8 +23,6 @@ const HEADER: &str = "version 1";
 /// The metadata of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
-    /// The newest snapshot format that it reads.
-    pub(crate) snapshot_format: Option<u32>,
     pub(crate) is_guest: bool,
     /// Without whitespace.
     pub(crate) address: Option<String>,
@@ -51,7 +48,6 @@ impl Metadata {
         }
         for line in lines {
             match line.split(' ').collect::<Vec<_>>().as_slice() {
-                ["snapshots", version] => metadata.snapshot_format = version.parse().ok(),
                 ["guest"] => metadata.is_guest = true,
                 ["spreads"] => metadata.spreads_jobs = true,
                 ["address", address] => metadata.address = Some((*address).to_owned()),
@@ -86,9 +82,6 @@ impl fmt::Display for Metadata {
             return Ok(());
         }
         f.write_str(HEADER)?;
-        if let Some(version) = self.snapshot_format {
-            write!(f, "\nsnapshots {version}")?;
-        }
         if self.is_guest {
             f.write_str("\nguest")?;
         }

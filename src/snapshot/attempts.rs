@@ -1,5 +1,5 @@
-//! The stored form of a table's [`Attempts`]. All types are stored since version 3; keep them
-//! stable.
+//! The stored form of a table's [`Attempts`]. All types are part of version 1 of the
+//! [extension](super::extension); keep them stable.
 
 use super::format::NUMBER_BYTES_MAX;
 use crate::ids::{BrokerId, BundleId, KeyRange, Position};

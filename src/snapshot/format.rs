@@ -3,7 +3,6 @@
 //!
 //! Every tag is permanent. New variants go to the end, and a changed layout needs a new version.
 
-use super::attempts::StoredItem;
 use crate::ids::{BundleId, Fence, KeyRange, Position};
 use crate::log::codec::{self, Dictionary};
 use crate::log::{ENTRY_BYTES_MAX, StoredName, StoredState};
@@ -12,13 +11,10 @@ use serde::{Deserialize, Serialize};
 
 /// The newest snapshot format version. The library reads this and older versions, and writes the
 /// oldest one that can hold the table.
-pub const FORMAT_VERSION: u32 = 3;
-
-/// The first format version that stores failed attempts.
-pub(crate) const ATTEMPTS_SINCE: u32 = 3;
+pub const FORMAT_VERSION: u32 = 2;
 
 /// The format version that every reader of this protocol version knows.
-pub(crate) const fn version_for(rules_version: u32) -> u32 {
+pub(super) const fn version_for(rules_version: u32) -> u32 {
     if rules_version < OFFERS_SINCE { 1 } else { 2 }
 }
 
@@ -60,7 +56,6 @@ pub(super) enum StoredPart {
     Rows(Vec<StoredRow>),
     End { rows: u64 },
     Offers(Vec<StoredOffer>),
-    Attempts(Vec<StoredItem>),
 }
 
 /// Stored since version 2; keep stable.

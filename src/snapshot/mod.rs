@@ -12,10 +12,12 @@
 //! missing, repeated and reordered blocks. The bodies come in this order: global values,
 //! namespaces, sessions, rows, and finally the row count. Lists are sorted and take as many blocks
 //! as they need; empty ones are omitted. A name is defined in the first block that uses it. Version
-//! 2 may have offers after the rows, and version 3 has failed attempts after those.
+//! 2 may have offers after the rows. In both versions, a block may carry failed attempts in an
+//! extension that earlier releases skip.
 
 mod attempts;
 mod error;
+mod extension;
 mod format;
 mod reader;
 mod writer;
@@ -24,7 +26,6 @@ mod writer;
 mod tests;
 
 pub use error::Error;
-pub(crate) use format::{ATTEMPTS_SINCE, version_for};
 pub use format::{BLOCK_BYTES, BLOCK_BYTES_MAX, FORMAT_VERSION};
 pub use reader::{Rows, Snapshot};
 pub use writer::{Sealed, Writer};

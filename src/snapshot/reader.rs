@@ -2,9 +2,8 @@
 
 use super::attempts::{self, Item, Key};
 use super::error::Error;
-use super::format::{
-    ATTEMPTS_SINCE, FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum,
-};
+use super::extension;
+use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
 use crate::ids::{BundleId, Epoch, Position, SessionToken};
 use crate::log::SnapshotSource;
 use crate::log::codec::{self, Dictionary};
@@ -72,7 +71,6 @@ pub struct Rows {
     buffered: vec::IntoIter<StoredRow>,
     last: Option<BundleId>,
     offers: BTreeMap<BundleId, Offer>,
-    attempts: BTreeMap<Key, Item>,
     count: u64,
     ended: bool,
 }
@@ -84,7 +82,6 @@ impl Rows {
             buffered: Vec::new().into_iter(),
             last: None,
             offers: BTreeMap::new(),
-            attempts: BTreeMap::new(),
             count: 0,
             ended: false,
         };
@@ -98,10 +95,10 @@ impl Rows {
         self.offers
     }
 
-    /// The failed attempts, if the format version has them. Read all rows first.
+    /// The failed attempts, if the snapshot has any. Read all rows first.
     pub(crate) fn take_attempts(&mut self) -> Option<Attempts> {
-        let items = std::mem::take(&mut self.attempts);
-        (self.blocks.version >= ATTEMPTS_SINCE).then(|| attempts::from_items(items))
+        let items = std::mem::take(&mut self.blocks.attempts);
+        (!items.is_empty()).then(|| attempts::from_items(items))
     }
 
     fn read(&mut self) -> Result<Option<(BundleId, Row)>, Error> {
@@ -119,22 +116,14 @@ impl Rows {
 
     fn load_part(&mut self, part: StoredPart) -> Result<(), Error> {
         match part {
-            StoredPart::Rows(rows)
-                if !rows.is_empty() && self.offers.is_empty() && self.attempts.is_empty() =>
-            {
+            StoredPart::Rows(rows) if !rows.is_empty() && self.offers.is_empty() => {
                 self.buffered = rows.into_iter();
                 Ok(())
             }
-            StoredPart::Offers(list) if self.attempts.is_empty() => {
+            StoredPart::Offers(list) => {
                 self.blocks
                     .extend(&mut self.offers, list, |names, offer| offer.load(names))
             }
-            StoredPart::Attempts(list) if self.blocks.version >= ATTEMPTS_SINCE => self
-                .blocks
-                .extend(&mut self.attempts, list, |names, stored| {
-                    let item = stored.load(names)?;
-                    Ok((item.key(), item))
-                }),
             StoredPart::End { rows } => {
                 self.ended = true;
                 if rows != self.count {
@@ -179,7 +168,8 @@ impl Iterator for Rows {
 struct BlockReader {
     source: Box<dyn SnapshotSource>,
     dictionary: Dictionary,
-    version: u32,
+    /// The items of the extensions so far.
+    attempts: BTreeMap<Key, Item>,
     chain: u32,
     /// The number of the next block.
     next: u64,
@@ -191,7 +181,7 @@ impl BlockReader {
         let mut blocks = Self {
             source,
             dictionary: Dictionary::default(),
-            version: 0,
+            attempts: BTreeMap::new(),
             chain: 0,
             next: 0,
         };
@@ -208,7 +198,6 @@ impl BlockReader {
         if version == 0 {
             return Err(Error::NotASnapshot);
         }
-        blocks.version = version;
         let (horizon, found) = rest.split_first_chunk().ok_or(Error::NotASnapshot)?;
         let found = u32::from_le_bytes(found.try_into().map_err(|_| Error::NotASnapshot)?);
         let covered = header.split_last_chunk::<4>().ok_or(Error::NotASnapshot)?.0;
@@ -226,12 +215,29 @@ impl BlockReader {
         let block = self.next_raw_block()?;
         let malformed = self.codec_error(codec::Error::Malformed);
         let (found, body) = block.split_first_chunk().ok_or(malformed)?;
+        let previous_chain = self.chain;
         self.verify_chain(body, u32::from_le_bytes(*found))?;
         let stored: StoredBlockV1 =
             codec::from_bytes(body).map_err(|source| self.codec_error(source))?;
         let defined = self.dictionary.define_names(&stored.introduced);
         defined.map_err(|source| self.codec_error(source))?;
+        self.read_extension(&stored, previous_chain)?;
         Ok(stored.part)
+    }
+
+    fn read_extension(&mut self, block: &StoredBlockV1, previous_chain: u32) -> Result<(), Error> {
+        let items = extension::load(&block.introduced, previous_chain);
+        let items = items.map_err(|source| self.codec_error(source))?;
+        if items.is_empty() {
+            return Ok(());
+        }
+        let mut attempts = std::mem::take(&mut self.attempts);
+        self.extend(&mut attempts, items, |names, stored| {
+            let item = stored.load(names)?;
+            Ok((item.key(), item))
+        })?;
+        self.attempts = attempts;
+        Ok(())
     }
 
     /// Adds the items of a block to a map that holds the earlier ones.

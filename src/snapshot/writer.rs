@@ -1,10 +1,11 @@
 //! Writes a snapshot block by block.
 
-use super::attempts::{self, StoredItem};
+use super::attempts::{self, Item, StoredItem};
 use super::error::Error;
+use super::extension;
 use super::format::{
-    ATTEMPTS_SINCE, BLOCK_BYTES_MAX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers,
-    StoredOffer, StoredPart, StoredRow, chain_checksum, version_for,
+    BLOCK_BYTES_MAX, MAGIC, NUMBER_BYTES_MAX, StoredBlockV1, StoredNumbers, StoredOffer,
+    StoredPart, StoredRow, chain_checksum, version_for,
 };
 use crate::ids::{BundleId, Position};
 use crate::log::codec::{self, Dictionary};
@@ -14,7 +15,9 @@ use crate::state::{Attempts, Facts, Offer, Row};
 /// A snapshot that is being written. Dropping it removes it.
 ///
 /// Pass the rows in order, each one once, as [`Table::rows`](crate::table::Table::rows) returns
-/// them.
+/// them. Those rows and the table's facts leave out signals and failed attempts, so use
+/// [`Table::save`](crate::table::Table::save) or a [`compactor`](crate::compactor) for the log of a
+/// cluster.
 #[derive(Debug)]
 pub struct Writer {
     pub(super) blocks: BlockWriter,
@@ -23,7 +26,9 @@ pub struct Writer {
     buffered_bytes: usize,
     pub(super) row_count: u64,
     block_bytes: usize,
-    version: u32,
+    /// The attempts that no block has taken yet.
+    attempts: std::vec::IntoIter<Item>,
+    attempts_per_row: usize,
 }
 
 /// A snapshot that is written completely but not yet visible. Dropping it removes it.
@@ -50,26 +55,10 @@ impl Writer {
         facts: &Facts,
         block_bytes: usize,
     ) -> Result<Self, Error> {
-        Self::begin_version(
-            sink,
-            horizon,
-            facts,
-            block_bytes,
-            version_for(facts.rules_version),
-        )
-    }
-
-    /// Like [`begin`](Self::begin), in this format version.
-    pub(crate) fn begin_version(
-        sink: Box<dyn SnapshotSink>,
-        horizon: Position,
-        facts: &Facts,
-        block_bytes: usize,
-        version: u32,
-    ) -> Result<Self, Error> {
         let mut writer = Self {
-            blocks: BlockWriter::begin(sink, horizon, version)?,
-            version,
+            blocks: BlockWriter::begin(sink, horizon, version_for(facts.rules_version))?,
+            attempts: Vec::new().into_iter(),
+            attempts_per_row: 0,
             rows: Vec::new(),
             buffered_bytes: 0,
             row_count: 0,
@@ -90,6 +79,7 @@ impl Writer {
         self.rows.push(StoredRow::store(dictionary, bundle, row));
         self.row_count += 1;
         self.buffered_bytes += StoredRow::bytes_max(row) + dictionary.introduced_bytes_max(known);
+        self.buffer_attempts(self.attempts_per_row);
         if self.buffered_bytes >= self.block_bytes {
             self.write_rows()?;
         }
@@ -109,18 +99,23 @@ impl Writer {
         self.write_list(StoredPart::Offers, offers, StoredOffer::store)
     }
 
-    /// Adds the failed attempts after the offers, if the format version has them.
-    pub(crate) fn write_attempts(&mut self, attempts: &Attempts) -> Result<(), Error> {
-        if self.version < ATTEMPTS_SINCE {
-            return Ok(());
+    /// Adds the failed attempts, before the first of `row_count` rows. They can have no blocks of
+    /// their own, so they are spread over those of the rows.
+    pub(crate) fn add_attempts(&mut self, attempts: &Attempts, row_count: usize) {
+        self.attempts = attempts::to_items(attempts).into_iter();
+        self.attempts_per_row = self.attempts.len().div_ceil(row_count.max(1));
+    }
+
+    /// Moves up to `count` attempts into the extension of the next block.
+    fn buffer_attempts(&mut self, count: usize) {
+        for item in self.attempts.by_ref().take(count) {
+            let dictionary = &mut self.blocks.dictionary;
+            let known = dictionary.introduced_count();
+            let stored = StoredItem::store(dictionary, item);
+            self.buffered_bytes += stored.bytes_max() * extension::EXPANSION;
+            self.buffered_bytes += dictionary.introduced_bytes_max(known);
+            self.blocks.extension.push(stored);
         }
-        let items = attempts::to_items(attempts).into_iter();
-        self.write_sized_list(
-            StoredPart::Attempts,
-            items,
-            StoredItem::store,
-            StoredItem::bytes_max,
-        )
     }
 
     /// Writes the buffered rows and the last block.
@@ -130,6 +125,8 @@ impl Writer {
     /// [`Error`] if a block cannot be written. The snapshot is then discarded.
     pub fn seal(mut self) -> Result<Sealed, Error> {
         self.write_rows()?;
+        // A table without rows can still have records of brokers.
+        self.buffer_attempts(usize::MAX);
         self.blocks.write(StoredPart::End {
             rows: self.row_count,
         })?;
@@ -174,24 +171,13 @@ impl Writer {
         items: impl Iterator<Item = T>,
         store: impl Fn(&mut Dictionary, T) -> S,
     ) -> Result<(), Error> {
-        self.write_sized_list(part, items, store, |_| 2 * NUMBER_BYTES_MAX)
-    }
-
-    /// Writes a list in as many blocks as it needs. `bytes` estimates the size of an item.
-    fn write_sized_list<T, S>(
-        &mut self,
-        part: fn(Vec<S>) -> StoredPart,
-        items: impl Iterator<Item = T>,
-        store: impl Fn(&mut Dictionary, T) -> S,
-        bytes: impl Fn(&S) -> usize,
-    ) -> Result<(), Error> {
         let mut list = Vec::new();
         let mut buffered_bytes = 0;
         for item in items {
             let dictionary = &mut self.blocks.dictionary;
             let known = dictionary.introduced_count();
             let stored = store(dictionary, item);
-            buffered_bytes += bytes(&stored) + dictionary.introduced_bytes_max(known);
+            buffered_bytes += 2 * NUMBER_BYTES_MAX + dictionary.introduced_bytes_max(known);
             list.push(stored);
             if buffered_bytes >= self.block_bytes {
                 self.blocks.write(part(std::mem::take(&mut list)))?;
@@ -233,6 +219,8 @@ impl Sealed {
 pub(super) struct BlockWriter {
     sink: Box<dyn SnapshotSink>,
     pub(super) dictionary: Dictionary,
+    /// The extension of the next block.
+    extension: Vec<StoredItem>,
     chain: u32,
     /// The number of the next block.
     next: u64,
@@ -245,6 +233,7 @@ impl BlockWriter {
         let mut blocks = Self {
             sink,
             dictionary: Dictionary::default(),
+            extension: Vec::new(),
             chain: 0,
             next: 0,
             byte_count: 0,
@@ -259,14 +248,15 @@ impl BlockWriter {
     }
 
     fn write(&mut self, part: StoredPart) -> Result<(), Error> {
+        let block = self.next;
+        let codec_error = |source| Error::Codec { block, source };
+        let items = std::mem::take(&mut self.extension);
+        extension::store(&mut self.dictionary, self.chain, items).map_err(codec_error)?;
         let stored = StoredBlockV1 {
             introduced: self.dictionary.take_introduced(),
             part,
         };
-        let body = codec::to_bytes(&stored).map_err(|source| Error::Codec {
-            block: self.next,
-            source,
-        })?;
+        let body = codec::to_bytes(&stored).map_err(codec_error)?;
         self.chain = chain_checksum(self.chain, &body);
         let mut block = self.chain.to_le_bytes().to_vec();
         block.extend(body);

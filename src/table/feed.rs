@@ -9,7 +9,6 @@ use crate::log::{
     EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotSink, Tail, TailItem,
 };
 use crate::snapshot::{self, BLOCK_BYTES, Snapshot, Writer};
-use crate::state::OFFERS_SINCE;
 use crate::state::Row;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -50,49 +49,35 @@ impl Table {
 
     /// Writes and commits the table as a snapshot in one call. `horizon` must be that of the sink,
     /// and may lie beyond the table's position.
-    #[doc(hidden)]
+    ///
+    /// Unlike a snapshot that is built from [`facts`](Self::facts) and [`rows`](Self::rows), it
+    /// includes the signals of operators and the history of failures.
+    ///
+    /// # Errors
+    ///
+    /// [`snapshot::Error`] if the snapshot cannot be written or committed.
     pub fn save(
         &self,
         sink: Box<dyn SnapshotSink>,
         horizon: Position,
     ) -> Result<(), snapshot::Error> {
-        self.save_up_to(sink, horizon, snapshot::ATTEMPTS_SINCE - 1)
-    }
-
-    /// Like [`save`](Self::save), for readers that know the formats up to `format_max`.
-    #[doc(hidden)]
-    pub fn save_up_to(
-        &self,
-        sink: Box<dyn SnapshotSink>,
-        horizon: Position,
-        format_max: u32,
-    ) -> Result<(), snapshot::Error> {
-        let mut writer = self.begin_snapshot(sink, horizon, BLOCK_BYTES, format_max)?;
+        let mut writer = self.begin_snapshot(sink, horizon, BLOCK_BYTES)?;
         for (bundle, row) in self.stored().rows_after(None) {
             writer.write_row(bundle, row)?;
         }
         Ok(self.seal_snapshot(writer)?.commit()?)
     }
 
-    /// Writes what precedes the rows of a snapshot, in the oldest format that holds the table. The
-    /// failed attempts are left out if they need a newer one than `format_max`.
+    /// Writes what precedes the rows of a snapshot.
     pub(crate) fn begin_snapshot(
         &self,
         sink: Box<dyn SnapshotSink>,
         horizon: Position,
         block_bytes: usize,
-        format_max: u32,
     ) -> Result<Writer, snapshot::Error> {
-        let rules_version = self.facts().rules_version;
-        // Under protocol version 1, any reader may be of the first release.
-        let may_store_attempts = rules_version >= OFFERS_SINCE
-            && (self.had_stored_attempts || format_max >= snapshot::ATTEMPTS_SINCE);
-        let version = if may_store_attempts && !self.attempts().is_empty() {
-            snapshot::ATTEMPTS_SINCE
-        } else {
-            snapshot::version_for(rules_version)
-        };
-        Writer::begin_version(sink, horizon, &self.stored().facts(), block_bytes, version)
+        let mut writer = Writer::begin(sink, horizon, &self.stored().facts(), block_bytes)?;
+        writer.add_attempts(self.attempts(), self.row_count());
+        Ok(writer)
     }
 
     /// Writes what follows the rows of a snapshot.
@@ -101,7 +86,6 @@ impl Table {
         mut writer: Writer,
     ) -> Result<snapshot::Sealed, snapshot::Error> {
         writer.write_offers(self.stored().offers())?;
-        writer.write_attempts(self.attempts())?;
         writer.seal()
     }
 }

@@ -1,9 +1,10 @@
-//! A leader writes only snapshots that all members can read.
+//! A leader writes complete snapshots that earlier releases can read.
 
 use crate::setup::*;
 use deedbook::channel::{AsyncHandler, HookError};
 use deedbook::compactor::Policy;
-use deedbook::registry::Registration;
+use deedbook::snapshot::Snapshot;
+use deedbook::table::Table;
 use deedbook::{BundleId, Channel, Fence};
 use std::time::Duration;
 
@@ -18,50 +19,32 @@ impl AsyncHandler for CannotOpen {
 }
 
 #[test]
-fn snapshots_have_failed_attempts_only_without_older_and_pinned_members() {
-    let (cluster, clock) = manual_cluster();
-    let mut policy = Policy::default();
-    policy.entries_max = 1;
-    policy.interval_min = Duration::from_millis(100);
-    let join = |broker| Channel::join(cluster.clone(), name(broker)).compaction(policy.clone());
-    let leader = start(join("a"));
-    let _broken = start(join("b").async_handler(CannotOpen, run_now));
-    until(|| leader.status().rules_version == 2);
-
-    // Release 0.3.0 announces protocol version 2, and nothing about snapshots.
-    let registration = Registration::knowing(2).as_guest();
-    let older = cluster
-        .registry()
-        .register_with(&name("older"), registration)
-        .unwrap();
-    until(|| leader.members().is_alive(older));
-    assert!(leader.on(&whole()).assign(name("b")).wait_result().is_err());
-
-    // Waits until the failed bundle is back, and for a snapshot that covers that.
-    let next_format = || {
-        let served = here(&leader, 0).fence();
-        let format = || {
-            let mut snapshot = cluster.log().snapshot().ok()??;
-            let head = snapshot.next_block().ok()??;
-            (snapshot.horizon().get() > served.get()).then(|| head[8])
+fn snapshots_keep_failed_attempts_in_the_format_of_their_protocol_version() {
+    for version in [1, 2] {
+        let (cluster, clock) = manual_cluster();
+        let mut policy = Policy::default();
+        policy.entries_max = 1;
+        policy.interval_min = Duration::from_millis(100);
+        let join = |broker| {
+            Channel::join(cluster.clone(), name(broker))
+                .rules(version)
+                .compaction(policy.clone())
         };
-        advance_until(&clock, &[&leader], || format().is_some());
-        format().unwrap()
-    };
-    assert_eq!(next_format(), 2);
+        let leader = start(join("a"));
+        let _broken = start(join("b").async_handler(CannotOpen, run_now));
+        until(|| leader.status().rules_version == version);
+        until(|| leader.members().session_of(&name("b")).is_some());
+        assert!(leader.on(&whole()).assign(name("b")).wait_result().is_err());
 
-    let pinned = start(join("pinned").rules(2).serves([]));
-    cluster.registry().leave(older).unwrap();
-    until(|| !leader.members().is_alive(older));
-    assert!(leader.transfer(&whole(), &name("b")).wait_result().is_err());
-    assert_eq!(next_format(), 2);
-
-    pinned.close(LIMIT).wait().unwrap();
-    until(|| leader.members().session_of(&name("pinned")).is_none());
-    assert!(leader.transfer(&whole(), &name("b")).wait_result().is_err());
-    if next_format() == 2 {
-        // That compaction began before the member left, and has lost the failure.
-        assert!(leader.transfer(&whole(), &name("b")).wait_result().is_err());
-        assert_eq!(next_format(), 3);
+        // Wait until the failed bundle is back, and for a snapshot that covers that.
+        let served = here(&leader, 0).fence();
+        let newest = || cluster.log().snapshot().unwrap();
+        advance_until(&clock, &[&leader], || {
+            newest().is_some_and(|snapshot| snapshot.horizon().get() > served.get())
+        });
+        let head = newest().unwrap().next_block().unwrap().unwrap();
+        assert_eq!(u32::from(head[8]), version);
+        let table = Table::load(Snapshot::open(newest().unwrap()).unwrap()).unwrap();
+        assert!(!table.attempts().is_empty());
     }
 }

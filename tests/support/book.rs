@@ -37,11 +37,7 @@ pub(crate) fn compacted(table: &Table) -> Table {
 pub(crate) fn saved(table: &Table) -> Table {
     let (sender, written) = mpsc::channel();
     table
-        .save_up_to(
-            Box::new(ChannelSink(sender)),
-            table.next(),
-            deedbook::snapshot::FORMAT_VERSION,
-        )
+        .save(Box::new(ChannelSink(sender)), table.next())
         .unwrap();
     load(table, written.iter().collect())
 }

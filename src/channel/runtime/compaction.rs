@@ -6,8 +6,6 @@ use crate::compactor::{self, Compactor, Counters, End, Policy, Report};
 use crate::ids::Epoch;
 use crate::log::EventLog;
 use crate::pending::Pending;
-use crate::protocol::Protocol;
-use crate::snapshot::{ATTEMPTS_SINCE, FORMAT_VERSION};
 use crate::state::Entry;
 use std::sync::Arc;
 
@@ -18,8 +16,6 @@ pub(crate) struct Compaction {
     policy: Policy,
     /// Its thread starts with the first compaction.
     compactor: Option<Compactor>,
-    /// The newest snapshot format that the compactor may write.
-    format_max: u32,
     running: Option<Pending<Result<Report, compactor::Error>>>,
     /// How many records had been read when the last attempt began, and the last successful one.
     requested_at: u64,
@@ -48,7 +44,6 @@ impl Compaction {
             log,
             policy,
             compactor: None,
-            format_max: FORMAT_VERSION,
             running: None,
             requested_at: 0,
             compacted_at: 0,
@@ -67,7 +62,7 @@ impl Compaction {
     ///
     /// A failed attempt leaves nothing behind. Damage is not reported here: the reader of the log
     /// finds it too.
-    pub(crate) fn check(&mut self, now: Tick, state: LogState, format_max: impl FnOnce() -> u32) {
+    pub(crate) fn check(&mut self, now: Tick, state: LogState) {
         if let Some(answer) = self.running.as_ref().and_then(Pending::get) {
             self.running = None;
             self.last_attempt = Some(now);
@@ -94,33 +89,17 @@ impl Compaction {
         };
         if self.running.is_none() && self.policy.due(&counters, now).is_some() {
             (self.requested_at, self.extra_changes) = (state.records, 0);
-            self.request(epoch, format_max());
+            self.request(epoch);
         }
     }
 
-    fn request(&mut self, epoch: Epoch, format_max: u32) {
-        if self.compactor.is_none() || self.format_max != format_max {
-            self.format_max = format_max;
-            let config = compactor::Config {
-                format_max,
-                ..compactor::Config::default()
-            };
+    fn request(&mut self, epoch: Epoch) {
+        if self.compactor.is_none() {
             let log = Arc::clone(&self.log);
             // If no thread can be spawned, the log grows until a later check gets one.
-            self.compactor = Compactor::start(log, config).ok();
+            self.compactor = Compactor::start(log, compactor::Config::default()).ok();
         }
         let compactor = self.compactor.as_ref();
         self.running = compactor.map(|compactor| compactor.request(epoch, End::CaughtUp));
     }
-}
-
-/// The newest snapshot format that all members read.
-pub(crate) fn shared_format(protocol: &Protocol) -> u32 {
-    let unannounced = ATTEMPTS_SINCE - 1;
-    let Some(members) = protocol.members() else {
-        return unannounced;
-    };
-    let brokers = members.sessions().values().map(|member| &member.broker);
-    let formats = brokers.map(|broker| members.metadata_of(broker).snapshot_format);
-    formats.min().flatten().unwrap_or(unannounced)
 }

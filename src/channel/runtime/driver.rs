@@ -1,6 +1,6 @@
 //! Steps the protocol and starts its commands, on one thread at a time.
 
-use super::compaction::{Compaction, LogState, shared_format};
+use super::compaction::{Compaction, LogState};
 use super::core::Core;
 use super::deferred::Deferred;
 use super::effects::Effects;
@@ -338,8 +338,7 @@ impl Stepper {
         }
         // A task needs only the lease, and restarts while the log is unreachable.
         let backoff = core.jobs.start_tasks(core, now);
-        self.compaction
-            .check(now, state, || shared_format(&core.protocol.read()));
+        self.compaction.check(now, state);
         let (retry, report) = (self.deferred.submit_due(now), self.health.run(core, now));
         [wake, self.lease_until, retry, report, backoff]
             .into_iter()

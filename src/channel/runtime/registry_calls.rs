@@ -6,7 +6,6 @@ use super::health_check::HealthCheck;
 use super::queue::Message;
 use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall};
 use crate::registry::{Error, Registry};
-use crate::snapshot;
 use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
 
@@ -59,10 +58,7 @@ fn call_registry(
     let (sent_at, health) = (core.clock.now(), core.problems.health());
     match *call {
         RegistryCall::Register(registration) => {
-            let mut metadata = core.problems.metadata.clone();
-            let is_pinned = core.protocol.read().machine.startup().is_pinned;
-            metadata.snapshot_format = (!is_pinned).then_some(snapshot::FORMAT_VERSION);
-            let metadata = metadata.to_string();
+            let metadata = core.problems.metadata.to_string();
             let register =
                 |()| registry.register_with_metadata(&core.broker, registration, &metadata);
             let result = health.and_then(register);

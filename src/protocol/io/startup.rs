@@ -9,9 +9,6 @@ use crate::state::RULES_VERSION;
 pub(crate) struct Startup {
     /// The protocol version that the broker announces to the other members.
     pub(crate) rules: u32,
-    /// Whether the program has chosen that version. The broker then announces no snapshot format
-    /// that came later, so that the cluster can be rolled back.
-    pub(crate) is_pinned: bool,
     /// The newest version that it reads. Only a simulated older broker reads less than the library.
     pub(crate) rules_read: u32,
     /// Whether a supervisor guarantees that all earlier processes with this name have exited.
@@ -28,7 +25,6 @@ impl Default for Startup {
     fn default() -> Self {
         Self {
             rules: 1,
-            is_pinned: false,
             rules_read: RULES_VERSION,
             replaces_predecessor: false,
             is_legacy: false,

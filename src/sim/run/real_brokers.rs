@@ -232,10 +232,7 @@ impl RealBrokers {
             return Ok(None);
         };
         let log = Arc::clone(self.cluster.log()) as _;
-        let config = compactor::Config {
-            format_max: crate::snapshot::FORMAT_VERSION,
-            ..compactor::Config::default()
-        };
+        let config = compactor::Config::default();
         let attempt = Attempt::new(log, leader.epoch, End::CaughtUp, config);
         Ok(Some(attempt.run()?.horizon_after))
     }

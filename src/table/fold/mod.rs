@@ -58,8 +58,6 @@ pub struct Table {
     signal_rows: SignalRows,
     offers: IdMap<BundleId, Offer>,
     attempts: AttemptFold,
-    /// Whether it began with a snapshot that stores attempts, so that all readers know that format.
-    pub(super) had_stored_attempts: bool,
     /// Built on first use, then kept up to date.
     indexes: OnceLock<Indexes>,
     /// A reused buffer for the rows that an entry changes.
@@ -104,7 +102,6 @@ impl Default for Table {
             indexes: OnceLock::new(),
             offers: IdMap::default(),
             attempts: AttemptFold::default(),
-            had_stored_attempts: false,
             resolved: Resolved::default(),
             next: Position::ZERO.next(),
         }
@@ -164,7 +161,7 @@ impl Table {
         Ok(table)
     }
 
-    /// Adds the failed attempts of a snapshot, if its format has them.
+    /// Adds the failed attempts of a snapshot, if its writer has stored any.
     pub(super) fn with_attempts(mut self, attempts: Option<Attempts>) -> Result<Self, Error> {
         self.attempts.brokers_changed = self.next.previous();
         let Some(attempts) = attempts else {
@@ -174,7 +171,6 @@ impl Table {
         if let Some(bundle) = attempts.bundles.keys().filter(is_stray).min().cloned() {
             return Err(Error::StrayAttempts { bundle });
         }
-        self.had_stored_attempts = true;
         self.attempts.attempts = attempts;
         Ok(self)
     }
@@ -372,18 +368,7 @@ impl Table {
                 self.rows.set_phase(namespace, None);
                 self.attempts.on_namespace_ended(position, namespace);
             }
-            // Snapshots of protocol version 1 have no attempts, so readers may differ up to here.
-            // From here on, all of them start from what the rows show.
-            Fact::RulesRaised(_) => {
-                self.attempts = AttemptFold {
-                    attempts: Attempts::default(),
-                    brokers_changed: position,
-                };
-                for (bundle, row) in self.rows.all() {
-                    self.attempts.copy_crash_count(bundle, row);
-                }
-            }
-            Fact::LeaderStarted(_) => {}
+            Fact::RulesRaised(_) | Fact::LeaderStarted(_) => {}
         }
     }
 
@@ -409,9 +394,6 @@ impl Table {
             .signals()
             .flat_map(|signal| self.stored().rows_in(signal, None));
         let digest = self.digest().with(phases).with(rows);
-        if self.facts.rules_version < OFFERS_SINCE {
-            return digest;
-        }
         let Attempts {
             bundles,
             brokers,

@@ -13,7 +13,7 @@ pub(crate) fn write(table: &Table, block_bytes: usize) -> Vec<Vec<u8>> {
     // Only the table itself can write these.
     if !table.attempts().is_empty() {
         table
-            .save_up_to(sink, table.next(), deedbook::snapshot::FORMAT_VERSION)
+            .save(sink, table.next())
             .expect("memory takes every snapshot");
         return written.iter().collect();
     }

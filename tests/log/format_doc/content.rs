@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const GOLDEN: &str = include_str!("../../golden/v1/content.txt");
 const GOLDEN_2: &str = include_str!("../../golden/v2/content.txt");
-const GOLDEN_3: &str = include_str!("../../golden/v3/content.txt");
+const EXTENDED: &str = include_str!("../../golden/extensions/content.txt");
 const HORIZON: u64 = 1000;
 
 /// Blocks in memory, for writing and reading.
@@ -162,9 +162,9 @@ fn version_2_golden_blocks_round_trip() {
 
 /// The blocks were encoded from docs/format.md, not by the library.
 #[test]
-fn version_3_golden_blocks_round_trip() {
+fn extended_golden_blocks_round_trip() {
     use deedbook::planner::AvoidReason::{AcquireFails, PrepareFails};
-    let golden: VecDeque<_> = lines(GOLDEN_3).map(|(_, block)| block).collect();
+    let golden: VecDeque<_> = lines(EXTENDED).map(|(_, block)| block).collect();
     let source = Blocks(Arc::new(Mutex::new(golden.clone())));
     let table = deedbook::table::Table::load(Snapshot::open(Box::new(source)).unwrap()).unwrap();
 
@@ -198,7 +198,7 @@ fn version_3_golden_blocks_round_trip() {
 fn notices_have_their_documented_names() {
     let (_, rows) = example();
     let broker = BrokerId::new("b:1").unwrap();
-    for line in include_str!("../../golden/v3/notices.txt").lines() {
+    for line in include_str!("../../golden/extensions/notices.txt").lines() {
         let (kind, stored) = line.split_once(' ').unwrap();
         let mut all = deedbook::table::Notice::ALL.into_iter();
         let notice = all.find(|notice| format!("{notice:?}") == kind).unwrap();
@@ -242,11 +242,28 @@ pub(crate) fn seen_forms(structures: &Structures) -> BTreeSet<(String, Option<u6
         assert_eq!(parser.parse_all("block"), *decoded);
         seen_forms.append(&mut parser.seen_forms);
     }
-    for (_, block) in lines(GOLDEN_2).skip(1).chain(lines(GOLDEN_3).skip(1)) {
+    for (_, block) in lines(GOLDEN_2).skip(1).chain(lines(EXTENDED).skip(1)) {
         let cut = FieldReader::new(Table::Part, &block);
         let mut parser = Parser::new(structures, cut.field("part"));
         parser.parse_all("block");
         seen_forms.append(&mut parser.seen_forms);
     }
+    let extension = golden_extension();
+    let mut parser = Parser::new(structures, &extension);
+    parser.parse_all("extension");
+    seen_forms.append(&mut parser.seen_forms);
     seen_forms
+}
+
+/// The bytes that the reserved names of the golden blocks spell.
+fn golden_extension() -> Vec<u8> {
+    let blocks = Vec::from_iter(lines(EXTENDED).flat_map(|(_, block)| block));
+    let text = String::from_utf8_lossy(&blocks);
+    let mut bytes = Vec::new();
+    for name in text.split("deedbook-signals:extension-1:").skip(1) {
+        let hex = name.splitn(3, ':').last().unwrap();
+        let digits = Vec::from_iter(hex.chars().map_while(|digit| digit.to_digit(16)));
+        bytes.extend(digits.chunks(2).map(|pair| (pair[0] * 16 + pair[1]) as u8));
+    }
+    bytes
 }

@@ -52,7 +52,6 @@ pub(in crate::sim) fn begin_attempt(world: &World, id: NodeId) -> Option<Attempt
     let epoch = world.node(id).protocol.epoch()?;
     let config = Config {
         step_items: STEP_ITEMS,
-        format_max: crate::snapshot::FORMAT_VERSION,
         ..Config::default()
     };
     let log = world.node(id).log.clone();
