@@ -200,3 +200,29 @@ fn command_of_another_broker_reports_a_release_that_timed_out() {
         assert!(a.served().is_empty());
     }
 }
+
+#[test]
+fn command_reports_a_release_that_a_forced_command_has_cut_short() {
+    for is_forced_by_owner in [true, false] {
+        let (cluster, clock) = manual_cluster();
+        let (calls, gates) = mpsc::channel();
+        let a = start(Channel::join(cluster.clone(), name("a")).handler(Blocking(calls)));
+        a.place(&whole()).wait_result().unwrap();
+        let b = start(Channel::join(cluster, name("b")));
+
+        let timeout = 100 * Config::default().hook_limit;
+        let plain = b.on(&whole()).within(timeout).unload();
+        let release = gates.recv_timeout(LIMIT).unwrap();
+        let forcing = if is_forced_by_owner { &a } else { &b };
+        let forced = forcing.on(&whole()).within(timeout).force_unload();
+        advance_until(&clock, &[&a, &b], || plain.get().is_some());
+        drop(release);
+
+        let bundles = vec![whole()];
+        assert_eq!(
+            plain.wait_result(),
+            Err(CommandError::ReleaseTimedOut { bundles })
+        );
+        forced.wait_result().unwrap();
+    }
+}

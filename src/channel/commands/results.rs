@@ -65,8 +65,9 @@ pub enum CommandError {
     #[error("the channel was closed before the result was known")]
     Closed,
     /// The transfer, unload, suspension or drain has taken effect, but the former owner's `release`
-    /// timed out. Writes that it had not flushed may be lost. Forced commands do not report this,
-    /// nor does a channel of [`Channel::builder`](crate::Channel::builder).
+    /// timed out, or a forced command cut it short. Writes that it had not flushed may be lost.
+    /// Forced commands do not report this, nor does a channel of
+    /// [`Channel::builder`](crate::Channel::builder).
     #[error("it took effect, but `release` timed out, so unflushed writes may be lost")]
     ReleaseTimedOut {
         /// The bundles that were given up before their `release` had ended, in order.

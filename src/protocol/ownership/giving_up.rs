@@ -126,7 +126,10 @@ impl Ownership<'_> {
             ) => *destination == view.me && self.bundles.may_reassign(&change.bundle, next),
             _ => false,
         };
-        if let Some(next) = change.next.clone().filter(|_| is_mine) {
+        let ends_release = is_mine && matches!(row.record, Record::Releasing { .. });
+        if ends_release && self.bundles.runs.cut_release_short(&change.bundle) {
+            self.bundles.touch(&change.bundle);
+        } else if let Some(next) = change.next.clone().filter(|_| is_mine) {
             self.append_step(&change.bundle, row, next);
         }
     }

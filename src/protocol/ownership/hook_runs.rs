@@ -101,6 +101,17 @@ impl HookRuns {
         }
     }
 
+    /// Ends the wait for a running `release`, and returns whether there was such a wait. The bundle
+    /// is then given up as after a timeout, which tells the other commands that writes may be lost.
+    pub(crate) fn cut_release_short(&mut self, bundle: &BundleId) -> bool {
+        let run = self.for_bundle(bundle);
+        let is_awaited = run.is_some_and(|(_, run)| run.is_release() && !run.is_reported);
+        if is_awaited {
+            self.expire(bundle);
+        }
+        is_awaited
+    }
+
     /// Searches for the running hook of a bundle.
     pub(crate) fn for_bundle(&self, bundle: &BundleId) -> Option<(&HookId, &Run)> {
         self.running.iter().find(|(_, run)| run.bundle == *bundle)

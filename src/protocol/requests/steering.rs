@@ -178,10 +178,16 @@ impl Requests<'_> {
             // A healthy `release` gets some time to flush.
             Record::Releasing { destination, .. } => {
                 let due = steering.since.after(view.config.close_reserve);
-                if view.now >= due {
+                let is_holder = row.record.holder() == view.holder();
+                if view.now < due {
+                    self.output.set(due, Timer::Reconcile(bundle.clone()));
+                } else if is_holder && self.bundles.runs.is_unreported(bundle) {
+                    // Reading this broker's notice about the `release` resumes the command.
+                } else if is_holder && self.bundles.runs.cut_release_short(bundle) {
+                    self.bundles.touch(bundle);
+                } else {
                     return Step::Append(assigning(destination.clone()));
                 }
-                self.output.set(due, Timer::Reconcile(bundle.clone()));
                 Step::Wait
             }
         }
@@ -210,7 +216,7 @@ impl Requests<'_> {
             && view.members.is_newer_than(row.version)
             && view.is_live(bundle.namespace())
             && !is_stopped(&row.record);
-        // The snapshots of protocol version 1 would lose the order.
+        // Under protocol version 1, the next broker may well be too old to know such orders.
         if !needs_order || !view.has_offers() {
             return None;
         }
