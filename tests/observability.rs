@@ -10,7 +10,12 @@
 )]
 
 use deedbook::channel::{Channel, Cluster, METRICS, MetricKind, Status};
-use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
+use deedbook::ids::{
+    BrokerId, BundleId, Cuts, Holder, KeyRange, Namespace, Position, SessionToken,
+};
+use deedbook::log::{Append, Guard};
+use deedbook::state::{Body, Entry};
+use deedbook::table::Notice;
 use metrics::{Counter, CounterFn, Gauge, GaugeFn, Histogram, Key, KeyName, Metadata, Recorder};
 use metrics::{SharedString, Unit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -165,6 +170,21 @@ fn compare_with_metrics(status: &Status) {
     }
 }
 
+/// The rules reject every notice, but it is no conflict.
+fn append_notice(cluster: &Cluster, bundle: &BundleId) -> Position {
+    let guest = BrokerId::new("gateway:1").unwrap();
+    let notice = Notice::Requested.to_change(bundle, &guest, Position::ZERO);
+    let entry = Arc::new(Entry {
+        author: Holder::new(guest, SessionToken::new(1_000)),
+        counter: 1,
+        epoch: None,
+        body: Body::Changes(vec![notice]),
+    });
+    let guard = Guard::None;
+    let appended = cluster.log().append(Append { entry, guard });
+    appended.wait().unwrap().unwrap().position
+}
+
 /// One broker starts, owns a bundle, loses a conflict, and closes.
 #[test]
 fn events_report_changes_and_metrics_report_state() {
@@ -197,6 +217,9 @@ fn events_report_changes_and_metrics_report_state() {
     let halves = Cuts::even(KeyRange::FULL, 2).unwrap();
     b.split(&bundle, halves).wait().unwrap().unwrap();
 
+    let notice_position = append_notice(&cluster, &bundle);
+    b.refresh(notice_position).wait().unwrap();
+
     compare_with_metrics(&b.status());
     let report = a.close(LIMIT).wait().unwrap();
     assert_eq!(report.left, []);
@@ -221,5 +244,11 @@ fn events_report_changes_and_metrics_report_state() {
     was_emitted("deedbook.broker.closed", "left", "0");
     let names: BTreeSet<&str> = events.iter().map(|(name, _)| *name).collect();
     assert!(names.contains("deedbook.entry.rejected"), "{names:?}");
+    for (_, fields) in events
+        .iter()
+        .filter(|(name, _)| *name == "deedbook.entry.rejected")
+    {
+        assert_ne!(fields["position"], notice_position.to_string());
+    }
     assert!(names.contains("deedbook.hook.done"), "{names:?}");
 }

@@ -65,10 +65,10 @@ pub mod signals;
 
 pub use crate::planner::{AtRandom, Placement};
 pub use appends::ENTRIES_UNDER_WAY_MAX;
-pub(crate) use destinations::crash_loops::{ABSENCE_MAX, CrashLoops, Exit, STABLE_AFTER};
 #[doc(hidden)]
 pub use destinations::handovers::Handovers;
-pub(crate) use destinations::windows::{Window, Windows, window_backoff};
+pub(crate) use destinations::windows::crash_loops::{ABSENCE_MAX, CrashLoops, Exit, STABLE_AFTER};
+pub(crate) use destinations::windows::{Window, WindowState, Windows};
 pub use io::answer::{Answer, Refused};
 #[doc(hidden)]
 pub use io::ask::Intervention;

@@ -1,7 +1,8 @@
-//! What the log shows about failed and unfinished attempts to open bundles.
+//! What decides where and whether the next attempt to open a bundle is made: the attempts that have
+//! failed or are unfinished, the brokers in a crash loop, and the stop orders of operators.
 //!
-//! The table folds this next to its rows, and snapshots store it. It decides where bundles go, but
-//! never whether an entry is accepted. It holds positions instead of times, and a cluster in which
+//! The table folds this next to its rows, and snapshots store it. It has no influence on
+//! whether an entry is accepted. It holds positions instead of times, and a cluster in which
 //! all handovers succeed has no records at all.
 
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};

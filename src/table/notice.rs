@@ -1,4 +1,5 @@
-//! Notices: what a broker says about an attempt to open a bundle, without changing its row.
+//! Notices: messages to all readers of the log that change no row. They report how a hook goes, name
+//! a broker in a crash loop, or carry a request.
 //!
 //! A notice is stored as a release by a reserved name. No such name ever holds a bundle, so every
 //! release of this library rejects that change, and all of them keep the same rows.
@@ -36,11 +37,13 @@ pub enum Notice {
     Suspend,
     /// It withdraws an [`Unload`](Self::Unload) or a [`Suspend`](Self::Suspend).
     Resume,
+    /// One of its clients waits for the bundle, so the leader must not hold that back.
+    Requested,
 }
 
 impl Notice {
     /// All notices of this version.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Opening,
         Self::Unproven,
         Self::Served,
@@ -52,6 +55,7 @@ impl Notice {
         Self::Unload,
         Self::Suspend,
         Self::Resume,
+        Self::Requested,
     ];
 
     /// Stored; keep stable.
@@ -69,6 +73,7 @@ impl Notice {
             Self::Unload => "unload",
             Self::Suspend => "suspend",
             Self::Resume => "resume",
+            Self::Requested => "requested",
         }
     }
 

@@ -6,6 +6,8 @@ use deedbook::ids::{BundleId, KeyRange};
 use deedbook::planner::AvoidReason;
 use deedbook::protocol::Request;
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
+use deedbook::snapshot::Snapshot;
+use deedbook::table::Table;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -16,6 +18,16 @@ fn served_by(cluster: &SimulatedCluster, name: &str) -> usize {
         .rows()
         .filter_map(|(bundle, _)| cluster.is_mine(&broker(name), bundle))
         .count()
+}
+
+fn is_served(cluster: &SimulatedCluster, bundle: &BundleId) -> bool {
+    let mut brokers = cluster.running_brokers();
+    brokers.any(|broker| cluster.is_mine(broker, bundle).is_some())
+}
+
+fn unserved(cluster: &SimulatedCluster) -> BundleId {
+    let mut bundles = cluster.table().rows().map(|(bundle, _)| bundle.clone());
+    bundles.find(|bundle| !is_served(cluster, bundle)).unwrap()
 }
 
 #[test]
@@ -59,7 +71,7 @@ fn rollback_serves_every_bundle_within_a_minute() {
 }
 
 #[test]
-fn first_broker_of_a_restart_takes_only_what_clients_ask_for() {
+fn first_broker_of_a_restart_takes_its_share_and_what_clients_ask_for() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"].repeat(20));
     for name in ["a", "b"] {
         cluster.close(&broker(name), seconds(10));
@@ -71,9 +83,11 @@ fn first_broker_of_a_restart_takes_only_what_clients_ask_for() {
             .advance_until(seconds(1), |cluster| cluster.is_ready(&broker("a")))
             .unwrap()
     );
-    locate(&mut cluster, "a", &bundle(0, 40));
+    cluster.advance(seconds(1)).unwrap();
+    let requested = unserved(&cluster);
+    locate(&mut cluster, "a", &requested);
     cluster.advance(seconds(1) / 2).unwrap();
-    assert_eq!(served_by(&cluster, "a"), 1);
+    assert_eq!(served_by(&cluster, "a"), 21);
 
     cluster.add_broker(&broker("b"));
     cluster.advance(seconds(1)).unwrap();
@@ -227,15 +241,70 @@ fn brokers_take_back_their_own_bundles_after_all_sessions_have_ended() {
     assert_eq!(names.map(|name| served_by(&cluster, name)), [8; 3]);
 }
 
-#[test]
-fn broker_that_stays_alone_after_a_restart_takes_everything() {
-    let mut cluster = owned_by(&["a", "b"], &["b"; 8]);
-    for name in ["a", "b"] {
-        cluster.crash(&broker(name));
+/// Three brokers have served 60 bundles, and all of them have stopped.
+fn stopped_cluster(is_graceful: bool) -> SimulatedCluster {
+    let mut cluster = owned_by(&NAMES, &NAMES.repeat(20));
+    for name in NAMES {
+        if is_graceful {
+            cluster.close(&broker(name), seconds(10));
+        } else {
+            cluster.crash(&broker(name));
+        }
     }
     cluster.advance(seconds(30)).unwrap();
-    cluster.restart(&broker("a"));
-    cluster.advance(seconds(4)).unwrap();
+    cluster
+}
+
+#[test]
+fn brokers_that_start_five_seconds_apart_each_get_their_share() {
+    for is_graceful in [false, true] {
+        let mut cluster = stopped_cluster(is_graceful);
+        for name in NAMES {
+            cluster.add_broker(&broker(name));
+            cluster.advance(seconds(5)).unwrap();
+        }
+        let counts = NAMES.map(|name| served_by(&cluster, name));
+        assert_eq!(counts.iter().sum::<usize>(), 60, "{counts:?}");
+        assert!(counts.iter().all(|count| *count <= 24), "{counts:?}");
+    }
+}
+
+#[test]
+fn lone_broker_gets_its_share_at_once_and_the_rest_gradually() {
+    for (name, is_graceful) in [("a", false), ("a", true), ("renamed", false)] {
+        let mut cluster = stopped_cluster(is_graceful);
+        cluster.add_broker(&broker(name));
+        let counts = [1, 9, 6].map(|time| {
+            cluster.advance(seconds(time)).unwrap();
+            served_by(&cluster, name)
+        });
+        assert!(matches!(counts, [20, 30..=50, 60]), "{name}: {counts:?}");
+    }
+}
+
+#[test]
+fn request_at_a_follower_does_not_wait_for_a_missing_broker() {
+    for is_graceful in [false, true] {
+        let mut cluster = stopped_cluster(is_graceful);
+        for name in ["a", "b"] {
+            cluster.add_broker(&broker(name));
+            cluster.advance(seconds(1)).unwrap();
+        }
+        let bundle = unserved(&cluster);
+        let lookup = locate(&mut cluster, "b", &bundle);
+        cluster.advance(seconds(1) / 2).unwrap();
+        assert!(cluster.outcome(lookup).is_some());
+        assert!(is_served(&cluster, &bundle));
+    }
+}
+
+#[test]
+fn replacement_of_the_only_broker_takes_everything_at_once() {
+    let mut cluster = owned_by(&["b"], &["b"; 8]);
+    cluster.crash(&broker("b"));
+    cluster.advance(seconds(30)).unwrap();
+    cluster.add_broker(&broker("a"));
+    cluster.advance(seconds(1)).unwrap();
     assert_eq!(served_by(&cluster, "a"), 8);
 }
 
@@ -367,13 +436,13 @@ fn rollback_is_quick_although_a_client_asks_for_an_unused_bundle() {
 
 #[test]
 fn rollback_of_three_brokers_is_quick_and_spreads_the_bundles() {
-    let results = [60, 600].map(|lasts| {
+    let results = [60, 150, 200, 600].map(|lasts| {
         let mut cluster = after_bad_release(&NAMES, lasts);
         let time = time_to_serve(&mut cluster, 24);
         (time, NAMES.map(|name| served_by(&cluster, name)))
     });
     let is_good = |(time, counts): &(u64, [usize; 3])| {
-        *time <= 120 && counts.iter().all(|count| *count <= 16)
+        *time <= 120 && counts.iter().all(|count| (4..=12).contains(count))
     };
     assert!(results.iter().all(is_good), "{results:?}");
 }
@@ -408,20 +477,25 @@ fn recovery_of_the_store_does_not_pile_up_partitions() {
 
 /// `deedbook log compact` and programs for 0.3.0 compact like this.
 #[test]
-fn default_compactor_writes_a_format_that_release_0_3_reads() {
-    let mut cluster = owned_by(&["a", "b"], &["a"]);
+fn compactor_keeps_the_attempts_in_a_format_that_release_0_3_reads() {
+    let mut cluster = owned_by(&["a", "b"], &["a"; 4]);
     cluster.break_hooks(HookFault::fails().on_broker(broker("b")));
-    change(&mut cluster, "a", &bundle(0, 1), transfer("b"));
+    for index in 0..4 {
+        change(&mut cluster, "a", &bundle(index, 4), transfer("b"));
+    }
+    // With a block for each row, the attempts are spread over several.
+    let mut config = Config::default();
+    config.block_bytes = 1;
     let (epoch, _) = cluster.members().leader_holder().unwrap();
-    let mut attempt = Attempt::new(
-        cluster.log().clone(),
-        epoch,
-        End::CaughtUp,
-        Config::default(),
-    );
+    let mut attempt = Attempt::new(cluster.log().clone(), epoch, End::CaughtUp, config);
     while !matches!(attempt.step(Duration::ZERO).unwrap(), Progress::Done(_)) {}
     let mut snapshot = cluster.log().snapshot().unwrap().unwrap();
     assert_eq!(snapshot.next_block().unwrap().unwrap()[8], 2);
+
+    let snapshot = Snapshot::open(cluster.log().snapshot().unwrap().unwrap()).unwrap();
+    let loaded = Table::load(snapshot).unwrap();
+    assert!(!loaded.attempts().is_empty());
+    assert_eq!(loaded.attempts(), cluster.table().attempts());
 }
 
 /// For example, a firewall drops the worker's connection attempts.

@@ -1,20 +1,14 @@
-//! Delays balancing while brokers are replaced, and for brokers that keep crashing.
+//! Detects deploys, during which balancing would move bundles that are about to move again.
 
 use super::Balancer;
 use crate::clock::Tick;
 use crate::ids::BrokerId;
 use crate::planner::ClusterLoad;
-use crate::protocol::Protocol;
+use crate::protocol::{Protocol, Window};
+use std::collections::BTreeMap;
 
 /// The maximum number of consecutive pauses for departing brokers.
 const PAUSES_MAX: u32 = 30;
-
-/// The surge of a deploy gets at most one in this many bundles before an old broker leaves. These
-/// moves are extra, unless they happen to come from that broker.
-const SURGE_FILL_DIVISOR: usize = 10;
-
-/// A new broker may always get this many bundles without waiting.
-const SURGE_FILL_MIN: usize = 10;
 
 impl Balancer {
     /// Returns the end of the pause for departing brokers. Balancing by count takes the whole pause
@@ -54,52 +48,30 @@ impl Balancer {
         (now.since(paused_since) < pause.saturating_mul(PAUSES_MAX)).then_some(pause_end)
     }
 
-    /// Limits the moves to brokers that may be the surge of a deploy, and to those in a crash loop.
-    /// A broker that has reached its limit is left out of the round, unless the limit is a full
-    /// share.
-    pub(super) fn limit_destinations(&mut self, now: Tick, load: &ClusterLoad) {
-        self.members.update(now);
-        self.on_hold.clear();
-        let counts = load.brokers.values().map(|report| report.bundles.len());
-        let total: usize = counts.sum();
-        let share = total as f64 / load.brokers.len() as f64;
-        let brokers = load.brokers.keys();
-        let waits = Vec::from_iter(brokers.filter_map(|broker| self.surge_ends(now, broker)));
-        let surge_fill = self.surge_fill(now, total, waits.len(), load.brokers.len());
-        self.surge_ends = surge_fill.and(waits.into_iter().min());
-        for (broker, report) in &load.brokers {
-            let held = report.bundles.len();
-            let window = self.members.crash_loops.window(now, broker);
-            let earned = (window < 1.0).then_some((share * window) as usize);
-            let limit = earned.or(self.surge_ends(now, broker).and(surge_fill));
-            let Some(limit) = limit.filter(|_| (held as f64) < share) else {
-                continue;
-            };
-            if limit > held {
-                let budget = &mut self.context.budget;
-                let moves = budget.of(broker).min(limit - held);
-                budget.brokers.insert(broker.clone(), moves);
-            } else {
-                self.on_hold.insert(broker.clone());
-            }
+    /// The windows of the new brokers, if they may be the surge of a deploy.
+    pub(super) fn surge_windows(
+        &self,
+        now: Tick,
+        load: &ClusterLoad,
+        bundles: usize,
+    ) -> BTreeMap<BrokerId, Window> {
+        let pause_ends = BTreeMap::from_iter(load.brokers.keys().filter_map(|broker| {
+            let end = self.members.new_since(broker)?.after(self.roll_out_pause);
+            (now < end).then_some((broker, end))
+        }));
+        let new = pause_ends.len();
+        let is_scale_out = new * 2 > load.brokers.len() - new;
+        let has_departure = self.members.has_recent_departure(now);
+        let is_replacement = has_departure && !self.members.is_deploy(self.roll_out_pause);
+        if is_scale_out || is_replacement {
+            return BTreeMap::new();
         }
-    }
 
-    /// Until when an old broker may leave for this one, if it is new.
-    fn surge_ends(&self, now: Tick, broker: &BrokerId) -> Option<Tick> {
-        let end = self.members.new_since(broker)?.after(self.roll_out_pause);
-        (now < end).then_some(end)
-    }
-
-    /// How many bundles each of the `new` brokers may have for now. `None` if they are not a surge:
-    /// they replace a broker that has left, or add more than half to the cluster.
-    fn surge_fill(&self, now: Tick, bundles: usize, new: usize, all: usize) -> Option<usize> {
-        if new == 0 || new * 2 > all - new {
-            None
-        } else if self.members.has_recent_departure(now) {
-            self.members.is_deploy(self.roll_out_pause).then_some(0)
-        } else {
-            Some((bundles / SURGE_FILL_DIVISOR).max(SURGE_FILL_MIN) / new)
-        }
+        // Once old brokers have begun to leave, every move to a new one is certainly wasted.
+        let spare = if has_departure { 0 } else { bundles };
+        pause_ends
+            .into_iter()
+            .map(|(broker, end)| (broker.clone(), Window::in_surge(end, spare, new)))
+            .collect()
     }
 }

@@ -1,14 +1,14 @@
 //! Keeps the moves of a round within the windows of their destinations.
 //!
-//! A broker whose window for all namespaces is closed reaches the planner as an avoided one. This
-//! adds the windows of single namespaces.
+//! A broker that fails in all namespaces reaches the planner as an avoided one. This adds the other
+//! windows.
 
 use super::Balancer;
 use crate::balance::Transfer;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::planner::Avoided;
-use crate::protocol::{Window, window_backoff};
+use crate::planner::{Avoided, ClusterLoad};
+use crate::protocol::{Window, WindowState};
 use crate::state::Scope;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +21,34 @@ pub(super) struct Refused {
 }
 
 impl Balancer {
+    /// Limits the moves to each broker to the room in its window. A broker whose window is full is
+    /// left out of the round, unless it has its share and so may have to shed.
+    pub(super) fn limit_destinations(&mut self, now: Tick, load: &ClusterLoad) {
+        self.members.update(now);
+        self.on_hold.clear();
+        let counts = load.brokers.values().map(|report| report.bundles.len());
+        let total: usize = counts.sum();
+        let share = total.div_ceil(load.brokers.len().max(1));
+        let surge = self.surge_windows(now, load, total);
+        self.surge_ends = surge.values().map(Window::grows_from).min();
+        for (broker, report) in &load.brokers {
+            let held = report.bundles.len();
+            let crash_loop = self.members.crash_loops.window(broker);
+            let windows = surge.get(broker).into_iter().chain([&crash_loop]);
+            let size = windows.filter_map(|window| window.size(now, share)).min();
+            let Some(size) = size.filter(|_| held < share) else {
+                continue;
+            };
+            if size > held {
+                let budget = &mut self.context.budget;
+                let moves = budget.of(broker).min(size - held);
+                budget.brokers.insert(broker.clone(), moves);
+            } else {
+                self.on_hold.insert(broker.clone());
+            }
+        }
+    }
+
     /// The brokers that get no bundle of a namespace in this round.
     pub(super) fn barred(&self, table: &Table) -> BTreeMap<Namespace, BTreeSet<BrokerId>> {
         let mut barred: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
@@ -30,7 +58,7 @@ impl Balancer {
             let has_untried = || {
                 namespaces
                     .clone()
-                    .any(|namespace| window_for(namespace) == Window::Open)
+                    .any(|namespace| window_for(namespace) == WindowState::Open)
             };
             let is_probe_due = self
                 .context
@@ -38,11 +66,11 @@ impl Balancer {
                 .get(broker)
                 .is_some_and(Avoided::is_probe_due);
             let first_barred = match self.windows.get(self.now, broker, &Scope::All) {
-                Window::Open => Window::Closed,
+                WindowState::Open => WindowState::Waiting,
                 // The planner avoids the broker anyway, unless it has restarted since.
                 _ if !is_probe_due || !has_untried() => continue,
-                _ if self.prefers_untried(broker) => Window::Probe,
-                _ => Window::Closed,
+                _ if self.prefers_untried(broker) => WindowState::Growing,
+                _ => WindowState::Waiting,
             };
             for namespace in namespaces.filter(|namespace| window_for(namespace) >= first_barred) {
                 barred
@@ -58,7 +86,8 @@ impl Balancer {
     /// because the broker may lack the code for just one. There may be no such bundle to spare, so
     /// this holds only in the first round in which the probe is due.
     fn prefers_untried(&self, broker: &BrokerId) -> bool {
-        let was_closed = |round| self.windows.get(round, broker, &Scope::All) == Window::Closed;
+        let was_closed =
+            |round| self.windows.get(round, broker, &Scope::All) == WindowState::Waiting;
         self.last_round.is_some_and(was_closed)
     }
 
@@ -72,16 +101,16 @@ impl Balancer {
             return true;
         };
         if self.shedder.is_reference()
-            || self.windows.get(self.now, to, &Scope::All) != Window::Open
+            || self.windows.get(self.now, to, &Scope::All) != WindowState::Open
         {
             return true;
         }
         let namespace = transfer.bundle.namespace();
         let window = self.windows.get(self.now, to, &Scope::of(namespace));
-        if window == Window::Probe {
+        if window == WindowState::Growing {
             self.windows.on_chosen(self.now, to, namespace);
         }
-        window != Window::Closed
+        window != WindowState::Waiting
     }
 
     /// The bundles that stay in this round because their offers were refused repeatedly. Such a
@@ -93,9 +122,8 @@ impl Balancer {
             let until = match known.get(bundle) {
                 _ if refusals < 2 => continue,
                 Some(known) if known.refusals == refusals => known.until,
-                _ => self
-                    .now
-                    .after(window_backoff(self.windows.retry_interval, refusals)),
+                _ => Window::after_failures(self.now, self.windows.retry_interval, refusals)
+                    .grows_from(),
             };
             self.refused
                 .insert(bundle.clone(), Refused { refusals, until });

@@ -178,8 +178,13 @@ impl LeaderBalancer {
         self.balancer.windows.retry_interval = protocol.retry_interval();
         let avoided = protocol.avoided(now);
         let mut usable = destinations(protocol);
-        let is_stable =
-            |broker: &BrokerId| self.balancer.members.crash_loops.window(now, broker) >= 1.0;
+        let is_stable = |broker: &BrokerId| {
+            self.balancer
+                .members
+                .crash_loops
+                .window(broker)
+                .is_open(now)
+        };
         usable.retain(|broker| !avoided.contains_key(broker) && is_stable(broker));
         let has_changed = self
             .tracked

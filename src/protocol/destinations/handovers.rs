@@ -369,7 +369,7 @@ impl Handovers {
                 FailureKind::AcquireHung => AvoidReason::AcquireHangs,
             },
             failures: timed.streak.failures,
-            probe_in: (!is_busy).then(|| timed.probe_at.since(now)),
+            probe_in: (!is_busy).then(|| timed.window.grows_from().since(now)),
             stall: None,
         })
     }

@@ -7,7 +7,6 @@
 //! joined since its first failure come after the others: they may be replacements of broken ones.
 
 mod admission;
-pub(super) mod crash_loops;
 pub(super) mod handovers;
 pub(super) mod offers;
 pub(super) mod windows;
@@ -15,9 +14,9 @@ pub(super) mod windows;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, DenyReason, Placement};
-use crate::protocol::destinations::crash_loops::CrashLoops;
 use crate::protocol::destinations::handovers::Handovers;
 use crate::protocol::destinations::offers::OpenOffer;
+use crate::protocol::destinations::windows::crash_loops::CrashLoops;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
@@ -50,6 +49,8 @@ struct Preference {
     rank: Rank,
     /// A broker in a crash loop can open the bundle, but would soon lose it again.
     is_unstable: bool,
+    /// In a restart, a broker that has its share leaves the rest to those that came later.
+    is_full: bool,
     /// While the bundle is served, the brokers that did not take it only lose ties.
     refusal_order: Option<usize>,
 }
@@ -125,6 +126,14 @@ impl Destinations {
         }
     }
 
+    /// The broker that was just chosen for a bundle does not get it after all.
+    pub(crate) fn revoke_choice(&mut self, view: &BrokerView, bundle: &BundleId) {
+        if self.chosen.back().is_some_and(|(_, last)| last == bundle) {
+            self.chosen.pop_back();
+        }
+        self.follow(view, bundle, view.table.get(bundle));
+    }
+
     /// Informs placement which broker has a bundle, or is about to get it.
     fn follow(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
         let next = row.and_then(|row| Destination::from_row(&view.table, bundle, row)?.broker());
@@ -169,6 +178,18 @@ impl Destinations {
         except: Option<&BrokerId>,
         worst: Rank,
     ) -> Option<BrokerId> {
+        self.choose_avoiding(view, bundle, except, worst, &[])
+    }
+
+    /// Like [`choose`](Self::choose), for a caller that knows more brokers whose windows are `full`.
+    pub(crate) fn choose_avoiding(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        except: Option<&BrokerId>,
+        worst: Rank,
+        full: &[&BrokerId],
+    ) -> Option<BrokerId> {
         // Bundles that crashed together have tried the brokers in the same order. After a rollback,
         // that order would send all of them to one broker.
         let starts_afresh = |attempts: &BundleAttempts| {
@@ -185,7 +206,7 @@ impl Destinations {
             .attempts()
             .of(bundle)
             .filter(|attempts| !starts_afresh(attempts));
-        self.choose_with(view, bundle, attempts, except, worst)
+        self.choose_with(view, bundle, attempts, except, worst, full)
     }
 
     /// The next broker to try for a bundle that has just failed on this one. The log shows that
@@ -203,7 +224,7 @@ impl Destinations {
             .cloned()
             .unwrap_or_default();
         attempts.count_failure(&view.me, view.table.get(bundle)?.chosen_at());
-        self.choose_with(view, bundle, Some(&attempts), except, Rank::Standby)
+        self.choose_with(view, bundle, Some(&attempts), except, Rank::Standby, &[])
     }
 
     fn choose_with(
@@ -213,18 +234,20 @@ impl Destinations {
         attempts: Option<&BundleAttempts>,
         except: Option<&BrokerId>,
         worst: Rank,
+        full: &[&BrokerId],
     ) -> Option<BrokerId> {
         // Usually all destinations are equally good, and need no ranking.
         let all = view.members.destinations();
         let are_equal = attempts.is_none()
             && self.unstable.is_empty()
+            && full.is_empty()
             && self.candidates(view, bundle, except, Rank::Healthy).count() == all.len();
         let chosen = if are_equal {
             self.place(bundle, all).or_else(|| {
-                self.choose_by_rank(view, bundle, None, except, Rank::Standby..=worst)
+                self.choose_by_rank(view, bundle, None, except, Rank::Standby..=worst, full)
             })?
         } else {
-            self.choose_by_rank(view, bundle, attempts, except, Rank::Healthy..=worst)?
+            self.choose_by_rank(view, bundle, attempts, except, Rank::Healthy..=worst, full)?
         };
         // A broken bundle tells nothing about its broker, so it does not use up a probe.
         if !attempts.is_some_and(BundleAttempts::is_broken) {
@@ -243,9 +266,13 @@ impl Destinations {
         attempts: Option<&BundleAttempts>,
         except: Option<&BrokerId>,
         ranks: RangeInclusive<Rank>,
+        full: &[&BrokerId],
     ) -> Option<BrokerId> {
         let unserved = attempts.filter(|attempts| attempts.is_unserved());
         let candidates = self.candidates(view, bundle, except, *ranks.end());
+        // A bundle that keeps killing brokers is the cause of their crash loops. Avoiding them would
+        // endanger the stable ones, and after a rollback it would send all bundles to those.
+        let avoids_crash_loops = view.table.crashes(bundle) <= 1;
         let mut ranked: BTreeMap<Preference, Vec<BrokerId>> = BTreeMap::new();
         for (rank, broker) in candidates.filter(|(rank, _)| ranks.contains(rank)) {
             let order = attempts
@@ -256,7 +283,8 @@ impl Destinations {
                 is_newcomer: unserved
                     .is_some_and(|attempts| session() >= Some(SessionToken::at(attempts.began))),
                 rank,
-                is_unstable: self.unstable.contains(broker),
+                is_unstable: avoids_crash_loops && self.unstable.contains(broker),
+                is_full: full.contains(&broker),
                 refusal_order: order,
             };
             ranked.entry(preference).or_default().push(broker.clone());

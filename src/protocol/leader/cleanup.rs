@@ -13,7 +13,6 @@ use crate::protocol::destinations::{Destinations, Rank};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
-use crate::protocol::leader::pacing::Restart;
 use crate::protocol::ownership::{assigning, releasing};
 use crate::protocol::requests::operations::Operations;
 use crate::protocol::requests::waiting_lookups::WaitingLookups;
@@ -28,7 +27,6 @@ const TOMBSTONE_SCAN_PAUSE: Duration = Duration::from_secs(1);
 /// One cleanup round: appends what the leader changes.
 pub(crate) struct Cleanup<'a> {
     pub(crate) view: &'a BrokerView,
-    pub(crate) restart: Option<Restart>,
     pub(crate) lookups: &'a WaitingLookups,
     pub(crate) operations: &'a Operations,
     pub(crate) leadership: &'a mut Leadership,
@@ -57,7 +55,7 @@ impl<'a> Cleanup<'a> {
         if !self.leadership.acts || !view.is_ready() {
             return;
         }
-        self.leadership.awaits_restart = false;
+        self.update_restart();
         // Changes beyond the limit are left to the round that runs when one of these completes.
         let in_flight = self.appends.override_count();
         let room = view.config.overrides_max.saturating_sub(in_flight);
@@ -127,9 +125,10 @@ impl<'a> Cleanup<'a> {
         // Entries whose bundles are in order cost less to build and to apply.
         due.sort_by_key(|(bundle, _)| *bundle);
         let due = due.into_iter();
-        due.map(|(bundle, row)| {
-            let next = Some(self.without_holder(bundle, row));
-            Override { bundle, row, next }
+        due.filter_map(|(bundle, row)| {
+            let next = self.without_holder(bundle, row);
+            let next = Some(self.within_windows(bundle, row, next)?);
+            Some(Override { bundle, row, next })
         })
         .collect()
     }
@@ -169,8 +168,9 @@ impl<'a> Cleanup<'a> {
     }
 
     fn choose(&mut self, bundle: &BundleId, except: Option<&BrokerId>) -> Option<BrokerId> {
+        let full = self.full_brokers(bundle);
         self.destinations
-            .choose(self.view, bundle, except, Rank::Standby)
+            .choose_avoiding(self.view, bundle, except, Rank::Standby, &full)
     }
 
     /// A live session to finish a split; if possible of another broker than the last one, whose
@@ -278,7 +278,7 @@ impl<'a> Cleanup<'a> {
             // If no other broker may have it, the assignment remains.
             _ => Some(self.choose(bundle, Some(destination))?),
         };
-        Some(assigning(next))
+        self.within_windows(bundle, row, assigning(next))
     }
 
     /// Removes up to `room` tombstones that are older than `tombstone_delay`. There may be many, so

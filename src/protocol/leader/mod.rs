@@ -2,7 +2,8 @@
 
 pub(super) mod cleanup;
 pub(super) mod election;
-pub(super) mod pacing;
+mod quarantine;
+pub(super) mod restart;
 mod upkeep;
 
 use crate::clock::Tick;
@@ -38,6 +39,10 @@ pub(crate) struct Leadership {
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
     /// Those of them whose process may still serve, because their lease has not run out.
     unproven: BTreeSet<Holder>,
+    /// Set while the bundles from before a full restart are being assigned.
+    restart: Option<restart::Restart>,
+    /// Those of them for which a client of another broker waits.
+    pub(crate) requested: BTreeSet<BundleId>,
     /// Whether the last round left bundles for brokers that may come back.
     pub(crate) awaits_restart: bool,
     /// Whether the last round had no room for all that is due.
@@ -72,6 +77,8 @@ impl Leadership {
             members: Vec::new(),
             departed: IdMap::default(),
             ended: None,
+            restart: None,
+            requested: BTreeSet::new(),
             awaits_restart: false,
             has_more: false,
             first_seen: IdMap::default(),

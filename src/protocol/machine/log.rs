@@ -62,7 +62,10 @@ impl Machine {
             self.schedule_cleanup(Duration::ZERO);
         }
         self.on_fact(applied.fact.as_ref());
-        self.output.push(Command::Applied(applied));
+        // A notice is rejected by design, so the program must not see it as a conflict.
+        if applied.outcome.is_ok() || !Notice::fills(entry) {
+            self.output.push(Command::Applied(applied));
+        }
         self.on_resolved(entry.id(), resolution);
     }
 
@@ -83,6 +86,12 @@ impl Machine {
             if !view.startup.is_legacy {
                 self.operations.on_unreleased(bundle, owner);
             }
+        }
+        if let Some((Notice::Requested, _)) = notice
+            && let Some(leadership) = &mut self.leadership
+            && leadership.requested.insert(bundle.clone())
+        {
+            self.schedule_cleanup(Duration::ZERO);
         }
     }
 

@@ -20,7 +20,6 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::leader::Leadership;
 use crate::protocol::leader::cleanup::Cleanup;
 use crate::protocol::leader::election::Election;
-use crate::protocol::leader::pacing::Restart;
 use crate::protocol::ownership::Ownership;
 use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Publisher;
@@ -390,7 +389,6 @@ impl Machine {
         if let Some(leadership) = &mut self.leadership {
             let mut cleanup = Cleanup {
                 view: &self.view,
-                restart: Restart::detect(&self.view),
                 lookups: &self.lookups,
                 operations: &self.operations,
                 leadership,

@@ -6,7 +6,7 @@ use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
 use crate::protocol::destinations::Rank;
-use crate::protocol::destinations::crash_loops::CrashLoops;
+use crate::protocol::destinations::windows::crash_loops::CrashLoops;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::config::Config;
 use crate::protocol::io::counters::Counters;

@@ -9,6 +9,7 @@ use crate::ids::{BundleId, Cuts, KeyRange, Namespace};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::{Answer, Refused};
+use crate::protocol::leader::restart;
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::waiting_lookups::Lookup;
@@ -38,6 +39,7 @@ impl Requests<'_> {
             None => {
                 let bundle = lookup.bundle(self.view);
                 self.bundles.runs.waiting.prioritize(&bundle);
+                restart::request_if_held_back(self.view, self.appends, &bundle);
                 self.lookups.wait(ticket, lookup, bundle);
             }
         }

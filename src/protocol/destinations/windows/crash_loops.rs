@@ -1,11 +1,10 @@
-//! The window of a broker whose sessions keep ending early.
-//!
-//! Such a broker opens bundles without a fault and loses them soon after, so a probe would prove
-//! nothing. Its window opens gradually with its uptime instead.
+//! Detects brokers whose sessions keep ending early. They open bundles without a fault and lose
+//! them soon after, so a probe would prove nothing.
 //!
 //! The member lists show the sessions. The leader copies its verdicts into the table, for brokers
 //! that start later.
 
+use super::Window;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Holder, SessionToken};
 use crate::log::{Members, SessionEnd};
@@ -21,12 +20,6 @@ pub(crate) const STABLE_AFTER: Duration = Duration::from_secs(10 * 60);
 
 /// How long a broker is remembered after it has left.
 pub(crate) const ABSENCE_MAX: Duration = Duration::from_secs(60 * 60);
-
-/// The window begins to open after this many times the longest recent session.
-const OPENING_BEGINS: f64 = 2.0;
-
-/// It is fully open after this many times that session.
-const OPENING_ENDS: f64 = 6.0;
 
 /// How a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,11 +75,10 @@ impl CrashLoops {
         self.verdict(broker).is_some()
     }
 
-    /// The part of its share of bundles that a broker may have, from 0 to 1.
-    pub(crate) fn window(&self, now: Tick, broker: &BrokerId) -> f64 {
+    pub(crate) fn window(&self, broker: &BrokerId) -> Window {
         self.brokers
             .get(broker)
-            .map_or(1.0, |sessions| sessions.window(now))
+            .map_or(Window::OPEN, Sessions::window)
     }
 
     /// The brokers whose window is not fully open. Placement uses them last, because after each
@@ -95,7 +87,7 @@ impl CrashLoops {
         let unstable = self
             .brokers
             .iter()
-            .filter(|(_, sessions)| sessions.window(now) < 1.0);
+            .filter(|(_, sessions)| !sessions.window().is_open(now));
         unstable.map(|(broker, _)| broker.clone()).collect()
     }
 
@@ -108,7 +100,7 @@ impl CrashLoops {
     }
 
     /// Follows a member list that contains the session `observer` of this broker.
-    pub(super) fn on_members(
+    pub(crate) fn on_members(
         &mut self,
         now: Tick,
         observer: SessionToken,
@@ -170,7 +162,7 @@ impl CrashLoops {
     pub(crate) fn expire(&mut self, now: Tick) {
         self.brokers.retain(|_, sessions| {
             let time = now.since(sessions.since);
-            if sessions.is_present && time >= STABLE_AFTER && sessions.window(now) >= 1.0 {
+            if sessions.is_present && time >= STABLE_AFTER && sessions.window().is_open(now) {
                 sessions.early_exits = 0;
             }
             sessions.is_present || time < ABSENCE_MAX
@@ -208,14 +200,16 @@ impl Sessions {
         (self.early_exits >= EXITS_MAX).then(|| Duration::from_secs(self.longest.as_secs().max(1)))
     }
 
-    fn window(&self, now: Tick) -> f64 {
-        match self.verdict() {
-            None => 1.0,
-            Some(_) if !self.is_present => 0.0,
-            Some(longest) => {
-                let sessions = now.since(self.since).div_duration_f64(longest);
-                ((sessions - OPENING_BEGINS) / (OPENING_ENDS - OPENING_BEGINS)).clamp(0.0, 1.0)
-            }
-        }
+    fn window(&self) -> Window {
+        let Some(longest) = self.verdict() else {
+            return Window::OPEN;
+        };
+        // Only uptime counts, so the window must not grow while the broker is away.
+        let joined = if self.is_present {
+            self.since
+        } else {
+            self.since.after(ABSENCE_MAX)
+        };
+        Window::in_crash_loop(joined, longest)
     }
 }

@@ -1,19 +1,14 @@
-//! When the leader assigns the bundles that nobody serves. It does so at once, unless the cluster
-//! is starting again or a bundle keeps killing its brokers.
+//! When the leader retries a bundle that keeps killing its brokers.
+//!
+//! Windows cannot answer that: the danger follows the bundle to any broker, however healthy.
 
 use super::cleanup::Cleanup;
-use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, SessionToken};
-use crate::protocol::io::timers::Timer;
-use crate::protocol::session::view::BrokerView;
+use crate::ids::BundleId;
 use crate::state::{Record, Row};
 use crate::table::Destination;
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeSet;
 use std::time::Duration;
-
-/// For how many retry intervals after the last arrival a restarting cluster waits for more brokers.
-const ARRIVAL_INTERVALS: u32 = 3;
 
 /// The longest pause between two attempts while most bundles wait, in session TTLs.
 const OUTAGE_PAUSE_TTLS: u32 = 9;
@@ -21,66 +16,7 @@ const OUTAGE_PAUSE_TTLS: u32 = 9;
 /// After a rollback, one more bundle is retried at a time for this many that have opened.
 const SUCCESSES_PER_RETRY: usize = 8;
 
-/// The first moments after all sessions had ended, as in a full restart or a recovery of the
-/// store. The first broker to come back may not have the memory for all bundles.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Restart {
-    /// The oldest session that this one has seen alive. After an outage, the first one since.
-    first_session: SessionToken,
-    until: Tick,
-    /// Whether a broker from before has not come back.
-    is_incomplete: bool,
-}
-
-impl Restart {
-    /// `None` once the wait is over.
-    pub(crate) fn detect(view: &BrokerView) -> Option<Self> {
-        let quiet_time = view.config.retry_interval.saturating_mul(ARRIVAL_INTERVALS);
-        let reconnected_at = view.members.reconnected_at;
-        let began = view.session.since()?.max(reconnected_at);
-        let last_event = view.members.last_arrival.max(reconnected_at);
-        let until = last_event
-            .after(quiet_time)
-            .min(began.after(view.config.session_ttl));
-        if view.now >= until || view.startup.is_legacy {
-            return None;
-        }
-        let list = view.members.list()?;
-        let first_session = view.session.alive()?.oldest_peer?;
-        let authors = view.table.facts().sessions.iter();
-        let mut earlier = authors.filter(|(_, session)| **session < first_session);
-        Some(Self {
-            first_session,
-            until,
-            is_incomplete: earlier.any(|(broker, _)| list.session_of(broker).is_none()),
-        })
-    }
-}
-
 impl<'a> Cleanup<'a> {
-    /// Whether a bundle waits for more brokers to come back. If so, schedules a round.
-    pub(super) fn awaits_restart(&mut self, bundle: &BundleId, row: &Row) -> bool {
-        let Some(restart) = self.restart else {
-            return false;
-        };
-        // In an ordinary takeover, this session has seen the holder alive.
-        let holder = row.record.holder();
-        let is_from_before = SessionToken::at(row.version) < restart.first_session;
-        // A broker that is back reclaims its own bundles.
-        let is_back =
-            |broker: &BrokerId| *broker != self.view.me && self.view.is_destination(broker);
-        let has_better_place =
-            restart.is_incomplete || holder.is_some_and(|holder| is_back(&holder.broker));
-        // A program that places a whole namespace as it starts is not a waiting client.
-        let is_requested = self.lookups.waits_for(bundle) || self.operations.waits_only_for(bundle);
-        let waits = is_from_before && has_better_place && !is_requested;
-        if waits && !self.leadership.awaits_restart {
-            self.leadership.awaits_restart = true;
-            self.output.set(restart.until, Timer::Cleanup);
-        }
-        waits
-    }
-
     /// How long a bundle waits after this many brokers have died while opening it.
     pub(super) fn crash_backoff(&self, bundle: &BundleId, crashes: u32) -> Duration {
         with_jitter(self.view.config.crash_backoff(crashes), bundle, crashes)
@@ -108,7 +44,7 @@ impl<'a> Cleanup<'a> {
         waiting.sort_unstable_by_key(|(bundle, row)| (row.version, *bundle));
 
         // The successes may be bystanders of one deadly bundle. If all others were retried at once,
-        // they would die with it again, so the window grows slowly.
+        // they would die with it again, so the number of retries grows slowly.
         let successes = table
             .attempts()
             .recovery

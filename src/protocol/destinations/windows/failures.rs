@@ -1,12 +1,9 @@
-//! Windows: the one answer to how much a broker may be given.
-//!
-//! A broker has a window for each namespace, and one for all of them together. Three failures in a
-//! row close a window. After a backoff it admits one bundle as a probe. A success opens it, and
-//! another failure doubles the backoff.
+//! The windows of brokers whose attempts have failed.
 //!
 //! The table counts the failures, so all brokers agree on them. It has no clock, so each reader
 //! times a backoff from when it first saw the failure. A late reader probes later, never earlier.
 
+use super::{Window, WindowState};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, IdMap, Namespace, Position};
 use crate::state::{Scope, Streak};
@@ -14,24 +11,7 @@ use crate::table::Table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The first backoff, in retry intervals.
-const BACKOFF_MIN: u32 = 10;
-
-/// The longest backoff, in retry intervals.
-const BACKOFF_MAX: u32 = 3600;
-
-/// How many bundles a broker may be given, the most first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Window {
-    /// Any number.
-    Open,
-    /// One, whose outcome opens or closes the window.
-    Probe,
-    /// None, unless a bundle would otherwise stay unserved.
-    Closed,
-}
-
-/// The streaks of a table, with the ends of their backoffs.
+/// The streaks of a table, with their windows.
 #[derive(Debug)]
 pub(crate) struct Windows {
     pub(crate) retry_interval: Duration,
@@ -43,7 +23,8 @@ pub(crate) struct Windows {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimedStreak {
     pub(crate) streak: Streak,
-    pub(crate) probe_at: Tick,
+    /// It applies once the streak is long enough.
+    pub(crate) window: Window,
 }
 
 impl Windows {
@@ -69,9 +50,10 @@ impl Windows {
         self.brokers.get(broker)?.get(scope)
     }
 
-    pub(crate) fn get(&self, now: Tick, broker: &BrokerId, scope: &Scope) -> Window {
+    pub(crate) fn get(&self, now: Tick, broker: &BrokerId, scope: &Scope) -> WindowState {
         self.streak(broker, scope)
-            .map_or(Window::Open, |timed| timed.window(now))
+            .filter(|timed| timed.streak.closes_window())
+            .map_or(WindowState::Open, |timed| timed.window.state(now))
     }
 
     /// Starts the backoffs of new failures. Returns whether the record of any broker has changed.
@@ -92,8 +74,8 @@ impl Windows {
         };
         for scope in Scope::covering(namespace) {
             if let Some(timed) = streaks.get_mut(&scope) {
-                timed.probe_at =
-                    now.after(window_backoff(self.retry_interval, timed.streak.closings));
+                timed.window =
+                    Window::after_failures(now, self.retry_interval, timed.streak.closings);
             }
         }
     }
@@ -102,33 +84,15 @@ impl Windows {
         let mut brokers: IdMap<_, BTreeMap<_, _>> = IdMap::default();
         for (broker, record) in &table.attempts().brokers {
             for (scope, &streak) in &record.streaks {
-                let probe_at = match self.streak(broker, scope) {
-                    Some(known) if known.streak.last == streak.last => known.probe_at,
-                    _ => now.after(window_backoff(self.retry_interval, streak.closings)),
+                let window = match self.streak(broker, scope) {
+                    Some(known) if known.streak.last == streak.last => known.window,
+                    _ => Window::after_failures(now, self.retry_interval, streak.closings),
                 };
                 let streaks = brokers.entry(broker.clone()).or_default();
-                streaks.insert(scope.clone(), TimedStreak { streak, probe_at });
+                streaks.insert(scope.clone(), TimedStreak { streak, window });
             }
         }
         self.brokers = brokers;
         self.version = table.broker_attempts_version();
     }
-}
-
-impl TimedStreak {
-    pub(crate) fn window(&self, now: Tick) -> Window {
-        if !self.streak.closes_window() {
-            Window::Open
-        } else if now >= self.probe_at {
-            Window::Probe
-        } else {
-            Window::Closed
-        }
-    }
-}
-
-/// How long a window stays closed that has closed this many times.
-pub(crate) fn window_backoff(retry_interval: Duration, closings: u32) -> Duration {
-    let factor = 2_u32.saturating_pow(closings.saturating_sub(1));
-    retry_interval.saturating_mul(BACKOFF_MIN.saturating_mul(factor).min(BACKOFF_MAX))
 }

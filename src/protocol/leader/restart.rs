@@ -1,0 +1,253 @@
+//! Keeps the leader's assignments within the [windows](Window::in_restart) of a cluster whose
+//! sessions had all ended, as in a full restart or a recovery of the store.
+
+use super::cleanup::Cleanup;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
+use crate::protocol::appends::Appends;
+use crate::protocol::destinations::windows::{Window, WindowState};
+use crate::protocol::io::timers::Timer;
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Record, Row, Scope};
+use crate::table::{Destination, Notice};
+
+/// Brokers that join restart the wait only for this many session TTLs. Otherwise one in a crash
+/// loop would keep the windows narrow for ever.
+const ARRIVAL_TTLS: u32 = 3;
+
+/// The size of the cluster before the restart, and how full the windows are.
+#[derive(Debug)]
+pub(super) struct Restart {
+    former_brokers: usize,
+    scopes: IdMap<Scope, BundleCounts>,
+    /// When the next round for the bundles that wait is due.
+    next_round: Tick,
+}
+
+#[derive(Debug, Default)]
+struct BundleCounts {
+    total: usize,
+    /// The bundles of a dead session count too, because its broker reclaims them if it returns.
+    by_broker: IdMap<BrokerId, usize>,
+}
+
+impl Restart {
+    fn new(view: &BrokerView) -> Self {
+        let mut scopes: IdMap<Scope, BundleCounts> = IdMap::default();
+        let mut has_unassigned = false;
+        for (bundle, row) in view.table.rows() {
+            let broker = broker_of(&row.record);
+            if broker.is_none() && !is_unassigned(row) {
+                continue;
+            }
+            has_unassigned |= broker.is_none();
+            for scope in Scope::covering(bundle.namespace()) {
+                let counts = scopes.entry(scope).or_default();
+                counts.total += 1;
+                if let Some(broker) = broker {
+                    *counts.by_broker.entry(broker.clone()).or_default() += 1;
+                }
+            }
+        }
+
+        // The rows name the brokers that died. Those that closed are known only as authors, among
+        // which there may also be brokers that left long ago.
+        let former_brokers = if has_unassigned {
+            let authors = view.table.facts().sessions.keys();
+            authors.filter(|author| !is_guest(view, author)).count()
+        } else {
+            scopes.get(&Scope::All).map_or(0, |all| all.by_broker.len())
+        };
+        Self {
+            former_brokers,
+            scopes,
+            next_round: view.now,
+        }
+    }
+
+    /// Whether a broker may get this bundle now. Once all are back, there is nobody to wait for.
+    fn admits(&self, view: &BrokerView, broker: &BrokerId, bundle: &BundleId) -> bool {
+        view.members.destinations().len() >= self.former_brokers
+            || view.serves(broker, bundle) && self.has_room(view, broker, bundle)
+    }
+
+    /// Whether the windows of a broker have room for this bundle.
+    fn has_room(&self, view: &BrokerView, broker: &BrokerId, bundle: &BundleId) -> bool {
+        let scopes = Scope::covering(bundle.namespace());
+        let mut counts = scopes.iter().filter_map(|scope| self.scopes.get(scope));
+        counts.all(|counts| {
+            let share = counts.total.div_ceil(self.former_brokers.max(1));
+            let size = window(view, share).size(view.now, counts.total);
+            let held = counts.by_broker.get(broker).copied().unwrap_or_default();
+            size.is_none_or(|size| held < size)
+        })
+    }
+
+    fn count_move(&mut self, bundle: &BundleId, from: Option<&BrokerId>, to: &BrokerId) {
+        for scope in Scope::covering(bundle.namespace()) {
+            let Some(counts) = self.scopes.get_mut(&scope) else {
+                continue;
+            };
+            if let Some(held) = from.and_then(|from| counts.by_broker.get_mut(from)) {
+                *held = held.saturating_sub(1);
+            }
+            *counts.by_broker.entry(to.clone()).or_default() += 1;
+        }
+    }
+}
+
+impl<'a> Cleanup<'a> {
+    /// Begins a round. Forgets the restart once its windows are open.
+    pub(super) fn update_restart(&mut self) {
+        self.leadership.awaits_restart = false;
+        if window_state(self.view) == WindowState::Open {
+            self.leadership.restart = None;
+            self.leadership.requested.clear();
+        }
+    }
+
+    /// Whether a bundle without a live holder has to wait, whichever broker would be chosen.
+    pub(super) fn awaits_restart(&mut self, bundle: &BundleId, row: &Row) -> bool {
+        let view = self.view;
+        if !predates_restart(view, row) || !view.needs_owner(bundle) || self.is_requested(bundle) {
+            return false;
+        }
+        let restart = self
+            .leadership
+            .restart
+            .get_or_insert_with(|| Restart::new(view));
+        // A broker that is back reclaims its own bundles. The leader has had its chance to.
+        let may_be_reclaimed = window_state(view) == WindowState::Waiting
+            && row.record.holder().is_some_and(|holder| {
+                holder.broker != view.me && view.is_destination(&holder.broker)
+            });
+        let mut brokers = view.members.destinations().iter();
+        let waits = may_be_reclaimed || !brokers.any(|broker| restart.admits(view, broker, bundle));
+        if waits {
+            self.schedule_restart_round();
+        }
+        waits
+    }
+
+    /// The brokers that placement should pass over, because their windows are full.
+    pub(super) fn full_brokers(&self, bundle: &BundleId) -> Vec<&'a BrokerId> {
+        let view = self.view;
+        let Some(restart) = &self.leadership.restart else {
+            return Vec::new();
+        };
+        // Passing over a primary would send the bundle to a secondary for good.
+        let constraints = self.destinations.constraints();
+        if !constraints.allows_every_broker(bundle.namespace()) {
+            return Vec::new();
+        }
+        let brokers = view.members.destinations().iter();
+        brokers
+            .filter(|broker| !restart.has_room(view, broker, bundle))
+            .collect()
+    }
+
+    /// Returns the next record of a bundle, unless it has to wait for the windows of its broker.
+    pub(super) fn within_windows(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        next: Record,
+    ) -> Option<Record> {
+        let view = self.view;
+        let is_exempt = !predates_restart(view, row) || self.is_requested(bundle);
+        let (Some(restart), Some(to)) = (&mut self.leadership.restart, broker_of(&next)) else {
+            return Some(next);
+        };
+        if is_exempt || restart.admits(view, to, bundle) {
+            restart.count_move(bundle, broker_of(&row.record), to);
+            return Some(next);
+        }
+        self.destinations.revoke_choice(view, bundle);
+        self.schedule_restart_round();
+        None
+    }
+
+    /// Whether a client waits for the bundle. A program that places a whole namespace as it starts
+    /// is not one.
+    fn is_requested(&self, bundle: &BundleId) -> bool {
+        self.lookups.waits_for(bundle)
+            || self.operations.waits_only_for(bundle)
+            || self.leadership.requested.contains(bundle)
+    }
+
+    fn schedule_restart_round(&mut self) {
+        let view = self.view;
+        self.leadership.awaits_restart = true;
+        if let Some(restart) = &mut self.leadership.restart
+            && restart.next_round <= view.now
+        {
+            restart.next_round = view.now.after(view.config.retry_interval);
+            self.output.set(restart.next_round, Timer::Cleanup);
+        }
+    }
+}
+
+/// A lookup waits for the bundle. Tells the leader, if that may be holding the bundle back.
+pub(crate) fn request_if_held_back(view: &BrokerView, appends: &mut Appends, bundle: &BundleId) {
+    let (Some(row), Some(list)) = (view.table.get(bundle), view.members.list()) else {
+        return;
+    };
+    let holder = row.record.holder();
+    let is_orphan = holder.is_some_and(|holder| !list.is_alive(holder.session));
+    if !is_orphan && !is_unassigned(row) {
+        return;
+    }
+    // A gateway can outlive all brokers, so the age of its own session says nothing.
+    let is_newer = |broker| list.session_of(broker) > Some(SessionToken::at(row.version));
+    let has_outlived = view.startup.is_guest && view.members.destinations().iter().all(is_newer);
+    let is_follower = list
+        .leader_holder()
+        .is_some_and(|(_, leader)| leader.broker != view.me);
+    if is_follower && (has_outlived || predates_restart(view, row)) {
+        appends.append_notice(Notice::Requested.to_change(bundle, &view.me, Position::ZERO));
+    }
+}
+
+/// The window of a broker with this share, if this session has begun with a restart.
+fn window(view: &BrokerView, share: usize) -> Window {
+    let Some(since) = view.session.since().filter(|_| !view.startup.is_legacy) else {
+        return Window::OPEN;
+    };
+    let began = since.max(view.members.reconnected_at);
+    let latest = began.after(view.config.session_ttl.saturating_mul(ARRIVAL_TTLS));
+    let last_arrival = view.members.last_arrival.clamp(began, latest);
+    Window::in_restart(last_arrival, view.config.retry_interval, share)
+}
+
+/// All windows of a restart open at the same pace.
+fn window_state(view: &BrokerView) -> WindowState {
+    window(view, 0).state(view.now)
+}
+
+/// Whether a row is from before a restart that is still in progress. In an ordinary takeover, this
+/// session has seen the holder alive.
+fn predates_restart(view: &BrokerView, row: &Row) -> bool {
+    let oldest_peer = view.session.alive().and_then(|session| session.oldest_peer);
+    Some(SessionToken::at(row.version)) < oldest_peer && window_state(view) != WindowState::Open
+}
+
+/// The broker that holds a bundle, or to which it is assigned.
+fn broker_of(record: &Record) -> Option<&BrokerId> {
+    match record.holder() {
+        Some(holder) => Some(&holder.broker),
+        None => Destination::from_name(record.destination()?).broker(),
+    }
+}
+
+fn is_unassigned(row: &Row) -> bool {
+    row.record.destination().map(Destination::from_name) == Some(Destination::UNASSIGNED)
+}
+
+/// Whether an author is known to take no bundles.
+fn is_guest(view: &BrokerView, author: &BrokerId) -> bool {
+    author.as_str().starts_with("operator:")
+        || view
+            .members
+            .list()
+            .is_some_and(|list| list.is_guest(author))
+}
