@@ -2,8 +2,11 @@
 
 use crate::setup::*;
 use deedbook::clock::ManualClock;
+use deedbook::ids::Holder;
+use deedbook::log::{Append, Guard};
 use deedbook::protocol::Refused;
-use deedbook::state::Record;
+use deedbook::registry::Registration;
+use deedbook::state::{Body, Change, Entry, Record};
 use deedbook::{BrokerId, BundleId, Channel, Cluster, Completion, Fence, OwnershipHandler};
 use std::sync::{Arc, mpsc};
 
@@ -122,4 +125,46 @@ fn resume_withdraws_a_suspension_that_no_broker_has_seen() {
 
     let a = start(Channel::join(cluster, name("a")));
     advance_until(&clock, &[&a], || a.served().len() == 1);
+}
+
+/// Otherwise the order would stop the bundle at some later takeover, long after it was given.
+#[test]
+fn order_ends_when_an_older_broker_reclaims_the_bundle() {
+    let (cluster, clock) = stopped_cluster(Exit::Crash);
+    let registry = cluster.registry();
+    if let Some(session) = registry.members().unwrap().session_of(&name("a")) {
+        registry.leave(session).unwrap();
+    }
+    let guest = start(Channel::guest(cluster.clone(), name("operator")));
+    let suspended = guest.on(&whole()).within(100 * LIMIT).suspend();
+    advance_until(&clock, &[&guest], || suspended.get().is_some());
+    suspended.wait_result().unwrap();
+    assert!(!guest.read(|table| table.attempts().is_empty()));
+
+    // Release 0.3.0 starts under the same name, and knows no orders.
+    let session = registry
+        .register_with(&name("a"), Registration::knowing(2))
+        .unwrap();
+    let author = Holder::new(name("a"), session);
+    let row = guest.row(&whole()).unwrap();
+    let reclaim = Change {
+        bundle: whole(),
+        expected: row.version,
+        next: Some(Record::Owned {
+            owner: author.clone(),
+        }),
+    };
+    let entry = Arc::new(Entry {
+        author,
+        counter: 1,
+        epoch: None,
+        body: Body::Changes(vec![reclaim]),
+    });
+    let guard = Guard::None;
+    let appended = cluster.log().append(Append { entry, guard });
+    guest
+        .refresh(appended.wait().unwrap().unwrap().position)
+        .wait()
+        .unwrap();
+    assert!(guest.read(|table| table.attempts().is_empty()), "{row:?}");
 }

@@ -3,7 +3,7 @@
 pub(super) mod cleanup;
 pub(super) mod election;
 mod quarantine;
-pub(super) mod restart;
+mod restart;
 mod upkeep;
 
 use crate::clock::Tick;

@@ -1,19 +1,16 @@
-//! Keeps the leader's assignments within the [windows](Window::in_restart) of a cluster whose
-//! sessions had all ended, as in a full restart or a recovery of the store.
+//! Keeps the leader's assignments within the windows of a cluster that is starting again.
 
 use super::cleanup::Cleanup;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
-use crate::protocol::appends::Appends;
-use crate::protocol::destinations::windows::{Window, WindowState};
+use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::protocol::destinations::windows::WindowState;
+use crate::protocol::destinations::windows::restarts::{
+    is_unassigned, predates_restart, window, window_state,
+};
 use crate::protocol::io::timers::Timer;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row, Scope};
-use crate::table::{Destination, Notice};
-
-/// Brokers that join restart the wait only for this many session TTLs. Otherwise one in a crash
-/// loop would keep the windows narrow for ever.
-const ARRIVAL_TTLS: u32 = 3;
+use crate::table::Destination;
 
 /// The size of the cluster before the restart, and how full the windows are.
 #[derive(Debug)]
@@ -187,60 +184,12 @@ impl<'a> Cleanup<'a> {
     }
 }
 
-/// A lookup waits for the bundle. Tells the leader, if that may be holding the bundle back.
-pub(crate) fn request_if_held_back(view: &BrokerView, appends: &mut Appends, bundle: &BundleId) {
-    let (Some(row), Some(list)) = (view.table.get(bundle), view.members.list()) else {
-        return;
-    };
-    let holder = row.record.holder();
-    let is_orphan = holder.is_some_and(|holder| !list.is_alive(holder.session));
-    if !is_orphan && !is_unassigned(row) {
-        return;
-    }
-    // A gateway can outlive all brokers, so the age of its own session says nothing.
-    let is_newer = |broker| list.session_of(broker) > Some(SessionToken::at(row.version));
-    let has_outlived = view.startup.is_guest && view.members.destinations().iter().all(is_newer);
-    let is_follower = list
-        .leader_holder()
-        .is_some_and(|(_, leader)| leader.broker != view.me);
-    if is_follower && (has_outlived || predates_restart(view, row)) {
-        appends.append_notice(Notice::Requested.to_change(bundle, &view.me, Position::ZERO));
-    }
-}
-
-/// The window of a broker with this share, if this session has begun with a restart.
-fn window(view: &BrokerView, share: usize) -> Window {
-    let Some(since) = view.session.since().filter(|_| !view.startup.is_legacy) else {
-        return Window::OPEN;
-    };
-    let began = since.max(view.members.reconnected_at);
-    let latest = began.after(view.config.session_ttl.saturating_mul(ARRIVAL_TTLS));
-    let last_arrival = view.members.last_arrival.clamp(began, latest);
-    Window::in_restart(last_arrival, view.config.retry_interval, share)
-}
-
-/// All windows of a restart open at the same pace.
-fn window_state(view: &BrokerView) -> WindowState {
-    window(view, 0).state(view.now)
-}
-
-/// Whether a row is from before a restart that is still in progress. In an ordinary takeover, this
-/// session has seen the holder alive.
-fn predates_restart(view: &BrokerView, row: &Row) -> bool {
-    let oldest_peer = view.session.alive().and_then(|session| session.oldest_peer);
-    Some(SessionToken::at(row.version)) < oldest_peer && window_state(view) != WindowState::Open
-}
-
 /// The broker that holds a bundle, or to which it is assigned.
 fn broker_of(record: &Record) -> Option<&BrokerId> {
     match record.holder() {
         Some(holder) => Some(&holder.broker),
         None => Destination::from_name(record.destination()?).broker(),
     }
-}
-
-fn is_unassigned(row: &Row) -> bool {
-    row.record.destination().map(Destination::from_name) == Some(Destination::UNASSIGNED)
 }
 
 /// Whether an author is known to take no bundles.

@@ -7,9 +7,9 @@
 use crate::clock::Tick;
 use crate::ids::{BundleId, Cuts, KeyRange, Namespace};
 use crate::protocol::destinations::Rank;
+use crate::protocol::destinations::windows::restarts;
 use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::{Answer, Refused};
-use crate::protocol::leader::restart;
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::waiting_lookups::Lookup;
@@ -39,7 +39,9 @@ impl Requests<'_> {
             None => {
                 let bundle = lookup.bundle(self.view);
                 self.bundles.runs.waiting.prioritize(&bundle);
-                restart::request_if_held_back(self.view, self.appends, &bundle);
+                if let Some(notice) = restarts::request_to_leader(self.view, &bundle) {
+                    self.appends.append_notice(notice);
+                }
                 self.lookups.wait(ticket, lookup, bundle);
             }
         }

@@ -1,11 +1,13 @@
 //! The window: the one answer to how many bundles a broker may be given.
 //!
 //! A window is open unless there is a reason to doubt its broker. It then starts at a small size,
-//! stays there for a wait, and grows until it is open. Each reason is a constructor of [`Window`],
-//! and all sizes and waits are defined here. Other modules only detect the reasons.
+//! stays there for a wait, and grows until it is open. The constructors of [`Window`] define the
+//! size and the wait for each reason, and other modules detect the reasons. A drain has no wait, so
+//! its destinations only [count its probes](crate::protocol::ownership::arrivals).
 
 pub(in crate::protocol) mod crash_loops;
 mod failures;
+pub(in crate::protocol) mod restarts;
 
 pub(crate) use failures::{TimedStreak, Windows};
 

@@ -1,0 +1,57 @@
+//! Detects that all sessions had ended, as in a full restart or a recovery of the store.
+
+use super::{Window, WindowState};
+use crate::ids::{BundleId, Position, SessionToken};
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Change, Row};
+use crate::table::{Destination, Notice};
+
+/// Brokers that join restart the wait only for this many session TTLs. Otherwise one in a crash
+/// loop would keep the windows narrow for ever.
+const ARRIVAL_TTLS: u32 = 3;
+
+/// The window of a broker with this share, if this session has begun with a restart.
+pub(crate) fn window(view: &BrokerView, share: usize) -> Window {
+    let Some(since) = view.session.since().filter(|_| !view.startup.is_legacy) else {
+        return Window::OPEN;
+    };
+    let began = since.max(view.members.reconnected_at);
+    let latest = began.after(view.config.session_ttl.saturating_mul(ARRIVAL_TTLS));
+    let last_arrival = view.members.last_arrival.clamp(began, latest);
+    Window::in_restart(last_arrival, view.config.retry_interval, share)
+}
+
+/// All windows of a restart open at the same pace.
+pub(crate) fn window_state(view: &BrokerView) -> WindowState {
+    window(view, 0).state(view.now)
+}
+
+/// Whether a row is from before a restart that is still in progress. In an ordinary takeover, this
+/// session has seen the holder alive.
+pub(crate) fn predates_restart(view: &BrokerView, row: &Row) -> bool {
+    let oldest_peer = view.session.alive().and_then(|session| session.oldest_peer);
+    Some(SessionToken::at(row.version)) < oldest_peer && window_state(view) != WindowState::Open
+}
+
+/// The notice that tells the leader of a waiting lookup, if it may be holding the bundle back.
+pub(crate) fn request_to_leader(view: &BrokerView, bundle: &BundleId) -> Option<Change> {
+    let row = view.table.get(bundle)?;
+    let list = view.members.list()?;
+    let holder = row.record.holder();
+    let is_orphan = holder.is_some_and(|holder| !list.is_alive(holder.session));
+    if !is_orphan && !is_unassigned(row) {
+        return None;
+    }
+    // A gateway can outlive all brokers, so the age of its own session says nothing.
+    let is_newer = |broker| list.session_of(broker) > Some(SessionToken::at(row.version));
+    let has_outlived = view.startup.is_guest && view.members.destinations().iter().all(is_newer);
+    let is_follower = list
+        .leader_holder()
+        .is_some_and(|(_, leader)| leader.broker != view.me);
+    let is_needed = is_follower && (has_outlived || predates_restart(view, row));
+    is_needed.then(|| Notice::Requested.to_change(bundle, &view.me, Position::ZERO))
+}
+
+pub(crate) fn is_unassigned(row: &Row) -> bool {
+    row.record.destination().map(Destination::from_name) == Some(Destination::UNASSIGNED)
+}
