@@ -41,6 +41,7 @@
 // | `Outages::dead` | when owners were found dead | to read or replace it | |
 // | `FailedHooks::last` | recent hook failures | to add or copy some | |
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
+// | `Tasks::prepared` | the values that async hooks have prepared | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
 // | `Spreader::balancer` | the loop that spreads jobs | to begin or end a round or a move; never by the driver | `protocol`, `Spreader::moves` |
 // | `Spreader::moves` | a copy of that loop's moves | to replace or copy it | |

@@ -1,5 +1,4 @@
-//! `deedbook simulate --queue`, in short runs. docs/decisions/receiver-queue.md has the results of
-//! longer ones.
+//! `deedbook simulate --queue`, in short runs.
 
 use crate::deedbook;
 use crate::keys::{documented, keys};

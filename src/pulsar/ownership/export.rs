@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 /// - The children of a split come before the removal of their parent, each with its own event.
 /// - The parts of a merge are deleted before the merged bundle is created. Offers are omitted.
 /// - A split whose broker has died still names that broker, since a record must name one.
-/// - Versions count a bundle's events from 1. Times are 0, because the log has none.
+/// - Versions count a bundle's events from 1. Times are 0.
 ///
 /// Its memory use depends on the number of current bundles.
 #[derive(Clone, Debug, Default)]
