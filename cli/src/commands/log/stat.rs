@@ -72,7 +72,7 @@ struct InFlight {
     bundle: String,
     record: String,
     since: u64,
-    /// How many records came after it.
+    /// How many positions came after it. A restore skips many, so the text leaves this out.
     records_ago: u64,
 }
 
@@ -229,12 +229,11 @@ impl fmt::Display for Output {
             None => writeln!(f, "nothing is in flight"),
             Some(oldest) => writeln!(
                 f,
-                "{} in flight; the oldest is {}: {} since position {}, {} ago",
+                "{} in flight; the oldest is {}: {} since position {}",
                 count(self.in_flight, "bundle"),
                 oldest.bundle,
                 oldest.record,
                 oldest.since,
-                count(oldest.records_ago, "record"),
             ),
         }
     }
