@@ -185,6 +185,11 @@ impl BundleAttempts {
         self.failures > 0 && !self.is_pending()
     }
 
+    /// Whether it has failed, but has never taken a process down.
+    pub(crate) const fn has_only_errors(&self) -> bool {
+        self.failures > 0 && self.crashes == 0
+    }
+
     /// Whether it has failed on several brokers, which blames the bundle instead of them.
     pub(crate) const fn is_broken(&self) -> bool {
         self.failures > 0 && self.tried.len() > 1

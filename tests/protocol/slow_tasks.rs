@@ -88,3 +88,30 @@ fn quick_failure_does_not_let_a_slow_one_pass_for_a_success() {
     let now = workers.cluster.clock_of(&broker("good")).unwrap();
     assert_eq!(protocol.avoided(now).len(), 1);
 }
+
+#[test]
+fn partition_that_failed_elsewhere_is_not_blamed_for_later_crashes() {
+    let names = ["a", "b", "c", "d", "good"];
+    let mut workers = Workers::with_failing(&names[..4]);
+    workers.send(1, "a");
+    for _ in 0..5 {
+        workers.fail_after(20);
+    }
+    let owner = |workers: &Workers| {
+        names
+            .into_iter()
+            .find(|name| workers.has_first_partition(name))
+    };
+
+    // No task fails from here on. A partition that is blamed twice waits for another session TTL.
+    for _ in 0..3 {
+        workers.cluster.advance(seconds(240)).unwrap();
+        let victim = owner(&workers).unwrap();
+        workers.cluster.crash(&broker(victim));
+        workers
+            .cluster
+            .advance(config().session_ttl + seconds(4))
+            .unwrap();
+        assert!(owner(&workers).is_some_and(|next| next != victim));
+    }
+}

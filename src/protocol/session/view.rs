@@ -281,8 +281,13 @@ impl BrokerView {
 
     /// Whether the death of a bundle's owner may have been caused by its `acquire`.
     pub(crate) fn may_have_killed_owner(&self, bundle: &BundleId) -> bool {
-        self.is_opening(bundle)
-            || self.table.attempts().current(bundle) == Some(AttemptState::Unproven)
+        let is_suspect = self.table.attempts().of(bundle).is_some_and(|attempts| {
+            // Such a partition is unproven for minutes, in which its worker may die of anything.
+            let awaits_slow_error =
+                bundle.namespace().job().is_some() && attempts.has_only_errors();
+            attempts.current == Some(AttemptState::Unproven) && !awaits_slow_error
+        });
+        self.is_opening(bundle) || is_suspect
     }
 
     /// The bundles that the live session holds, in order.
