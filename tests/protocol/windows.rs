@@ -536,3 +536,56 @@ fn worker_whose_tasks_fail_slowly_loses_its_partitions_and_stays_avoided() {
         assert_eq!(avoided_by(&cluster, "good").len(), 1);
     }
 }
+
+#[test]
+fn follower_does_not_repeat_its_request_while_the_leader_is_slow() {
+    let mut cluster = stopped_cluster(false);
+    for name in ["a", "b"] {
+        cluster.add_broker(&broker(name));
+        cluster.advance(seconds(1)).unwrap();
+    }
+    let requested = unserved(&cluster);
+    cluster.pause(&broker("a"), seconds(3));
+    let before = cluster.end().get();
+    locate(&mut cluster, "b", &requested);
+    cluster.advance(seconds(2)).unwrap();
+    let entries = cluster.end().get() - before;
+    assert!((1..=3).contains(&entries), "{entries}");
+}
+
+/// The last to die held all bundles, as when one broker after the other runs out of memory.
+#[test]
+fn restart_after_a_cascade_of_crashes_spreads_the_bundles() {
+    let mut cluster = owned_by(&NAMES, &NAMES.repeat(8));
+    for name in NAMES {
+        cluster.crash(&broker(name));
+        cluster.advance(seconds(20)).unwrap();
+    }
+    let successors = ["x", "y", "z"];
+    for name in successors {
+        cluster.add_broker(&broker(name));
+        cluster.advance(seconds(2)).unwrap();
+    }
+    assert_eq!(successors.map(|name| served_by(&cluster, name)), [8; 3]);
+}
+
+#[test]
+fn renamed_broker_waits_only_briefly_for_brokers_that_have_closed() {
+    let mut cluster = stopped_cluster(true);
+    cluster.add_broker(&broker("renamed"));
+    cluster.advance(seconds(7)).unwrap();
+    assert_eq!(served_by(&cluster, "renamed"), 60);
+}
+
+#[test]
+fn takeover_does_not_wait_after_the_leader_alone_has_lost_the_registry() {
+    let mut cluster = owned_by(&NAMES, &NAMES.repeat(8));
+    let leader = leader(&cluster).unwrap();
+    let follower = NAMES.into_iter().find(|name| *name != leader).unwrap();
+    cluster.advance(seconds(60)).unwrap();
+    cluster.crash(&broker(follower));
+    cluster.advance(seconds(7)).unwrap();
+    cluster.cut_registry(&broker(&leader), seconds(4));
+    cluster.advance(seconds(4)).unwrap();
+    assert!(time_to_serve(&mut cluster, 24) <= 4);
+}

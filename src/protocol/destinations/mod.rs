@@ -17,6 +17,7 @@ use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, DenyRea
 use crate::protocol::destinations::handovers::Handovers;
 use crate::protocol::destinations::offers::OpenOffer;
 use crate::protocol::destinations::windows::crash_loops::CrashLoops;
+use crate::protocol::destinations::windows::restarts::RestartMemory;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
@@ -63,6 +64,7 @@ pub(crate) struct Destinations {
     /// The bundles that are sent to this broker. Kept only if it has constraints.
     pub(crate) incoming: BTreeMap<BundleId, admission::Incoming>,
     pub(crate) crash_loops: CrashLoops,
+    pub(crate) restarts: RestartMemory,
     /// The brokers whose window a crash loop has narrowed, as of the last member list.
     unstable: BTreeSet<BrokerId>,
     /// The recent choices, oldest first. Placement counts them, but they may never reach the log.
@@ -75,6 +77,7 @@ impl Destinations {
             placement: Constrained::new(placement, config.constraints.clone()),
             tracker: Handovers::new(config.clone()),
             crash_loops: CrashLoops::default(),
+            restarts: RestartMemory::default(),
             unstable: BTreeSet::new(),
             incoming: BTreeMap::new(),
             chosen: VecDeque::new(),
@@ -110,6 +113,7 @@ impl Destinations {
 
     /// Follows a new member list, and replaces old choices with the table's state.
     pub(crate) fn on_members(&mut self, view: &BrokerView) {
+        self.restarts.on_members(view);
         if let Some(members) = view.members.list() {
             self.tracker.on_members(view.now, members, &view.table);
             if let Some(own) = view.session.token().filter(|own| members.is_alive(*own)) {

@@ -104,7 +104,10 @@ impl<'a> Cleanup<'a> {
                 if due.len() == room {
                     break;
                 }
-                if view.config.is_system(bundle) && !has_only_system_bundles {
+                if view.config.is_system(bundle)
+                    && !has_only_system_bundles
+                    && !self.is_urgent(bundle, row)
+                {
                     continue;
                 }
                 // A bundle that was leaving anyway does not wait for its broker to come back.

@@ -16,6 +16,8 @@ use crate::table::Destination;
 #[derive(Debug)]
 pub(super) struct Restart {
     former_brokers: usize,
+    /// Whether brokers that have closed are likely to return under their names.
+    expects_names: bool,
     scopes: IdMap<Scope, BundleCounts>,
     /// When the next round for the bundles that wait is due.
     next_round: Tick,
@@ -24,12 +26,14 @@ pub(super) struct Restart {
 #[derive(Debug, Default)]
 struct BundleCounts {
     total: usize,
+    /// How many brokers the rows named at first.
+    former_holders: usize,
     /// The bundles of a dead session count too, because its broker reclaims them if it returns.
     by_broker: IdMap<BrokerId, usize>,
 }
 
 impl Restart {
-    fn new(view: &BrokerView) -> Self {
+    fn new(view: &BrokerView, has_known_name: bool) -> Self {
         let mut scopes: IdMap<Scope, BundleCounts> = IdMap::default();
         let mut has_unassigned = false;
         for (bundle, row) in view.table.rows() {
@@ -47,24 +51,51 @@ impl Restart {
             }
         }
 
-        // The rows name the brokers that died. Those that closed are known only as authors, among
-        // which there may also be brokers that left long ago.
-        let former_brokers = if has_unassigned {
+        for counts in scopes.values_mut() {
+            counts.former_holders = counts.by_broker.len();
+        }
+
+        // The rows name only the brokers that died last. Those that closed, or left everything to
+        // one survivor, are known as authors, among which some may have left long ago.
+        let holders = scopes.get(&Scope::All).map_or(0, |all| all.former_holders);
+        let former_brokers = if has_unassigned || holders <= 1 {
             let authors = view.table.facts().sessions.keys();
-            authors.filter(|author| !is_guest(view, author)).count()
+            let earlier = authors.filter(|author| has_known_name || **author != view.me);
+            earlier.filter(|author| !is_guest(view, author)).count()
         } else {
-            scopes.get(&Scope::All).map_or(0, |all| all.by_broker.len())
+            holders
         };
         Self {
             former_brokers,
+            expects_names: has_unassigned && has_known_name,
             scopes,
             next_round: view.now,
         }
     }
 
-    /// Whether a broker may get this bundle now. Once all are back, there is nobody to wait for.
+    /// Whether a missing broker is worth waiting for with this bundle.
+    fn expects_broker(&self, view: &BrokerView, bundle: &BundleId) -> bool {
+        let present = view.members.destinations();
+        if present.len() >= self.former_brokers {
+            return false;
+        }
+        if window_state(view) == WindowState::Waiting || self.expects_names {
+            return true;
+        }
+        // A longer delay needs evidence that the missing broker had such bundles, and that it did
+        // not simply die while this one was out of touch.
+        let has_survived = view.session.token() <= Some(view.members.newest_before_outage);
+        let serving = present
+            .iter()
+            .filter(|broker| view.serves(broker, bundle))
+            .count();
+        let counts = self.scopes.get(&Scope::of(bundle.namespace()));
+        !has_survived && counts.is_some_and(|counts| serving < counts.former_holders)
+    }
+
+    /// Whether a broker may get this bundle now.
     fn admits(&self, view: &BrokerView, broker: &BrokerId, bundle: &BundleId) -> bool {
-        view.members.destinations().len() >= self.former_brokers
+        !self.expects_broker(view, bundle)
             || view.serves(broker, bundle) && self.has_room(view, broker, bundle)
     }
 
@@ -112,7 +143,7 @@ impl<'a> Cleanup<'a> {
         let restart = self
             .leadership
             .restart
-            .get_or_insert_with(|| Restart::new(view));
+            .get_or_insert_with(|| Restart::new(view, self.destinations.restarts.has_known_name()));
         // A broker that is back reclaims its own bundles. The leader has had its chance to.
         let may_be_reclaimed = window_state(view) == WindowState::Waiting
             && row.record.holder().is_some_and(|holder| {
@@ -162,6 +193,11 @@ impl<'a> Cleanup<'a> {
         self.destinations.revoke_choice(view, bundle);
         self.schedule_restart_round();
         None
+    }
+
+    /// Whether a client waits for a bundle from before the restart.
+    pub(super) fn is_urgent(&self, bundle: &BundleId, row: &Row) -> bool {
+        predates_restart(self.view, row) && self.is_requested(bundle)
     }
 
     /// Whether a client waits for the bundle. A program that places a whole namespace as it starts

@@ -7,7 +7,6 @@
 use crate::clock::Tick;
 use crate::ids::{BundleId, Cuts, KeyRange, Namespace};
 use crate::protocol::destinations::Rank;
-use crate::protocol::destinations::windows::restarts;
 use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::ownership::holdings::Holdings;
@@ -39,7 +38,7 @@ impl Requests<'_> {
             None => {
                 let bundle = lookup.bundle(self.view);
                 self.bundles.runs.waiting.prioritize(&bundle);
-                if let Some(notice) = restarts::request_to_leader(self.view, &bundle) {
+                if let Some(notice) = self.destinations.restarts.request(self.view, &bundle) {
                     self.appends.append_notice(notice);
                 }
                 self.lookups.wait(ticket, lookup, bundle);

@@ -1,7 +1,7 @@
 //! The members as the registry lists them, and the lists that are in flight.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, Position};
+use crate::ids::{BrokerId, Position, SessionToken};
 use crate::log::Members;
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
@@ -29,6 +29,8 @@ pub(crate) struct MemberList {
     pub(crate) last_departure: Option<Tick>,
     /// When the registry last answered again after an outage.
     pub(crate) reconnected_at: Tick,
+    /// The newest session of the last list before that outage.
+    pub(crate) newest_before_outage: SessionToken,
     /// When a list last showed a new broker.
     pub(crate) last_arrival: Tick,
     /// The longest time between two departures since a broker joined between two of them.
@@ -164,6 +166,10 @@ impl MemberList {
         // Older requests that were never answered are useless from here on.
         self.read_to.retain(|open, _| *open > request);
         let ends_outage = self.list.is_some() && request - self.answered > 2;
+        if ends_outage {
+            let before = self.list.iter().flat_map(|list| list.sessions().keys());
+            self.newest_before_outage = before.max().copied().unwrap_or_default();
+        }
         self.answered = request;
         let changed = self.list.as_ref() != Some(&list);
         let stays = |session| {
