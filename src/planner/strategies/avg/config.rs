@@ -4,6 +4,9 @@ use crate::planner::engine::two_modes::check_numbers;
 use crate::planner::{Mode, Weights};
 use serde::{Deserialize, Serialize};
 
+/// The `unload_ratio_max` that makes two brokers even.
+pub(super) const EVEN_RATIO: f64 = 0.5;
+
 /// The settings of the avg strategy. The defaults are those of Apache Pulsar 5.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -20,7 +23,7 @@ pub struct Config {
     /// Bundles move after this many high hits in a row. Default: 2.
     pub high_hits: u32,
     /// The largest share of a pair's difference in traffic that moves. Default: 0.5, which makes
-    /// both brokers even.
+    /// both brokers even. From 0.5 on, safe mode may move up to 1.5 times as much if no bundle fits.
     pub unload_ratio_max: f64,
     /// Traffic moves by messages if more than this many per second should move. Default: 1000.
     pub message_rate_min: f64,
@@ -41,7 +44,7 @@ impl Default for Config {
             high_threshold_points: 40.0,
             low_hits: 8,
             high_hits: 2,
-            unload_ratio_max: 0.5,
+            unload_ratio_max: EVEN_RATIO,
             message_rate_min: 1000.0,
             throughput_min: 1_048_576.0,
             weights: Weights::default(),

@@ -1,4 +1,4 @@
-//! Counts for how many rounds in a row the scores of a pair differ.
+//! Counts the *hits* of brokers: the consecutive rounds in which a difference reaches a threshold.
 
 use super::config::Config;
 use super::pair::{Pair, RankedBroker};
@@ -97,6 +97,7 @@ impl HitCounter {
         let hot = own(pair.hot.id);
         let cold = own(pair.cold.id);
         let count = |hot: u32, cold: u32, threshold: f64| match config.mode {
+            // Pulsar lets a broker shed with the hits of its partner.
             Mode::Reference => hot.max(cold),
             // Hits against the coldest broker do not count for a partner that is closer.
             Mode::Safe if pair.difference() < threshold.max(config.low_threshold_points) => 0,

@@ -2,15 +2,16 @@
 //!
 //! The metric replaces both: it scores the brokers, and it sizes the bundles.
 
-use super::config::Config;
+use super::config::{Config, EVEN_RATIO};
 use crate::planner::engine::model::{Dimension, Report};
 use crate::planner::input::score::score;
 use crate::planner::{
-    BrokerLoad, BundleLoad, ClusterLoad, Findings, KeepReason, Measure, Mode, Plan, Profiles,
-    Resource, Score, StopReason, Traffic, Wanted, Weights,
+    BrokerLoad, BrokerVerdict, BundleLoad, ClusterLoad, Findings, KeepReason, Measure, Mode, Plan,
+    Profiles, Resource, Score, StopReason, Traffic, Wanted, Weights,
 };
 use std::collections::BTreeMap;
 
+/// Leaves only the metrics as dimensions.
 const NO_RESOURCES: Weights = Weights {
     cpu: 0.0,
     direct_memory: 0.0,
@@ -77,7 +78,9 @@ impl MetricLoad {
             let bundle = owner.and_then(|owner| *owner.bundles.get(&planned.bundle)?);
             planned.load = bundle.unwrap_or_default().short_term;
         }
-        plan.pairs.iter_mut().for_each(|pair| pair.amount = None);
+        for pair in &mut plan.pairs {
+            pair.amount = None;
+        }
         let mut findings = Findings::default();
         for (broker, verdict) in &mut plan.brokers {
             let Some(points) = verdict.score.as_ref().map(|score| score.points) else {
@@ -86,27 +89,34 @@ impl MetricLoad {
             verdict.score = Some(Score::from_points(points));
             let scores = [(self.name.clone(), points)];
             findings.scores.insert(broker.clone(), scores.into());
-            if let Some(
-                StopReason::BelowMinimum { .. }
-                | StopReason::NoBundleFits { .. }
-                | StopReason::WouldNotGain { .. },
-            ) = verdict.stopped
-            {
-                let level = self.level;
-                verdict.stopped = Some(StopReason::NothingHelps { points, level });
-            }
-            for (_, reason) in &mut verdict.kept {
-                match reason {
-                    KeepReason::TooBig { .. } => *reason = KeepReason::NoRoom,
-                    KeepReason::Idle => *reason = KeepReason::Weightless,
-                    _ => {}
-                }
-            }
+            self.reword(verdict, points);
         }
         findings
     }
+
+    /// Replaces the reasons whose sentences speak of messages.
+    fn reword(&self, verdict: &mut BrokerVerdict, points: f64) {
+        if let Some(
+            StopReason::BelowMinimum { .. }
+            | StopReason::NoBundleFits { .. }
+            | StopReason::WouldNotGain { .. },
+        ) = verdict.stopped
+        {
+            let level = self.level;
+            verdict.stopped = Some(StopReason::NothingHelps { points, level });
+        }
+        for (_, reason) in &mut verdict.kept {
+            match reason {
+                KeepReason::TooBig { .. } => *reason = KeepReason::NoRoom,
+                KeepReason::Idle => *reason = KeepReason::Weightless,
+                _ => {}
+            }
+        }
+    }
 }
 
+/// Returns a report with the metric as CPU usage and as message rate.
+///
 /// A broker that owns bundles and does not report the metric gets no score: it would seem empty.
 fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
     let traffic = |amount| Traffic {
@@ -135,18 +145,21 @@ fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
 /// than the colder broker's share of the cluster, or else one bundle. It could not pass an excess
 /// on before the bundles have cooled down.
 pub(super) fn wanted(hot: &BrokerLoad, cold: &BrokerLoad, level: f64, config: &Config) -> Wanted {
-    let amount = hot.cpu.zip(cold.cpu).map_or(0.0, |(source, destination)| {
+    let mut amount = 0.0;
+    if let Some(source) = hot.cpu
+        && let Some(destination) = cold.cpu
+    {
         let difference = source.usage / source.limit - destination.usage / destination.limit;
-        let even = difference / (source.limit.recip() + destination.limit.recip());
-        let biggest_bundle = hot
-            .bundles
-            .values()
-            .flatten()
+        let for_equal_scores = difference / (source.limit.recip() + destination.limit.recip());
+        let by_ratio = for_equal_scores * config.unload_ratio_max / EVEN_RATIO;
+
+        let bundles = hot.bundles.values().flatten();
+        let biggest_bundle = bundles
             .map(|bundle| bundle.short_term.messages())
             .fold(0.0, f64::max);
-        let share = biggest_bundle.max(level / 100.0 * destination.limit);
-        share.min(even * 2.0 * config.unload_ratio_max)
-    });
+        let share = level / 100.0 * destination.limit;
+        amount = by_ratio.min(share.max(biggest_bundle));
+    }
     Wanted {
         measure: Measure::Messages,
         amount: amount * ROUNDING_SLACK,

@@ -41,7 +41,8 @@ use std::collections::{BTreeMap, BTreeSet};
 ///   from the noise counts at once. The more noise, the more a move must gain.
 /// - Hits count for each broker that leads the coldest one by a threshold, and in a row. A broker
 ///   cannot use the hits of its partner.
-/// - If a triggered pair can move nothing, both brokers try other partners.
+/// - If a triggered pair can move nothing, both brokers try other partners. A cold broker does not
+///   wait for the hits of its partner while the next hottest ones have enough.
 /// - Where traffic does not explain the scores, as on machines of different sizes, the amount evens
 ///   out the scores. If no bundle fits, one of up to one and a half times the amount may move.
 /// - A count starts again after a move, not after a failed attempt.

@@ -73,6 +73,11 @@ impl Decision<'_> {
         self.outcome.as_ref().is_ok_and(|chosen| chosen.count > 0)
     }
 
+    /// Whether the scores differ enough, but not for long enough.
+    pub(super) const fn lacks_hits(&self) -> bool {
+        matches!(self.outcome, Err(StopReason::TooFewHits { .. }))
+    }
+
     /// Whether a constraint keeps a useful bundle away from the cold broker.
     pub(super) fn has_barred_bundles(&self) -> bool {
         self.outcome

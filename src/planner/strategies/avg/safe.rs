@@ -1,5 +1,6 @@
 //! One round of safe mode. [`Round::plan`] lists its steps.
 
+use super::config::EVEN_RATIO;
 use super::pair::{Decision, Pair, RankedBroker, check_due, rank};
 use super::select::{Chosen, Partners};
 use super::{AvgShedder, Config, metric};
@@ -10,12 +11,9 @@ use crate::planner::engine::rebalancer::Rebalancer;
 use crate::planner::{Constraints, Mode, Plan, StopReason, Wanted, Weights, score};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How many of the coldest free brokers a hot one tries as its partner. Without a limit, a cluster
-/// in which nothing can move would try every possible pair in every round.
+/// How many of the free brokers at the other end of the ranking one tries as its partner. Without a
+/// limit, a cluster in which nothing can move would try every possible pair in every round.
 const PARTNERS_TRIED: usize = 4;
-
-/// The `unload_ratio_max` that makes two brokers even.
-const EVEN_RATIO: f64 = 0.5;
 
 /// What a round balances.
 #[derive(Clone, Copy, Debug)]
@@ -105,6 +103,9 @@ impl<'a> Round<'a> {
                 // on the hottest broker would keep a new broker empty forever.
                 let alternative = self.try_other_partners(hot, &mut free);
                 decisions.push(alternative.unwrap_or(decision));
+            } else if decision.lacks_hits() && self.has_due_partner(cold, &free) {
+                // The cold broker does not wait for this one while another is ready to shed.
+                decisions.push(decision);
             } else {
                 free.pop_front();
                 decisions.push(decision);
@@ -121,14 +122,31 @@ impl<'a> Round<'a> {
         decision.verdict.is_due() && !decision.has_moves() && !may_divert
     }
 
+    /// Whether one of the hottest free brokers would be due in a pair with this cold one.
+    fn has_due_partner(&self, cold: RankedBroker<'a>, free: &VecDeque<RankedBroker<'a>>) -> bool {
+        let AvgShedder { hits, config, .. } = &*self.shedder;
+        let mut hottest = free.iter().skip(1).rev().take(PARTNERS_TRIED);
+        hottest.any(|&hot| hits.verdict(&Pair { hot, cold }, config).is_due())
+    }
+
     /// Sheds to the first broker after the coldest that can take a bundle, and removes it from `free`.
     fn try_other_partners(
         &mut self,
         hot: RankedBroker<'a>,
         free: &mut VecDeque<RankedBroker<'a>>,
     ) -> Option<Decision<'a>> {
-        for index in 1..PARTNERS_TRIED {
-            let cold = *free.get(index)?;
+        let fullest = score(hot.load, self.weights, Mode::Safe).and_then(|score| score.resource);
+        let capacity = |broker: RankedBroker<'_>| {
+            let resource = fullest.and_then(|kind| broker.load.resource(kind));
+            resource.map_or(0.0, |resource| resource.limit)
+        };
+        let mut largest_tried = capacity(*free.front()?);
+        for (index, &cold) in free.iter().enumerate().skip(1) {
+            // A larger machine may have room for a bundle that fits on none of the colder ones.
+            if index >= PARTNERS_TRIED && capacity(cold) <= largest_tried {
+                continue;
+            }
+            largest_tried = largest_tried.max(capacity(cold));
             let decision = self.decide(&Pair { hot, cold });
             if decision.has_moves() {
                 free.remove(index);
