@@ -12,8 +12,9 @@ pub(crate) const ERRORS_DEDUCTED: f64 = 1.5;
 /// The gain that a unit of disturbed load must bring, in standard deviations of the noise.
 const PRICE: f64 = 0.7;
 
-/// What every move disturbs besides the bundle's present load, in average bundles.
-const FIXED_COST: f64 = 0.6;
+/// What every move disturbs besides the bundle's present load, in ordinary bundles. Less would
+/// move many more small bundles on real traces, for the same balance.
+const FIXED_COST: f64 = 0.7;
 
 /// Confines the discount for a cold destination to one that is nearly empty. Noise alone can make
 /// a broker seem half empty to a new leader, and that earns a discount of only 6 %.
@@ -26,8 +27,21 @@ pub(crate) struct Uncertainty {
     pub(crate) noise: f64,
     /// The standard error of the estimate. It is high after a step, and for a new leader.
     pub(crate) error: f64,
-    /// The share of the median broker's score that it lacks: 1 if it is empty.
+    /// The share of the median broker's score that it lacks: 1 if it is empty. While it is being
+    /// filled, this is the share that it lacked at the start.
     pub(crate) shortfall: f64,
+    /// The share of its average bundle by which that exceeds an ordinary bundle of the cluster.
+    pub(crate) oversize: f64,
+}
+
+impl Uncertainty {
+    /// Returns the uncertainty of a load that only one report has shown.
+    pub(crate) const fn of_one_report(self) -> Self {
+        Self {
+            error: self.noise,
+            ..self
+        }
+    }
 }
 
 /// The load of a bundle, as a multiple of the average bundle of its broker.
@@ -54,7 +68,10 @@ pub(crate) fn check(
     }
     let noise = f64::midpoint(source.noise, destination.noise);
     let error = source.error.hypot(destination.error);
-    let cost = PRICE * noise * (size.present + FIXED_COST);
+    // One huge bundle raises the average of its broker. Measured against that, its neighbours would
+    // all seem too small to move, and would stay on the hottest broker of the cluster.
+    let ordinary_bundle = 1.0 - source.oversize;
+    let cost = PRICE * noise * (size.present + FIXED_COST * ordinary_bundle);
     // Noise cannot explain why a broker is empty. At the full price, a new broker beside noisy ones
     // would stay below them by that price.
     let discount = destination.shortfall.powi(DISCOUNT_EXPONENT);

@@ -20,6 +20,10 @@ pub(super) struct Machine {
     pub(super) capacity: f64,
     /// What other programs use.
     pub(super) background: f64,
+    /// Whether its report is missing.
+    pub(super) is_silent: bool,
+    /// A second resource, which no bundle uses.
+    pub(super) bandwidth: Option<Resource>,
 }
 
 pub(super) struct Bundle {
@@ -89,6 +93,8 @@ impl Cluster {
             id: broker(&format!("b{owner:02}")),
             capacity,
             background: 0.0,
+            is_silent: false,
+            bandwidth: None,
         });
         self.bundles.extend(loads.iter().map(|&load| Bundle {
             owner,
@@ -185,7 +191,10 @@ impl Cluster {
                 }
             }
             report.cpu = Some(Resource::new(usage, machine.capacity));
-            load.brokers.insert(machine.id.clone(), report);
+            report.bandwidth_out = machine.bandwidth;
+            if !machine.is_silent {
+                load.brokers.insert(machine.id.clone(), report);
+            }
         }
         load
     }

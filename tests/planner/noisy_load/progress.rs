@@ -283,3 +283,115 @@ fn payback_fills_a_new_broker_despite_heavy_noise() {
         assert!(scores[5] >= 0.8 * 30.0, "seed {seed}: {scores:?}");
     }
 }
+
+/// Most brokers are empty, so the median broker is no measure of what they lack.
+#[test]
+fn cluster_that_triples_is_filled_despite_heavy_noise() {
+    for (strategy, minutes) in [(Strategy::Avg, 20), (Strategy::Payback, 6)] {
+        for seed in 0..5 {
+            let mut cluster = Cluster::new(strategy, seed);
+            cluster.noise = 0.9;
+            cluster.burst_chance = 0.2;
+            for _ in 0..2 {
+                cluster.add(100.0, &[2.5; 18]);
+            }
+            cluster.run(30 * MINUTE);
+            for _ in 0..4 {
+                cluster.add(100.0, &[]);
+            }
+            cluster.run(minutes * MINUTE);
+            // The share is six bundles. `avg` halves each old broker twice, which leaves about four.
+            let least = if strategy == Strategy::Avg { 3 } else { 5 };
+            for new in 2..6 {
+                let count = cluster.bundles_of(new).count();
+                assert!(
+                    count >= least,
+                    "{strategy}, seed {seed}: {:?}",
+                    cluster.scores()
+                );
+            }
+        }
+    }
+}
+
+/// The first broker is the hottest in every round, so each bundle that leaves it lowers the peak.
+#[test]
+fn ordinary_bundles_leave_the_broker_of_a_large_noisy_one() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.noise = 0.5;
+        cluster.add(100.0, &[80.0, 2.0, 2.0, 2.0, 2.0]);
+        for _ in 0..5 {
+            cluster.add(100.0, &[2.0; 20]);
+        }
+        for bundle in &mut cluster.bundles {
+            bundle.movable_at = 60 * MINUTE;
+        }
+        cluster.run(80 * MINUTE);
+        assert_eq!(cluster.scores()[0], 80.0, "{strategy}");
+    }
+}
+
+/// Clients switch from one bundle to another of the same broker while the leader is new.
+#[test]
+fn single_shift_between_bundles_is_not_remembered_as_noise() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.noise = 0.02;
+        for _ in 0..3 {
+            cluster.add(100.0, &[30.0, 0.0, 4.0, 4.0, 4.0, 4.0, 4.0]);
+        }
+        cluster.run(5 * MINUTE);
+        cluster.bundles[0].load = 0.0;
+        cluster.bundles[1].load = 30.0;
+        cluster.run(15 * MINUTE);
+        cluster.machines[0].background = 30.0;
+        cluster.run(20 * MINUTE);
+        assert!(cluster.moved > 0.0, "{strategy}");
+    }
+}
+
+#[test]
+fn cold_brokers_that_can_take_nothing_do_not_hide_one_that_can() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.add(1600.0, &[160.0; 8]);
+        cluster.add(1600.0, &[160.0; 2]);
+        for _ in 0..15 {
+            cluster.add(100.0, &[]);
+        }
+        cluster.run(20 * MINUTE);
+        assert_eq!(cluster.scores()[..2], [50.0, 50.0], "{strategy}");
+    }
+}
+
+/// The hot broker differs from the cold one by less than the high threshold, so it needs eight hits.
+#[test]
+fn coldest_broker_does_not_wait_for_one_that_has_just_become_the_hottest() {
+    let mut cluster = Cluster::new(Strategy::Avg, 0);
+    cluster.add(100.0, &[2.0; 25]);
+    cluster.add(100.0, &[2.0; 10]);
+    cluster.add(100.0, &[2.0; 15]);
+    cluster.run(7 * MINUTE);
+    cluster.machines[2].background = 25.0;
+    cluster.round();
+    assert!(cluster.bundles_of(0).count() < 25);
+}
+
+/// The first pair leaves the new broker half full. The rest of the difference is no noise either.
+#[test]
+fn avg_keeps_filling_a_new_broker_despite_heavy_noise() {
+    for seed in 0..9 {
+        let mut cluster = Cluster::new(Strategy::Avg, seed);
+        cluster.noise = 0.9;
+        cluster.burst_chance = 0.2;
+        for _ in 0..5 {
+            cluster.add(100.0, &[2.5; 18]);
+        }
+        cluster.run(30 * MINUTE);
+        cluster.add(100.0, &[]);
+        cluster.run(20 * MINUTE);
+        let scores = cluster.scores();
+        assert!(scores[5] >= 0.8 * 37.5, "seed {seed}: {scores:?}");
+    }
+}

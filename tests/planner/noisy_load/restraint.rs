@@ -4,7 +4,7 @@ use super::STRATEGIES;
 use super::cluster::{Cluster, MINUTE, pick};
 use crate::support::load::cluster_with_bundles;
 use crate::support::random_load::for_each_seed;
-use deedbook::planner::{Constraints, Context, DryRun, Mode, Settings, Strategy};
+use deedbook::planner::{Constraints, Context, DryRun, Mode, Resource, Settings, Strategy};
 use rand_chacha::ChaCha8Rng;
 
 /// An even cluster whose reports often differ by more than the thresholds. No move can improve it.
@@ -127,5 +127,79 @@ fn recurring_bursts_move_nothing_with_a_configured_history_ratio() {
             let moves = cluster.round().moves.len();
             assert_eq!(moves, 0, "ratio {history_ratio}, minute {minute}");
         }
+    }
+}
+
+/// Checks the limit for noise alone, while `disturb` changes the reports in each minute.
+fn assert_restraint(disturb: impl Fn(&mut Cluster, usize)) {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.noise = 0.9;
+        cluster.burst_chance = 0.1;
+        for _ in 0..5 {
+            cluster.add(100.0, &[3.0; 12]);
+        }
+        cluster.run(30 * MINUTE);
+        cluster.moved = 0.0;
+        for minute in 0..180 {
+            disturb(&mut cluster, minute);
+            cluster.round();
+        }
+        assert!(cluster.moved < 3.0 * 0.05, "{strategy}: {}", cluster.moved);
+    }
+}
+
+#[test]
+fn resource_that_comes_and_goes_does_not_erase_the_history_of_others() {
+    assert_restraint(|cluster, minute| {
+        cluster.machines[0].bandwidth = (minute % 10 < 5).then(|| Resource::new(1.0, 100.0));
+    });
+}
+
+#[test]
+fn missing_reports_do_not_erase_the_history_of_a_broker() {
+    for silent_brokers in [2, 5] {
+        assert_restraint(|cluster, minute| {
+            for machine in &mut cluster.machines[..silent_brokers] {
+                machine.is_silent = minute % 10 < 3;
+            }
+        });
+    }
+}
+
+/// A round sees one report, so rare rounds learn less in the same time.
+#[test]
+fn long_rounds_do_not_take_noise_for_steps() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.interval = 5 * MINUTE;
+        cluster.noise = 0.9;
+        cluster.burst_chance = 0.2;
+        for _ in 0..7 {
+            cluster.add(100.0, &[2.5; 12]);
+        }
+        for _ in 0..10 {
+            cluster.elect(strategy.settings(Mode::Safe).build().unwrap());
+            cluster.run(60 * MINUTE);
+        }
+        assert!(cluster.moved < 10.0 * 0.05, "{strategy}: {}", cluster.moved);
+    }
+}
+
+#[test]
+fn recurring_rise_of_all_load_moves_no_more_than_noise() {
+    for strategy in STRATEGIES {
+        let mut cluster = Cluster::new(strategy, 0);
+        cluster.noise = 0.5;
+        for _ in 0..5 {
+            cluster.add(100.0, &[2.5; 12]);
+        }
+        for load in [2.5, 2.5, 7.5].repeat(12) {
+            for bundle in &mut cluster.bundles {
+                bundle.load = load;
+            }
+            cluster.run(5 * MINUTE);
+        }
+        assert!(cluster.moved < 3.0 * 0.05, "{strategy}: {}", cluster.moved);
     }
 }

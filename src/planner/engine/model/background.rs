@@ -6,8 +6,8 @@ use super::noise::Noise;
 /// A rise of more than this many points may be a burst.
 const BURST_POINTS: f64 = 9.0;
 
-/// The time constant with which the height of past bursts is forgotten, in seconds.
-const BURST_MEMORY: f64 = 8.0 * 3600.0;
+/// For about how many seconds a burst is expected to recur.
+pub(in crate::planner) const BURST_MEMORY: f64 = 8.0 * 3600.0;
 
 /// The lasting background of a broker in one dimension, and its bursts.
 #[derive(Clone, Copy, Debug, Default)]

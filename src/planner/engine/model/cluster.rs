@@ -279,7 +279,7 @@ impl<'a> Model<'a> {
     ) -> Result<(), KeepReason> {
         let source = self.node(step.from);
         let size = self
-            .relative_size(source, &step.item)
+            .relative_size(source, &step.item, source.fullest(), 0.0)
             .ok_or(KeepReason::Weightless)?;
         worth::check(
             gain,
@@ -289,9 +289,31 @@ impl<'a> Model<'a> {
         )
     }
 
-    /// Returns the size of a bundle in the fullest dimension of its broker.
-    fn relative_size(&self, node: &Node<'a>, item: &Item<'a>) -> Option<RelativeSize> {
-        let index = node.fullest();
+    /// The same for a gain during a burst, in which the bundle rises by `rise` in one dimension.
+    pub(in crate::planner) fn is_worth_in_burst(
+        &self,
+        step: &Step<'a>,
+        gain: f64,
+        dimension: usize,
+        rise: f64,
+    ) -> bool {
+        let source = self.node(step.from);
+        self.relative_size(source, &step.item, dimension, rise)
+            .is_some_and(|size| {
+                // Bursts are not averaged, and noisy bundles also burst together by chance.
+                let uncertainty = |node| self.node(node).uncertainty().of_one_report();
+                worth::check(gain, size, uncertainty(step.from), uncertainty(step.to)).is_ok()
+            })
+    }
+
+    /// Returns the size of a bundle in one dimension, with `rise` added to its lasting load.
+    fn relative_size(
+        &self,
+        node: &Node<'a>,
+        item: &Item<'a>,
+        index: usize,
+        rise: f64,
+    ) -> Option<RelativeSize> {
         let average = node
             .gauges
             .get(index)
@@ -303,7 +325,7 @@ impl<'a> Model<'a> {
             .get(index)?
             .amount(&node.report, item.bundle, traffic)?;
         Some(RelativeSize {
-            lasting: item.levels.get(index)?.value() / average,
+            lasting: (item.levels.get(index)?.value() + rise) / average,
             present: present / average,
         })
     }

@@ -1,9 +1,10 @@
 //! Remembers the reports of earlier rounds, and estimates the sustained load.
 
 use super::dimension::{Dimension, Report};
-use super::level::{Level, Smoothing};
-use super::node::{Gauge, Node};
+use super::level::{Level, MEMORY, Smoothing};
+use super::node::Node;
 use super::series::{Sample, Series};
+use super::shortfall::{Shortfall, median_score};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::ClusterLoad;
 use crate::planner::input::score;
@@ -18,8 +19,9 @@ const SINGLE_REPORT_ERROR: f64 = 2.0;
 pub(in crate::planner) struct Estimator {
     dimensions: Vec<String>,
     tracks: BTreeMap<BrokerId, Track>,
-    /// Those of the previous round: the next owner may report a bundle later than the last one.
+    /// The bundles that no report lists at present. They may be moving, or a report may be missing.
     departed: Departed,
+    shortfalls: BTreeMap<BrokerId, Shortfall>,
     /// The average noise of the brokers, in points.
     noise: f64,
     /// The last [`LastingLoad`](super::LastingLoad). The next round overwrites it, because
@@ -38,8 +40,26 @@ struct Track {
     series: Vec<Series>,
 }
 
-/// The levels of bundles that have left their brokers. Used for lookups only.
-type Departed = IdMap<BundleId, Vec<Level>>;
+/// The history of a bundle that has left its broker.
+#[derive(Clone, Debug)]
+struct Departure {
+    /// One for each dimension.
+    levels: Vec<Level>,
+    /// The seconds since it left.
+    age: f64,
+}
+
+impl Departure {
+    fn new(levels: &[Level]) -> Self {
+        Self {
+            levels: levels.to_vec(),
+            age: 0.0,
+        }
+    }
+}
+
+/// Its order is never visible.
+type Departed = IdMap<BundleId, Departure>;
 
 impl Estimator {
     pub(in crate::planner) const fn noise(&self) -> f64 {
@@ -55,18 +75,15 @@ impl Estimator {
         mut smoothing: Smoothing,
         noise_min: f64,
     ) -> Vec<Node<'a>> {
-        let names = || dimensions.iter().map(|dimension| &dimension.name);
-        if !names().eq(&self.dimensions) {
-            self.dimensions = names().cloned().collect();
-            self.tracks.clear();
-            self.departed.clear();
-        }
         let reports: Vec<_> = reports
             .iter()
             .filter(|report| report.is_usable(dimensions))
             .collect();
-        self.follow_bundles(&reports);
-        smoothing.follows_moves = !self.departed.is_empty();
+        // A round without reports does not show which dimensions exist.
+        if !reports.is_empty() {
+            self.follow_dimensions(dimensions);
+        }
+        smoothing.follows_moves = self.follow_bundles(&reports, smoothing);
         // Both passes go broker by broker, so that its bundles are fetched from memory only twice.
         let tracks = self.tracks.values().zip(&reports);
         let readings: Vec<_> = tracks
@@ -89,20 +106,23 @@ impl Estimator {
         let mut nodes: Vec<_> = tracks
             .map(|(track, report)| track.node(report, dimensions))
             .collect();
-        let mut scores: Vec<_> = nodes.iter().map(Node::score).collect();
-        scores.sort_by(f64::total_cmp);
-        // Not the mean, which a bundle that fills a whole broker raises above all others.
-        let median_score = scores.get(scores.len() / 2).copied().unwrap_or(0.0);
+        let median = median_score(&nodes);
+        let ordinary_bundles: Vec<_> = (0..dimensions.len())
+            .map(|index| ordinary_bundle(&nodes, index))
+            .collect();
+        self.shortfalls
+            .retain(|broker, _| self.tracks.contains_key(broker));
         for node in &mut nodes {
-            let shortfall = if node.score() < median_score {
-                1.0 - node.score() / median_score
-            } else {
-                0.0
-            };
-            for Gauge { uncertainty, .. } in &mut node.gauges {
+            let history = self.shortfalls.entry(node.report.id.clone()).or_default();
+            let shortfall = history.observe(node, median, smoothing);
+            for (gauge, &ordinary_bundle) in node.gauges.iter_mut().zip(&ordinary_bundles) {
+                let uncertainty = &mut gauge.uncertainty;
                 uncertainty.noise = uncertainty.noise.max(noise_min);
                 uncertainty.error = uncertainty.error.max(SINGLE_REPORT_ERROR * noise_min);
                 uncertainty.shortfall = shortfall;
+                if gauge.average > ordinary_bundle {
+                    uncertainty.oversize = 1.0 - ordinary_bundle / gauge.average;
+                }
             }
         }
         self.noise = score::average(nodes.iter().map(|node| node.uncertainty().noise));
@@ -122,8 +142,36 @@ impl Estimator {
         variances.get(middle).copied().unwrap_or(0.0)
     }
 
+    /// Keeps the history of the other dimensions when one appears or disappears.
+    fn follow_dimensions(&mut self, dimensions: &[Dimension]) {
+        let names = || dimensions.iter().map(|dimension| &dimension.name);
+        if names().eq(&self.dimensions) {
+            return;
+        }
+        let before = std::mem::replace(&mut self.dimensions, names().cloned().collect());
+        // Names need not be unique, so each earlier dimension is matched only once.
+        let mut unmatched: Vec<_> = before.into_iter().map(Some).collect();
+        let width = unmatched.len();
+        let origins: Vec<_> = names()
+            .map(|name| {
+                unmatched
+                    .iter_mut()
+                    .position(|old| old.take_if(|old| old == name).is_some())
+            })
+            .collect();
+        for track in self.tracks.values_mut() {
+            track.series = rearrange(&track.series, &origins).collect();
+            let rows = track.levels.chunks_exact(width);
+            track.levels = rows.flat_map(|row| rearrange(row, &origins)).collect();
+        }
+        for departure in self.departed.values_mut() {
+            departure.levels = rearrange(&departure.levels, &origins).collect();
+        }
+    }
+
     /// Keeps one track for each report, and moves the levels of bundles to their new brokers.
-    fn follow_bundles(&mut self, reports: &[&Report<'_>]) {
+    /// Returns whether any bundle has left its broker.
+    fn follow_bundles(&mut self, reports: &[&Report<'_>], smoothing: Smoothing) -> bool {
         let width = self.dimensions.len();
         let mut before = std::mem::take(&mut self.tracks);
         let mut departed = Departed::default();
@@ -137,12 +185,39 @@ impl Estimator {
         for mut left in before.into_values() {
             left.list([].iter(), width, &mut departed);
         }
-        for (track, rows) in self.tracks.values_mut().zip(arrived) {
-            track.adopt(&rows, &self.departed);
-            track.adopt(&rows, &departed);
+        let has_departures = !departed.is_empty();
+        for departure in self.departed.values_mut() {
+            departure.age += smoothing.elapsed;
         }
-        self.departed = departed;
+        self.departed.extend(departed);
+        for (track, rows) in self.tracks.values_mut().zip(arrived) {
+            track.adopt(&rows, &mut self.departed);
+        }
+        self.departed
+            .retain(|_, departure| departure.age < MEMORY.as_secs_f64() / 2.0);
+        has_departures
     }
+}
+
+/// Returns the entries of a row at the given indexes, and a new entry where there is no index.
+fn rearrange<T: Copy + Default>(row: &[T], origins: &[Option<usize>]) -> impl Iterator<Item = T> {
+    origins.iter().map(|origin| {
+        let entry = origin.and_then(|index| row.get(index));
+        entry.copied().unwrap_or_default()
+    })
+}
+
+/// Returns the level of the median broker's average bundle in one dimension. Neither a huge bundle
+/// nor many idle ones on a few brokers distort it.
+fn ordinary_bundle(nodes: &[Node<'_>], dimension: usize) -> f64 {
+    let gauges = nodes.iter().filter_map(|node| node.gauges.get(dimension));
+    let mut averages: Vec<_> = gauges
+        .map(|gauge| gauge.average)
+        .filter(|average| *average > 0.0)
+        .collect();
+    averages.sort_by(f64::total_cmp);
+    let middle = averages.len().saturating_sub(1) / 2;
+    averages.get(middle).copied().unwrap_or(0.0)
 }
 
 /// The report of one broker in one dimension, before it enters the estimate.
@@ -204,7 +279,7 @@ impl Track {
         let mut old = old.into_iter().zip(levels.chunks_exact(width)).peekable();
         for (row, bundle) in bundles.enumerate() {
             while let Some((gone, levels)) = old.next_if(|(known, _)| known < bundle) {
-                departed.insert(gone, levels.to_vec());
+                departed.insert(gone, Departure::new(levels));
             }
             if let Some((known, levels)) = old.next_if(|(known, _)| known == bundle) {
                 self.bundles.push(known);
@@ -215,20 +290,24 @@ impl Track {
                 arrived.push(row);
             }
         }
-        departed.extend(old.map(|(gone, levels)| (gone, levels.to_vec())));
+        departed.extend(old.map(|(gone, levels)| (gone, Departure::new(levels))));
         arrived
     }
 
     /// Gives new bundles the history that they had on other brokers.
-    fn adopt(&mut self, rows: &[usize], departed: &Departed) {
+    fn adopt(&mut self, rows: &[usize], departed: &mut Departed) {
+        // In a leader's first round all bundles are new, and hashing each of them would be slow.
+        if departed.is_empty() {
+            return;
+        }
         for &row in rows {
             if let Some(known) = self
                 .bundles
                 .get(row)
-                .and_then(|bundle| departed.get(bundle))
-                && let Some(levels) = self.levels.chunks_exact_mut(known.len()).nth(row)
+                .and_then(|bundle| departed.remove(bundle))
+                && let Some(levels) = self.levels.chunks_exact_mut(known.levels.len()).nth(row)
             {
-                levels.copy_from_slice(known);
+                levels.copy_from_slice(&known.levels);
             }
         }
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 pub(super) const MEMORY: Duration = Duration::from_secs(20 * 60);
 
 /// The time constant of the second average, which reveals steps that single samples hide.
+/// Without it, a step in heavy noise would take about [`MEMORY`] to show.
 pub(super) const SHORT_MEMORY: Duration = Duration::from_secs(3 * 60);
 
 /// The usual time between two reports, and between two rounds unless the context gives it.
@@ -18,11 +19,11 @@ const JUMP_FACTOR: f64 = 1.6;
 #[derive(Clone, Copy, Debug)]
 pub(in crate::planner) struct Smoothing {
     /// The seconds since the previous round.
-    pub(super) elapsed: f64,
+    pub(in crate::planner) elapsed: f64,
     /// The share of [`MEMORY`] that this round replaces.
     pub(super) weight: f64,
     /// The same for [`SHORT_MEMORY`].
-    short_weight: f64,
+    pub(super) short_weight: f64,
     /// Whether a bundle has changed its broker since the previous round.
     pub(super) follows_moves: bool,
     /// A configured weight of history in each round. It replaces [`MEMORY`].

@@ -16,8 +16,10 @@ mod node;
 mod noise;
 mod observer;
 mod series;
+mod shortfall;
 
 pub(crate) use average_traffic::AverageTraffic;
+pub(in crate::planner) use background::BURST_MEMORY;
 pub(in crate::planner) use cluster::{Model, Step};
 pub(in crate::planner) use dimension::{Dimension, Report};
 pub(in crate::planner) use estimator::Estimator;

@@ -6,7 +6,7 @@ use super::level::{MEMORY, REPORT_INTERVAL, SHORT_MEMORY, Smoothing};
 const OUTLIER_DEVIATIONS: f64 = 4.0;
 
 /// The standard deviation of the drift, relative to that of the samples, if each sample is
-/// independent of the one before. It follows from the two memories.
+/// independent of the one before. It follows from the two memories and the report interval.
 const DRIFT_SHARE_MIN: f64 = 0.3;
 
 /// Noise is remembered this many times as long as load, because rare bursts make most of it.
@@ -30,6 +30,8 @@ pub(super) struct Noise {
     recent_step: Option<f64>,
     /// The seconds since the estimate last restarted.
     averaged_for: f64,
+    /// The seconds between the last two rounds. A round sees one report, however long it takes.
+    interval: f64,
 }
 
 impl Noise {
@@ -43,10 +45,16 @@ impl Noise {
         self.variance.max(self.floor).sqrt()
     }
 
+    /// Returns on how many reports the estimate rests. However old a moving average is, it is only
+    /// as exact as a plain average over twice its time constant.
+    fn samples(&self) -> f64 {
+        let seconds = self.averaged_for.min(2.0 * MEMORY.as_secs_f64());
+        1.0 + seconds / self.interval.max(REPORT_INTERVAL.as_secs_f64())
+    }
+
     /// Returns the standard error of the estimate.
     pub(super) fn error(&self) -> f64 {
-        let samples = 1.0 + self.averaged_for / REPORT_INTERVAL.as_secs_f64();
-        self.deviation() / samples.sqrt()
+        self.deviation() / self.samples().sqrt()
     }
 
     /// Without any noise this is always true, so the estimate equals the last sample.
@@ -65,21 +73,19 @@ impl Noise {
         self.variance = self.variance.max(deviation * deviation);
     }
 
-    /// Limits the standard deviation to the load. Otherwise a few absurd reports, or load that has
-    /// long gone, would stop all moves for days.
-    pub(super) fn limit_to(&mut self, load: f64) {
-        self.variance = self.variance.min(load.powi(2));
-        self.drift_variance = self.drift_variance.min(load.powi(2));
+    /// Limits the standard deviation.
+    pub(super) fn limit_to(&mut self, limit: f64) {
+        self.variance = self.variance.min(limit.powi(2));
+        self.drift_variance = self.drift_variance.min(limit.powi(2));
     }
 
     /// Records the drift of this round, and returns whether it shows a step.
     ///
     /// The drift has its own variance, because some load wanders for minutes and then returns.
     pub(super) fn record_drift(&mut self, drift: f64, smoothing: Smoothing) -> bool {
-        let deviation = self
-            .drift_variance
-            .sqrt()
-            .max(DRIFT_SHARE_MIN * self.deviation());
+        // With long rounds, a single sample makes most of the short average.
+        let share = DRIFT_SHARE_MIN.max(smoothing.short_weight - smoothing.weight);
+        let deviation = self.drift_variance.sqrt().max(share * self.deviation());
         let is_step = drift.abs() > OUTLIER_DEVIATIONS * deviation;
         if is_step {
             self.averaged_for = self.averaged_for.min(SHORT_MEMORY.as_secs_f64());
@@ -122,5 +128,6 @@ impl Noise {
         }
         self.outlier *= 1.0 - smoothing.weight;
         self.remainder = remainder;
+        self.interval = smoothing.elapsed;
     }
 }

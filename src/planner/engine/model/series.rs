@@ -15,6 +15,9 @@ pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 /// when noisy load ends, the fall does not stand out from the noise, and averaging would take hours.
 const OUTDATED_FACTOR: f64 = 100.0;
 
+/// A guess of the noise is refuted if it is this many times the largest residual so far.
+const GUESS_FACTOR_MAX: f64 = 4.0;
+
 /// The reported amount of a bundle, with its estimate.
 pub(super) struct Sample<'a> {
     pub(super) amount: f64,
@@ -29,6 +32,8 @@ pub(super) struct Series {
     background: Background,
     /// For how many seconds it has had bundles.
     observed_for: f64,
+    /// The largest residual of the sum while the noise was being guessed.
+    early_residual_max: f64,
     /// For how many seconds the estimate has exceeded the reports by [`OUTDATED_FACTOR`].
     outdated_for: f64,
     sums: Sums,
@@ -123,12 +128,8 @@ impl Series {
         }
         let residuals = Residuals::of(samples);
         self.noise.floor = variance_per_unit * residuals.levels;
-        // Until the noise has been measured, every change would look like a step.
-        if !samples.is_empty() && self.observed_for < MEMORY.as_secs_f64() / 2.0 {
-            self.noise.assume_at_least(residuals.scatter());
-            if !smoothing.follows_pause() {
-                self.observed_for += smoothing.elapsed;
-            }
+        if !samples.is_empty() && self.is_learning() {
+            self.guess_noise(&residuals, smoothing);
         }
         let is_step = self.noise.is_outlier(residuals.total);
         // Bundles that have not jumped keep their history, unless they make much of the step.
@@ -150,8 +151,8 @@ impl Series {
         }
 
         let mut sums = Sums::of(samples);
-        self.noise
-            .record(residuals.total, sums.samples - sums.levels, smoothing);
+        let remainder = sums.samples - sums.levels;
+        self.noise.record(residuals.total, remainder, smoothing);
         // A configured memory is never cut short.
         if smoothing.history_ratio.is_none() && self.noise.record_drift(sums.drift, smoothing) {
             for sample in &mut *samples {
@@ -159,8 +160,29 @@ impl Series {
             }
             sums = Sums::of(samples);
         }
+        // A few absurd reports, or load that has long gone, would otherwise stop moves for days.
         self.noise.limit_to(sums.levels);
         self.sums = sums;
+    }
+
+    fn is_learning(&self) -> bool {
+        self.observed_for < MEMORY.as_secs_f64() / 2.0
+    }
+
+    /// Guesses the noise from single rounds. Until it has been measured, every change would
+    /// otherwise look like a step.
+    fn guess_noise(&mut self, residuals: &Residuals, smoothing: Smoothing) {
+        self.noise.assume_at_least(residuals.scatter());
+        self.early_residual_max = self.early_residual_max.max(residuals.total.abs());
+        if !smoothing.follows_pause() {
+            self.observed_for += smoothing.elapsed;
+        }
+        // Load that shifts between the bundles of a broker looks like noise, but leaves their sum
+        // unchanged. Such a wrong guess would prevent moves for hours.
+        if !self.is_learning() {
+            self.noise
+                .limit_to(GUESS_FACTOR_MAX * self.early_residual_max);
+        }
     }
 
     /// Records the usage that the bundles of this round do not explain.

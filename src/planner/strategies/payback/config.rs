@@ -12,6 +12,7 @@ use std::time::Duration;
 /// The default of `history_ratio`: what the shared memory keeps after one minute. The released
 /// field is not optional, so one value has to stand for "not set". This one is harmless if a user
 /// sets it, or if an earlier release reads it: with a round each minute it means the same memory.
+/// Those releases would refuse an invalid marker such as -1.
 const HISTORY_BY_TIME: f64 = 0.9512;
 
 /// The settings of the payback strategy.
@@ -19,7 +20,8 @@ const HISTORY_BY_TIME: f64 = 0.9512;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// The strategy acts while two brokers differ by more than this many points. Default: 15.
+    /// The strategy acts while two brokers differ by more than this many points, and their lasting
+    /// load by more than 80 % of that. Default: 15.
     pub trigger_points: f64,
     /// The target distance from the even level, in points; at most a tenth of that level.
     /// Default: 5.
@@ -27,8 +29,8 @@ pub struct Config {
     /// The weight of history in the lasting load in each round, below 1. The default, 0.9512,
     /// stands for a memory of 20 minutes, whatever the interval of rounds.
     pub history_ratio: f64,
-    /// A jump in load that lasts at most this many rounds is a burst, and moves nothing.
-    /// Default: 4.
+    /// A jump in load that lasts at most this many rounds is a burst, and moves nothing. A jump is
+    /// a change of a bundle by more than a factor of 1.6. Default: 4.
     pub burst_rounds: u16,
     /// A bundle's jump in load counts after this time, even if fewer rounds have passed. A new
     /// leader also waits this long, unless brokers differ by clearly more than 40 points.
@@ -36,7 +38,8 @@ pub struct Config {
     #[serde(with = "seconds")]
     pub burst_time: Duration,
     /// A broker that lost all its bundles receives none for this many rounds: in a rolling restart
-    /// it takes those of the next broker. Default: 2.
+    /// it takes those of the next broker. Meanwhile balancing pauses, unless a broker exceeds 80 %
+    /// of `limit_points`. Set it to the rounds between two restarts. Default: 2.
     pub restart_rounds: u32,
     /// A move must repay its cost within this time. Default: 300 s.
     #[serde(with = "seconds")]

@@ -86,7 +86,7 @@ impl Shedder for PaybackPlanner {
             model.hold(broker, StopReason::Restarted);
             restarts |= load.brokers.contains_key(broker);
         }
-        self.surge.observe(&model);
+        self.surge.observe(&model, smoothing);
         let scores = model.scores();
         let mut round = Round::new(config, context, model, &self.surge);
         round.repair();

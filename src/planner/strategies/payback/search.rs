@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 /// them all.
 const CHECKS_OF_MOVE_MAX: u64 = 20_000;
 
-/// The search for a move ends after this many brokers to which no bundle would repay its cost.
+/// After this many brokers to which no bundle would repay its cost, only larger machines are tried.
 const DESTINATIONS_TRIED: usize = 12;
 
 /// How many of the coldest brokers are tried as the host of a big bundle.
@@ -65,13 +65,20 @@ impl<'a> Round<'a> {
             return Some(step);
         }
         let mut fruitless = 0;
+        let dimension = self.model.node(from).fullest();
+        let mut slope_min = self.slope(coldest, dimension);
         for to in self.colder(from).collect::<Vec<_>>() {
-            if self.checks_left <= until || fruitless == DESTINATIONS_TRIED {
+            if self.checks_left <= until {
                 break;
             }
             if to == coldest || self.model.node(to).moves_left == 0 {
                 continue;
             }
+            let slope = self.slope(to, dimension);
+            if fruitless >= DESTINATIONS_TRIED && slope >= slope_min {
+                continue;
+            }
+            slope_min = slope_min.min(slope);
             let asked = self.permit_checks;
             if let Some(step) = self.fit(from, to) {
                 return Some(step);
@@ -99,17 +106,7 @@ impl<'a> Round<'a> {
                 .or_else(|| lighter.next())?;
             Some(Step { item, from, to })
         });
-        // A move that concentrates a surge is the last resort for brokers that are far apart.
-        let is_far = self.score(from) - self.score(to) > self.config.tolerance_points;
-        let mut resort = None;
-        let best = closest.find(|step| {
-            if self.check(step).is_err() {
-                return false;
-            }
-            resort.get_or_insert(*step);
-            !self.worsens_surge(step)
-        });
-        let mut best = best.or(resort.filter(|_| is_far))?;
+        let mut best = closest.find(|step| self.check(step).is_ok())?;
         for step in closest.take(CHEAPER_TRIED) {
             if self.price(&step) * 2.0 < self.price(&best) && self.check(&step).is_ok() {
                 best = step;
@@ -134,7 +131,6 @@ impl<'a> Round<'a> {
                 && self.lead(&step) > self.lead(&best)
                 && self.price(&step) <= self.price(&chosen)
                 && self.bonus(&step) >= self.bonus(&chosen)
-                && !self.worsens_surge(&step)
                 && self.check(&step).is_ok()
             {
                 best = step;
@@ -143,18 +139,17 @@ impl<'a> Round<'a> {
         best
     }
 
+    /// Returns the points of a node per unit of load. A larger machine has fewer.
+    fn slope(&self, node: usize, dimension: usize) -> f64 {
+        let gauge = self.model.node(node).gauges.get(dimension);
+        gauge.map_or(1.0, |gauge| gauge.slope)
+    }
+
     /// Returns how many of its points a broker should shed to another: until one of them nearly
     /// reaches the level, so that no load has to move twice.
     fn wanted(&self, from: usize, to: usize) -> f64 {
         let dimension = self.model.node(from).fullest();
-        let slope = |node| {
-            self.model
-                .node(node)
-                .gauges
-                .get(dimension)
-                .map_or(1.0, |gauge| gauge.slope)
-        };
-        let ratio = slope(to) / slope(from);
+        let ratio = self.slope(to, dimension) / self.slope(from, dimension);
         let (hot, cold) = (self.score(from), self.score(to));
         let to_level = (hot - self.targets.level).min((self.targets.level - cold) / ratio);
         (to_level - self.targets.below / 4.0)

@@ -1,13 +1,10 @@
 //! Bundles that repeatedly burst together.
 
 use crate::ids::{BundleId, IdMap};
-use crate::planner::engine::model::{Item, Model, Node, Step};
+use crate::planner::engine::model::{BURST_MEMORY, Item, Model, Node, Smoothing, Step};
 
 /// A burst that lifts no broker by this many points is not remembered.
 const POINTS_MIN: f64 = 6.0;
-
-/// A burst is forgotten after this many rounds without it.
-const ROUNDS_KEPT: u32 = 240;
 
 /// The last big burst of bundles.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +15,8 @@ pub(super) struct Surge {
     rises: IdMap<BundleId, f64>,
     /// The greatest sum of these in one round.
     total: f64,
-    rounds_ago: u32,
+    /// The seconds since a round last showed it; 0 while it lasts.
+    age: f64,
     /// Whether an earlier burst had mostly the same bundles.
     has_returned: bool,
 }
@@ -27,22 +25,22 @@ pub(super) struct Surge {
 #[derive(Debug)]
 pub(super) struct Peaks<'a> {
     surge: &'a Surge,
-    dimension: usize,
+    pub(super) dimension: usize,
     /// By how much each node would rise.
     rises: Vec<f64>,
 }
 
 impl Surge {
     /// Records one round. A burst replaces the remembered one unless it is less than half as big.
-    pub(super) fn observe(&mut self, model: &Model<'_>) {
-        self.rounds_ago += 1;
+    pub(super) fn observe(&mut self, model: &Model<'_>, smoothing: Smoothing) {
+        self.age += smoothing.elapsed;
         let bundles: usize = model
             .nodes
             .iter()
             .map(|node| node.report.load.bundles.len())
             .sum();
         // Bundles that were split or deleted would pile up.
-        if self.rounds_ago > ROUNDS_KEPT || self.rises.len() > bundles * 2 {
+        if self.age > BURST_MEMORY || self.rises.len() > bundles * 2 {
             *self = Self::default();
         }
         let gauges = model
@@ -67,8 +65,8 @@ impl Surge {
             }
             *self = Self::default();
         }
-        self.has_returned |= self.rounds_ago > 1;
-        self.rounds_ago = 0;
+        self.has_returned |= self.age > smoothing.elapsed;
+        self.age = 0.0;
         if metric != self.metric {
             self.rises.clear();
         }
@@ -121,7 +119,12 @@ impl Peaks<'_> {
             .amounts(&step.item)
             .nth(self.dimension);
         let amount = lasting.unwrap_or(0.0) + self.rise(&step.item);
-        self.points(model, step.from, 0.0) - self.points(model, step.to, amount)
+        let mut source = self.points(model, step.from, 0.0);
+        // The estimate may have absorbed a part of an ongoing surge, which must not count twice.
+        if self.surge.age == 0.0 {
+            source = source.min(model.node(step.from).present());
+        }
+        source - self.points(model, step.to, amount)
     }
 
     /// Records a move.

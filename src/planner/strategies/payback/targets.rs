@@ -5,9 +5,6 @@ use crate::planner::engine::model::{Model, Node};
 use crate::planner::engine::worth::ERRORS_DEDUCTED;
 use crate::planner::input::score;
 
-/// The biggest bundle is expected to reach this multiple of its lasting load periodically.
-const SWING: f64 = 1.15;
-
 /// The share of a background burst for which a broker reserves headroom. With half, it would be as
 /// far below the others between bursts as above them in one; but steady rounds are more frequent.
 const RESERVE_RATIO: f64 = 0.45;
@@ -15,19 +12,11 @@ const RESERVE_RATIO: f64 = 0.45;
 /// A broker within this share of the level needs no move: loads vary by as much.
 const SLACK_RATIO: f64 = 0.1;
 
-/// A tight cluster is evened out from this share of the trigger on.
-pub(super) const EARLY_RATIO: f64 = 0.8;
-
 /// The scores that a round aims at.
-///
-/// A cluster is *tight* if the headroom for bursts uses up much of the allowed spread. Then it pays
-/// to act earlier and to fill the coldest broker more exactly.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Targets {
     /// The score of the brokers in a cluster that is as even as its biggest bundles allow.
     pub(super) level: f64,
-    /// The round acts if two brokers differ by more points.
-    pub(super) trigger: f64,
     /// A broker sheds if it exceeds the level by more points.
     above: f64,
     /// A broker receives if it is below the level by more points.
@@ -37,16 +26,10 @@ pub(super) struct Targets {
 impl Targets {
     /// Reserves headroom on the brokers with background bursts, and returns the resulting targets.
     pub(super) fn reserve(model: &mut Model<'_>, config: &Config) -> Self {
-        let nodes = model.coldest_first().map(|index| model.node(index));
-        let biggest = nodes
-            .flat_map(|node| &node.gauges)
-            .map(|gauge| gauge.biggest * gauge.slope);
-        let excess = (biggest.fold(0.0, f64::max) * SWING - level(model)).max(0.0);
-        // Headroom below the level and a bundle above it add up to the spread of steady rounds.
-        let room = (config.trigger_points - excess).max(0.0);
-        model.reserve(|burst_height| (burst_height * RESERVE_RATIO).min(room));
+        model.reserve(|burst_height| (burst_height * RESERVE_RATIO).min(config.trigger_points));
         let level = level(model);
         let slack = (level * SLACK_RATIO).min(config.tolerance_points);
+        // A reserve uses up much of the tolerated spread, so cold brokers are filled more exactly.
         let is_tight = model.nodes.iter().any(Node::has_headroom_reserve);
         let close = slack.min(config.tolerance_points / 4.0);
         // A cold broker should end within the tolerance even if the estimates are off.
@@ -54,7 +37,6 @@ impl Targets {
         let certain_slack = close.max(slack - ERRORS_DEDUCTED * error);
         Self {
             level,
-            trigger: config.trigger_points * if is_tight { EARLY_RATIO } else { 1.0 },
             above: slack,
             below: if is_tight { close } else { certain_slack },
         }
@@ -62,12 +44,7 @@ impl Targets {
 
     /// Whether a broker should shed.
     pub(super) fn is_hot(&self, node: &Node<'_>) -> bool {
-        let slack = if node.has_headroom_reserve() {
-            self.below
-        } else {
-            self.above
-        };
-        node.score() > self.level + slack
+        node.score() > self.level + self.above
     }
 
     /// Whether a broker should receive.

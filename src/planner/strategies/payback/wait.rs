@@ -19,7 +19,7 @@ impl<'a> Round<'a> {
     pub(super) fn reason_to_wait(&self, context: &Context) -> Option<StopReason> {
         let difference = self.spread(Node::present);
         let lasting = self.spread(Node::score);
-        let threshold = self.targets.trigger;
+        let threshold = self.config.trigger_points;
         // The estimate lags behind a rising difference, so it need not quite reach the threshold.
         let has_lasted = lasting > threshold * LASTING_RATIO;
         let is_new = context

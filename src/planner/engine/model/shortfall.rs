@@ -1,0 +1,51 @@
+//! Recognises brokers that are empty, or are still being filled.
+
+use super::level::{MEMORY, Smoothing};
+use super::node::Node;
+
+/// Only a shortfall of this share is remembered. A smaller one also occurs when all load jumps, and
+/// some estimates follow sooner than others.
+const NEARLY_EMPTY: f64 = 0.9;
+
+/// The share of the median score that a broker lacks, or lacked when it was recently empty.
+///
+/// Filling a broker can take several rounds. Without this memory, it would look like any other
+/// cold broker after the first of them.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Shortfall {
+    share: f64,
+    /// The seconds since the broker lacked that much.
+    age: f64,
+}
+
+impl Shortfall {
+    /// Records one round. Returns the share, or 0 for a broker that is above the median now.
+    pub(super) fn observe(&mut self, node: &Node<'_>, median: f64, smoothing: Smoothing) -> f64 {
+        self.age += smoothing.elapsed;
+        if node.score() >= median {
+            return 0.0;
+        }
+        // Even an empty broker uses some CPU.
+        let share = if node.report.load.bundles.is_empty() {
+            1.0
+        } else {
+            1.0 - node.score() / median
+        };
+        let is_being_filled = self.share >= NEARLY_EMPTY && self.age <= MEMORY.as_secs_f64();
+        if !is_being_filled || share >= self.share {
+            *self = Self { share, age: 0.0 };
+        }
+        self.share
+    }
+}
+
+/// Returns the median score of the brokers that have bundles, which may be a minority after a
+/// scale-out. Not the mean, which a bundle that fills a whole broker raises above all others.
+pub(super) fn median_score(nodes: &[Node<'_>]) -> f64 {
+    let owners = nodes
+        .iter()
+        .filter(|node| !node.report.load.bundles.is_empty());
+    let mut scores: Vec<_> = owners.map(Node::score).collect();
+    scores.sort_by(f64::total_cmp);
+    scores.get(scores.len() / 2).copied().unwrap_or(0.0)
+}
