@@ -38,9 +38,9 @@ pub(crate) fn scattered_hash(id: &impl Hash) -> u64 {
     let mut hasher = IdHasher::<LOOKUP_NEIGHBOURS>::default();
     id.hash(&mut hasher);
     let name = hasher.mixed ^ hasher.last;
-    match hasher.bounds.map(u64::from) {
-        [0, 0] => name,
-        [lower, upper] => mix(mix(name ^ lower) ^ upper),
+    match hasher.bounds {
+        [Some(lower), Some(upper)] => mix(mix(name ^ u64::from(lower)) ^ u64::from(upper)),
+        _ => name,
     }
 }
 
@@ -55,7 +55,7 @@ pub(crate) struct IdHasher<const NEIGHBOURS: u64> {
     /// The last number, which is not mixed in yet.
     last: u64,
     /// The bounds of a key range; no other part of an id has 32 bits.
-    bounds: [u32; 2],
+    bounds: [Option<u32>; 2],
 }
 
 /// The multiplier of Fibonacci hashing: the fraction of the golden ratio.
@@ -67,8 +67,9 @@ const BULK_NEIGHBOURS: u64 = 64;
 /// The size of a group in the routing maps and the table. Larger groups lengthen probe sequences.
 const LOOKUP_NEIGHBOURS: u64 = 8;
 
-/// The bits that hashbrown uses as a tag within a group. The low bits choose the bucket.
-const TAG_BITS: u64 = 0x7f << 57;
+/// The difference between the hashes of adjacent keys. Its low bits lead to the next bucket. Its
+/// top seven bits change the tag, by which hash tables tell the keys in adjacent buckets apart.
+const STRIDE: u64 = FACTOR & (u64::MAX << 40) | 1;
 
 #[inline]
 fn mix(number: u64) -> u64 {
@@ -94,7 +95,7 @@ impl<const NEIGHBOURS: u64> Hasher for IdHasher<NEIGHBOURS> {
 
     #[inline]
     fn write_u32(&mut self, number: u32) {
-        self.bounds = [self.bounds[1], number];
+        self.bounds = [self.bounds[1], Some(number)];
     }
 
     fn write_isize(&mut self, number: isize) {
@@ -113,14 +114,15 @@ impl<const NEIGHBOURS: u64> Hasher for IdHasher<NEIGHBOURS> {
 
     #[inline]
     fn finish(&self) -> u64 {
-        let mut hasher = *self;
-        let [lower, upper] = self.bounds;
-        if upper > 0 {
-            hasher.write_u64(range_index(lower, upper));
+        let mut seed = self.mixed;
+        let mut index = self.last;
+        if let [Some(lower), Some(upper)] = self.bounds {
+            // The last number was the hash of the namespace, which needs no mixing of its own.
+            seed ^= self.last;
+            index = range_index(lower, upper);
         }
-        let bucket =
-            mix(hasher.mixed ^ (hasher.last / NEIGHBOURS)).wrapping_add(hasher.last % NEIGHBOURS);
-        bucket ^ (hasher.last.wrapping_mul(FACTOR) & TAG_BITS)
+        let group = mix(seed ^ (index / NEIGHBOURS));
+        group.wrapping_add(index.wrapping_mul(STRIDE))
     }
 }
 

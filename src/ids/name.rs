@@ -62,6 +62,7 @@ struct Text {
 }
 
 impl Text {
+    #[cold]
     #[inline(never)]
     fn has_same_text(&self, other: &Self) -> bool {
         self.text == other.text

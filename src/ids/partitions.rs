@@ -57,12 +57,13 @@ impl Namespace {
     /// The job and the index, if this is the namespace of a job's partition.
     #[doc(hidden)]
     #[must_use]
+    #[inline]
     pub fn job(&self) -> Option<(&str, u32)> {
-        let (job, index) = self.as_str().strip_suffix(SUFFIX)?.rsplit_once(JOB)?;
-        Some((job, index.parse().ok()?))
+        parse_job_partition(self.as_str().strip_suffix(SUFFIX)?)
     }
 
     /// The name of the job, if this is the namespace of its partition.
+    #[inline]
     pub(crate) fn job_name(&self) -> Option<Self> {
         let (job, _) = self.job()?;
         Self::new(job).ok()
@@ -76,6 +77,13 @@ impl Namespace {
         let (job, _) = self.job()?;
         Self::new(format!("{job}~job")).ok()
     }
+}
+
+/// Not inlined, so that the check for all other namespaces stays small.
+#[inline(never)]
+fn parse_job_partition(name: &str) -> Option<(&str, u32)> {
+    let (job, index) = name.rsplit_once(JOB)?;
+    Some((job, index.parse().ok()?))
 }
 
 impl Partitions {
@@ -117,7 +125,8 @@ impl Partitions {
     /// Returns the bundle of a partition, or `None` if there is no such partition.
     #[must_use]
     pub fn bundle(&self, index: u32) -> Option<BundleId> {
-        let (lower, upper) = (self.key(index)?, self.key(index + 1).unwrap_or(u32::MAX));
+        let lower = self.key(index)?;
+        let upper = self.key(index + 1).unwrap_or(u32::MAX);
         let range = KeyRange::new(lower, upper).ok()?;
         Some(BundleId::new(self.namespace.clone(), range))
     }

@@ -71,7 +71,8 @@ impl RangeFences {
     ///
     /// [`FenceRejected`] if a higher fence has claimed any of the keys. Nothing changes then.
     pub fn claim(&mut self, range: KeyRange, fence: Fence) -> Result<(), FenceRejected> {
-        let (first, last) = (range.lower(), range.last());
+        let first = range.lower();
+        let last = range.last();
         let inner = self.steps.range((Excluded(first), Included(last)));
         let keys: Vec<u32> = inner.map(|(key, _)| *key).collect();
         let mut all = keys.iter().copied().chain([first]);

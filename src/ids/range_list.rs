@@ -66,9 +66,17 @@ impl<T> Node<T> {
 
     /// How many items are ordered at or before a range.
     fn count_to(&self, range: Option<KeyRange>) -> usize {
+        let Some(range) = range else {
+            return 0;
+        };
         match self.items.last() {
-            Some((last, _)) if Some(*last) <= range => self.items.len(),
-            _ => (self.items).partition_point(|(other, _)| Some(*other) <= range),
+            Some((last, _)) if *last <= range => self.items.len(),
+            _ => {
+                // Only a deleted bundle shares its lower bound with another, so few are skipped.
+                let candidates = self.starting_by(range.lower());
+                let last = candidates.iter().rposition(|(other, _)| *other <= range);
+                last.map_or(0, |index| index + 1)
+            }
         }
     }
 
@@ -217,34 +225,35 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn list_agrees_with_an_ordered_map_and_clones_keep_their_content(
-            changes in prop::collection::vec((range(), prop::option::of(0..100_u8)), 0..300),
-            key: u32,
-            after in prop::option::of(range()),
-        ) {
-            let (mut list, mut map) = (RangeList::default(), BTreeMap::new());
-            let mut versions = Vec::new();
-            let removals = changes.iter().map(|(range, _)| (*range, None));
-            for (range, value) in changes.iter().copied().chain(removals) {
-                list.set(range, value);
-                match value {
-                    Some(value) => map.insert(range, value),
-                    None => map.remove(&range),
-                };
-                versions.push((list.clone(), map.clone()));
-            }
-            for (list, map) in versions.iter().rev().step_by(7) {
-                let later = map.iter().filter(|(range, _)| Some(**range) > after);
-                prop_assert!(list.values_after(after).eq(later.map(|(_, value)| value)));
-                let below = || map.iter().rev().filter(|(range, _)| range.lower() <= key);
-                let last = below().next().map(|(range, value)| (*range, *value));
-                prop_assert_eq!(list.last_starting_by(key).copied(), last);
-                let small = |value: &u8| (*value < 10).then_some(*value);
-                let found = below().find_map(|(_, value)| small(value));
-                prop_assert_eq!(list.rfind_map(key, &small), found);
-                prop_assert_eq!(list.is_empty(), map.is_empty());
+            #[test]
+            fn list_agrees_with_an_ordered_map_and_clones_keep_their_content(
+                changes in prop::collection::vec((range(), prop::option::of(0..100_u8)), 0..300),
+                key: u32,
+                after in prop::option::of(range()),
+            ) {
+                let mut list = RangeList::default();
+    let mut map = BTreeMap::new();
+                let mut versions = Vec::new();
+                let removals = changes.iter().map(|(range, _)| (*range, None));
+                for (range, value) in changes.iter().copied().chain(removals) {
+                    list.set(range, value);
+                    match value {
+                        Some(value) => map.insert(range, value),
+                        None => map.remove(&range),
+                    };
+                    versions.push((list.clone(), map.clone()));
+                }
+                for (list, map) in versions.iter().rev().step_by(7) {
+                    let later = map.iter().filter(|(range, _)| Some(**range) > after);
+                    prop_assert!(list.values_after(after).eq(later.map(|(_, value)| value)));
+                    let below = || map.iter().rev().filter(|(range, _)| range.lower() <= key);
+                    let last = below().next().map(|(range, value)| (*range, *value));
+                    prop_assert_eq!(list.last_starting_by(key).copied(), last);
+                    let small = |value: &u8| (*value < 10).then_some(*value);
+                    let found = below().find_map(|(_, value)| small(value));
+                    prop_assert_eq!(list.rfind_map(key, &small), found);
+                    prop_assert_eq!(list.is_empty(), map.is_empty());
+                }
             }
         }
-    }
 }
