@@ -67,7 +67,8 @@ impl NamespaceCommand<'_> {
 /// let start = |name: &str| {
 ///     Channel::join(cluster.clone(), name.parse().unwrap()).start()
 /// };
-/// let (a, b) = (start("a:8080")?, start("b:8080")?);
+/// let a = start("a:8080")?;
+/// let b = start("b:8080")?;
 /// let limit = Duration::from_secs(10);
 /// assert!(a.wait_ready(limit) && b.wait_ready(limit));
 /// let namespace: deedbook::ids::Namespace = "acme/orders".parse()?;

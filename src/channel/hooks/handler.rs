@@ -189,7 +189,21 @@ pub(crate) trait HookReport: Send + Sync + 'static {
 }
 
 /// Is told whether a hook has succeeded.
-type OnEnd = Box<dyn FnOnce(bool) + Send>;
+pub(crate) trait EndObserver: Send + Sync {
+    fn on_end(&self, bundle: &BundleId, has_succeeded: bool);
+}
+
+impl<F: Fn(&BundleId, bool) + Send + Sync> EndObserver for F {
+    fn on_end(&self, bundle: &BundleId, has_succeeded: bool) {
+        self(bundle, has_succeeded);
+    }
+}
+
+/// Many hooks can share an observer, so this needs no allocation.
+struct OnEnd {
+    observer: Arc<dyn EndObserver>,
+    bundle: BundleId,
+}
 
 /// A run of a hook.
 struct Run<R: ?Sized> {
@@ -228,18 +242,10 @@ impl Completion {
         self.0.report.overdue()
     }
 
-    /// Runs `callback` when the hook ends, before the result is reported.
-    pub(crate) fn on_end(&self, callback: impl FnOnce(bool) + Send + 'static) {
-        *self.0.on_end.lock() = Some(Box::new(callback));
-    }
-
-    /// Like [`on_end`](Self::on_end), but only if the hook fails.
-    pub(crate) fn on_failure(&self, undo: impl FnOnce() + Send + 'static) {
-        self.on_end(|has_succeeded| {
-            if !has_succeeded {
-                undo();
-            }
-        });
+    /// Tells `observer` when the hook ends, before the result is reported.
+    pub(crate) fn on_end(&self, bundle: &BundleId, observer: Arc<impl EndObserver + 'static>) {
+        let bundle = bundle.clone();
+        *self.0.on_end.lock() = Some(OnEnd { observer, bundle });
     }
 
     /// Reports success.
@@ -287,8 +293,8 @@ impl Run<dyn HookReport> {
             return;
         }
         let callback = self.on_end.lock().take();
-        if let Some(callback) = callback {
-            callback(end.is_ok());
+        if let Some(OnEnd { observer, bundle }) = callback {
+            observer.on_end(&bundle, end.is_ok());
         }
         self.report.end(end.map_err(str::to_owned));
     }

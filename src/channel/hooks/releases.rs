@@ -95,7 +95,8 @@ impl Releases {
 
     /// The deadline of a wait that starts now. A closing broker reserves time for the hook itself.
     fn deadline(&self) -> Tick {
-        let (now, quarter) = (BootClock.now(), self.close_reserve / 4);
+        let now = BootClock.now();
+        let quarter = self.close_reserve / 4;
         let left = self.closes_at.map_or(Duration::MAX, |at| at.since(now));
         let left = left.saturating_sub(3 * quarter).max(quarter);
         now.after(self.grace.min(left))

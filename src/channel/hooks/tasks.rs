@@ -60,7 +60,8 @@ pub(crate) fn spawn_hook(
     hook: impl Future<Output = Result<(), HookError>> + Send + 'static,
     done: Completion,
 ) {
-    let (mut hook, overdue) = (Box::pin(hook), done.overdue());
+    let mut hook = Box::pin(hook);
+    let overdue = done.overdue();
     runtime.spawn(Box::pin(async move {
         let completion = &done;
         let hook = poll_fn(move |context| {
@@ -84,8 +85,10 @@ pub(crate) fn spawn_hook(
 
 impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
-        let (handler, open) = (Arc::clone(&self.handler), Arc::clone(&self.open));
-        let (prepared, bundle) = (self.take_prepared(bundle), bundle.clone());
+        let handler = Arc::clone(&self.handler);
+        let open = Arc::clone(&self.open);
+        let prepared = self.take_prepared(bundle);
+        let bundle = bundle.clone();
         let hook = async move {
             let value = match prepared {
                 Some(prepared) => handler.activate(prepared, &bundle, fence).await?,
@@ -101,7 +104,8 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
         let Some(served) = self.open.close(bundle) else {
             return done.done();
         };
-        let (handler, to) = (Arc::clone(&self.handler), to.cloned());
+        let handler = Arc::clone(&self.handler);
+        let to = to.cloned();
         let hook = async move { handler.release(served, to).await };
         spawn_hook(&self.runtime, hook, done);
     }
@@ -111,7 +115,8 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
             return done.fail(SPLIT_CANCELLED);
         };
         let cancelled = served.0.opened.split_cancelled();
-        let (handler, children) = (Arc::clone(&self.handler), children.to_vec());
+        let handler = Arc::clone(&self.handler);
+        let children = children.to_vec();
         let hook = async move {
             let ended = unless_cancelled(cancelled, handler.split(served, &children)).await;
             ended.unwrap_or_else(|| Err(SPLIT_CANCELLED.into()))
@@ -128,20 +133,23 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
         };
         let _earlier = self.prepared.lock().insert(bundle.clone(), prepared);
         // No `cancel` follows a failure.
-        let (all, own, name) = (
-            Arc::clone(&self.prepared),
-            Arc::clone(&value),
-            bundle.clone(),
-        );
-        done.on_failure(move || {
+        let all = Arc::clone(&self.prepared);
+        let own = Arc::clone(&value);
+        let forget_if_failed = move |bundle: &BundleId, has_succeeded: bool| {
+            if has_succeeded {
+                return;
+            }
             let mut all = all.lock();
             let is_own = all
-                .get(&name)
+                .get(bundle)
                 .is_some_and(|last| Arc::ptr_eq(&last.value, &own));
-            let _failed = is_own.then(|| all.remove(&name));
+            let _failed = is_own.then(|| all.remove(bundle));
             drop(all);
-        });
-        let (handler, bundle, origin) = (Arc::clone(&self.handler), bundle.clone(), origin.clone());
+        };
+        done.on_end(bundle, Arc::new(forget_if_failed));
+        let handler = Arc::clone(&self.handler);
+        let bundle = bundle.clone();
+        let origin = origin.clone();
         let hook = async move {
             let ended = unless_cancelled(cancelled, handler.prepare(&bundle, &origin)).await;
             let returned = ended.transpose()?.flatten();

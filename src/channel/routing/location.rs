@@ -38,13 +38,16 @@ struct Search {
 
 impl Search {
     fn lookup(self) {
-        let (core, namespace, key) = (Arc::clone(&self.core), self.namespace.clone(), self.key);
+        let core = Arc::clone(&self.core);
+        let namespace = self.namespace.clone();
+        let key = self.key;
         let timeout = self.deadline.since(core.clock.now());
         core.locate(namespace, key, timeout, move || self.end_or_retry());
     }
 
     fn end_or_retry(self) {
-        let (core, now) = (Arc::clone(&self.core), self.core.clock.now());
+        let core = Arc::clone(&self.core);
+        let now = self.core.clock.now();
         match Location::read(&core, &self.namespace, self.key) {
             Err(why) if why.is_transient() && now < self.deadline && self.completer.is_wanted() => {
                 core.queue.push(Message::Defer(Retry {
@@ -123,7 +126,8 @@ impl Location {
         let is_same = move |row: &Row| {
             row.fence == fence && matches!(row.record.state(), State::Owned | State::Splitting)
         };
-        let (core, session) = (&self.core, self.owner.session);
+        let core = &self.core;
+        let session = self.owner.session;
         // Hold the lock, so that no change is missed between the check and the wait.
         let protocol = core.protocol.read();
         let is_dead = protocol

@@ -1,7 +1,7 @@
 //! The bundles that this process has open, each with a value of the embedder.
 
 use super::served::{BrokerLink, Handle, Opened, RejectFence, Served};
-use crate::channel::hooks::handler::{Completion, OwnershipHandler};
+use crate::channel::hooks::handler::{Completion, EndObserver, OwnershipHandler};
 use crate::channel::load::counters::TrafficCounters;
 use crate::ids::{BrokerId, BundleId, BundleRef, Fence, KeyRange, Namespace, SharedIdMap};
 use crate::protocol::Origin;
@@ -70,11 +70,13 @@ impl<T> OpenBundle<T> {
         self.kept.lock().opened.clone()
     }
 
-    fn close(&self) -> Option<Served<T>> {
+    /// Takes the references out, so that they are dropped outside the lock.
+    fn take(&self) -> Kept<T> {
         let mut kept = self.kept.lock();
-        let (opened, served) = (kept.opened.take(), kept.served.take());
-        drop(kept);
-        served.or_else(|| opened.map(Served::new))
+        Kept {
+            opened: kept.opened.take(),
+            served: kept.served.take(),
+        }
     }
 }
 
@@ -109,7 +111,7 @@ impl<T> OpenBundles<T> {
                 served: Some(served),
             }),
         };
-        let before = self.map.pin().insert(bundle, entry).map(OpenBundle::close);
+        let before = self.map.pin().insert(bundle, entry).map(OpenBundle::take);
         drop(before);
     }
 
@@ -126,7 +128,12 @@ impl<T> OpenBundles<T> {
 
     /// Removes a bundle, so that it can be closed.
     pub(crate) fn close(&self, bundle: &BundleId) -> Option<Served<T>> {
-        self.map.pin().remove(bundle)?.close()
+        let kept = self.remove(bundle)?;
+        kept.served.or_else(|| kept.opened.map(Served::new))
+    }
+
+    fn remove(&self, bundle: &BundleId) -> Option<Kept<T>> {
+        self.map.pin().remove(bundle).map(OpenBundle::take)
     }
 
     /// An open bundle that accepts requests. Takes no lock.
@@ -218,24 +225,27 @@ pub(crate) struct TrackingHandler<H> {
     pub(crate) open: Arc<OpenBundles<()>>,
 }
 
+/// Observes the `acquire` hooks of a [`TrackingHandler`].
+impl EndObserver for OpenBundles<()> {
+    fn on_end(&self, bundle: &BundleId, has_succeeded: bool) {
+        if has_succeeded {
+            self.mark_opened(bundle);
+        } else {
+            self.remove(bundle);
+        }
+    }
+}
+
 impl<H: OwnershipHandler> OwnershipHandler for TrackingHandler<H> {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
         // Safe before the hook ends: the broker does not serve the bundle until then.
         self.open.open(bundle.clone(), fence, ());
-        let open = Arc::clone(&self.open);
-        let acquired = bundle.clone();
-        done.on_end(move |has_succeeded| {
-            if has_succeeded {
-                open.mark_opened(&acquired);
-            } else {
-                open.close(&acquired);
-            }
-        });
+        done.on_end(bundle, Arc::clone(&self.open));
         self.handler.acquire(bundle, fence, done);
     }
 
     fn release(&self, bundle: &BundleId, fence: Fence, to: Option<&BrokerId>, done: Completion) {
-        self.open.close(bundle);
+        self.open.remove(bundle);
         self.handler.release(bundle, fence, to, done);
     }
 

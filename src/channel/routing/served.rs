@@ -246,6 +246,9 @@ impl<T> Opened<T> {
 
     pub(crate) fn set_split_cancelled(&self, is_cancelled: bool) {
         let mut guard = self.waiters.lock();
+        if guard.is_none() && !is_cancelled {
+            return;
+        }
         let waiters = guard.get_or_insert_default();
         waiters.is_split_cancelled = is_cancelled;
         let waiting = mem::take(&mut waiters.split_cancelled);
