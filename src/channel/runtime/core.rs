@@ -120,7 +120,8 @@ impl Core {
         timeout: Duration,
         then: impl FnOnce() + Send + 'static,
     ) {
-        let (core, deadline) = (Arc::clone(self), self.clock.now().after(timeout));
+        let core = Arc::clone(self);
+        let deadline = self.clock.now().after(timeout);
         let request = Request::Locate { namespace, key };
         let again = request.clone();
         let reply = move |answer| {

@@ -208,6 +208,7 @@ impl Stepper {
         let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
         let is_from_registry = matches!(event, Event::Registry(_));
         let changes_report = matches!(event, Event::Constrain(_) | Event::Checkup(_));
+        let is_about_one_bundle = matches!(event, Event::Ask { .. } | Event::HookDone { .. });
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
@@ -221,30 +222,44 @@ impl Stepper {
         }
         let mut protocol = core.protocol.write();
         let before = protocol.table().next();
-        self.commands.extend(protocol.machine.step(now, event));
+        protocol.machine.step_into(now, event, &mut self.commands);
         if is_from_registry {
             core.outages.watch(now, &protocol);
         }
         if let Some((balancer, (position, entry))) = self.balancer.as_ref().zip(entry) {
             balancer.record_entry(now, &protocol, position, &entry);
         }
-        let is_ready = protocol.is_ready(now);
-        self.was_ready = is_ready;
-        let lease_until = protocol.lease_deadline().filter(|until| now < *until);
         if let Some(balancer) = &self.balancer {
             balancer.watch_members(&protocol);
         }
-        let acting_epoch = protocol.acting_epoch();
         let next = protocol.table().next();
         drop(protocol);
         if next != before {
             core.replies.answer_applied(next);
         }
-        self.start_commands(core)?;
+        if !self.commands.is_empty() {
+            self.start_commands(core)?;
+        }
+        // A bulk move has thousands of these. The `Flush` at the end of the batch reports for them.
+        if !is_about_one_bundle {
+            self.report_state(core, now, is_from_registry || changes_report);
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Passes the broker's lease, readiness and leadership on to those that wait for them.
+    fn report_state(&mut self, core: &Arc<Core>, now: Tick, updates_health: bool) {
+        let protocol = core.protocol.read();
+        let is_ready = protocol.is_ready(now);
+        let lease_until = protocol.lease_deadline().filter(|until| now < *until);
+        let acting_epoch = protocol.acting_epoch();
+        drop(protocol);
+
+        self.was_ready = is_ready;
         if lease_until != mem::replace(&mut self.lease_until, lease_until) {
             self.lease.set(lease_until);
         }
-        if is_from_registry || changes_report {
+        if updates_health {
             self.health.update(core, now);
             core.wake_waits_for_dead_owners();
         }
@@ -265,7 +280,6 @@ impl Stepper {
         {
             balancer.wake();
         }
-        ControlFlow::Continue(())
     }
 
     /// Starts the commands of a step in order, until the broker closes.
@@ -281,7 +295,8 @@ impl Stepper {
                     id,
                     hook: hook @ Hook::Release { .. },
                 } => {
-                    let (bundle, call) = (hook.bundle().clone(), HookCall::Hook(id, hook));
+                    let bundle = hook.bundle().clone();
+                    let call = HookCall::Hook(id, hook);
                     self.effects
                         .hooks
                         .extend(self.releases.begin(core, id, &bundle, call));
@@ -339,7 +354,8 @@ impl Stepper {
         // A task needs only the lease, and restarts while the log is unreachable.
         let backoff = core.jobs.start_tasks(core, now);
         self.compaction.check(now, state);
-        let (retry, report) = (self.deferred.submit_due(now), self.health.run(core, now));
+        let retry = self.deferred.submit_due(now);
+        let report = self.health.run(core, now);
         [wake, self.lease_until, retry, report, backoff]
             .into_iter()
             .chain(while_ready)

@@ -22,7 +22,8 @@ pub(crate) struct Effects {
 impl Effects {
     /// Also returns the receivers for the registry threads.
     pub(crate) fn new(log: Arc<dyn EventLog>) -> (Self, RegistryQueues<Receiver<RegistryCall>>) {
-        let ((renew, renewals), (call, others)) = (mpsc::channel(), mpsc::channel());
+        let (renew, renewals) = mpsc::channel();
+        let (call, others) = mpsc::channel();
         let effects = Self {
             log,
             registry_calls: Some(RegistryQueues {
@@ -36,7 +37,8 @@ impl Effects {
 
     /// Submits an entry. The thread that receives the log's answer adds it to the queue.
     pub(crate) fn append(&self, core: &Arc<Core>, append: Append) {
-        let (core, id) = (Arc::clone(core), append.entry.id());
+        let core = Arc::clone(core);
+        let id = append.entry.id();
         self.log.append(append).on_answer(move |answer| {
             let result = answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)));
             core.queue

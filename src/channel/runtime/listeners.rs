@@ -119,7 +119,8 @@ impl Listeners {
     ) -> OnDrop {
         let mut list = self.list.lock();
         list.added += 1;
-        let (number, bundle) = (list.added, bundle.clone());
+        let number = list.added;
+        let bundle = bundle.clone();
         if !list.is_closed {
             let listeners = list.by_bundle.entry(bundle.clone()).or_default();
             listeners.insert(number, Arc::new(Mutex::new(Box::new(listener))));

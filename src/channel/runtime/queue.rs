@@ -115,7 +115,8 @@ impl State {
 
     /// Whether the standby thread must be woken. If so, it counts as awake.
     fn must_wake_standby(&mut self) -> bool {
-        let (has_work, timer) = (self.is_in_hooks && self.needs_driving(), self.next_timer);
+        let has_work = self.is_in_hooks && self.needs_driving();
+        let timer = self.next_timer;
         let is_late = |until: &mut Tick| has_work || timer.is_some_and(|timer| timer < *until);
         self.standby_until.take_if(is_late).is_some()
     }
@@ -200,8 +201,9 @@ impl Queue {
         } else {
             CHANGES_MAX
         });
-        let hooks = state.hooks.drain(..count).collect();
-        (state.is_in_hooks, state.is_new_round) = (true, true);
+        let hooks = take_front(&mut state.hooks, count);
+        state.is_in_hooks = true;
+        state.is_new_round = true;
         self.unlock_and_wake(state);
         Some(Job::Hooks(hooks))
     }
@@ -261,14 +263,15 @@ impl Queue {
     /// hooks keep pace with the log.
     fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Message> {
         state.driving = Some(thread::current().id());
-        let (mut count, mut changes) = (0, 0);
+        let mut count = 0;
+        let mut changes = 0;
         while changes < CHANGES_MAX
             && let Some(event) = state.events.get(count)
         {
             count += 1;
             changes += event.change_count();
         }
-        let batch: Vec<_> = state.events.drain(..count).collect();
+        let batch = take_front(&mut state.events, count);
         let is_from_log =
             |event: &&Message| matches!(event, Message::Step(Event::Tail(_) | Event::Jumped(_)));
         state.log_event_count -= batch.iter().filter(is_from_log).count();
@@ -288,6 +291,14 @@ impl Queue {
             self.wakes_standby.notify_one();
         }
     }
+}
+
+/// Removes the first `count` items. If those are all, it takes the buffer and copies nothing.
+fn take_front<T>(queue: &mut VecDeque<T>, count: usize) -> Vec<T> {
+    if count < queue.len() {
+        return queue.drain(..count).collect();
+    }
+    mem::replace(queue, VecDeque::with_capacity(count)).into()
 }
 
 #[cfg(test)]

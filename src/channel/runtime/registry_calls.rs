@@ -55,7 +55,8 @@ fn call_registry(
     registry: &dyn Registry,
     call: &RegistryCall,
 ) -> Option<RegistryAnswer> {
-    let (sent_at, health) = (core.clock.now(), core.problems.health());
+    let sent_at = core.clock.now();
+    let health = core.problems.health();
     match *call {
         RegistryCall::Register(registration) => {
             let metadata = core.problems.metadata.to_string();

@@ -44,7 +44,8 @@ impl Threads {
         let (registry_runs, registry_ended) = mpsc::channel::<()>();
         let health_check = self.health_check.map(|check| Arc::new(Mutex::new(check)));
         let start_registry_thread = |name, calls: Receiver<RegistryCall>, runs| {
-            let (core, registry) = (Arc::clone(&driver.core), Arc::clone(&self.registry));
+            let core = Arc::clone(&driver.core);
+            let registry = Arc::clone(&self.registry);
             let check = health_check.clone();
             spawn(name, move || {
                 registry_calls::run(&core, &*registry, check.as_deref(), &calls);
@@ -55,11 +56,13 @@ impl Threads {
         start_registry_thread("deedbook-heartbeat", renewals, registry_runs.clone())?;
         start_registry_thread("deedbook-registry", others, registry_runs)?;
 
-        let (lease, clock) = (Arc::clone(&driver.lease), Arc::clone(&driver.core.clock));
+        let lease = Arc::clone(&driver.lease);
+        let clock = Arc::clone(&driver.core.clock);
         spawn("deedbook-lease", move || lease.watch(&*clock))?;
 
         let (wake_tail, woken) = mpsc::channel();
-        let (core, wake) = (Arc::clone(&driver.core), wake_tail.clone());
+        let core = Arc::clone(&driver.core);
+        let wake = wake_tail.clone();
         let tail = spawn("deedbook-tail", move || {
             tail::run(self.log, &core, (wake, woken))
         })?;

@@ -48,6 +48,15 @@ pub(crate) enum Content {
     Body(Body),
 }
 
+/// The content of the next entry.
+#[derive(Debug)]
+pub(crate) struct Batch {
+    pub(crate) body: Body,
+    pub(crate) epoch: Option<Epoch>,
+    /// One for the whole entry, or one for each of its changes.
+    pub(crate) purposes: Vec<Purpose>,
+}
+
 /// A queue with a limit for its entries in flight. Lanes do not wait for each other.
 #[derive(Debug)]
 pub(crate) struct Lane {
@@ -77,9 +86,8 @@ impl Lane {
         self.changes_max = CHANGES_MAX.min(self.changes_max * 2);
     }
 
-    /// Dequeues the next entry, if there is room for one: its body, its epoch, and why each of its
-    /// parts is in it.
-    pub(crate) fn next_entry(&mut self) -> Option<(Body, Option<Epoch>, Vec<Purpose>)> {
+    /// Dequeues the next entry, if there is room for one.
+    pub(crate) fn next_entry(&mut self) -> Option<Batch> {
         let room = self.room.checked_sub(1)?;
         let epoch = self.waiting.front()?.epoch;
         self.room = room;
@@ -90,10 +98,20 @@ impl Lane {
             purposes.push(item.purpose);
             match item.content {
                 Content::Change(change) => changes.push(change),
-                Content::Body(body) => return Some((body, epoch, purposes)),
+                Content::Body(body) => {
+                    return Some(Batch {
+                        body,
+                        epoch,
+                        purposes,
+                    });
+                }
             }
         }
-        Some((Body::Changes(changes), epoch, purposes))
+        Some(Batch {
+            body: Body::Changes(changes),
+            epoch,
+            purposes,
+        })
     }
 
     /// How many of the first items can share an entry.

@@ -7,7 +7,7 @@ pub(super) mod lane;
 
 use crate::ids::{BundleId, EntryId, Epoch, IdMap, Namespace, Position};
 use crate::log::{AppendError, AppendRefused, AppendResult, Guard};
-use crate::protocol::appends::lane::{Content, Item, Lane, Purpose};
+use crate::protocol::appends::lane::{Batch, Content, Item, Lane, Purpose};
 use crate::protocol::io::event::Command;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
@@ -110,6 +110,13 @@ pub(crate) enum Resolution {
     Skipped,
     /// It is certainly not in the log.
     Refused(AppendRefused),
+}
+
+/// Parts of an entry that have ended in the same way.
+#[derive(Debug)]
+pub(crate) struct Outcome {
+    pub(crate) purposes: Vec<Purpose>,
+    pub(crate) resolution: Resolution,
 }
 
 impl Appends {
@@ -258,7 +265,12 @@ impl Appends {
             return self.forget();
         };
         for kind in [Kind::Leader, Kind::Finishing, Kind::Beginning, Kind::Single] {
-            while let Some((mut body, epoch, purposes)) = self.lanes.get_mut(kind).next_entry() {
+            while let Some(batch) = self.lanes.get_mut(kind).next_entry() {
+                let Batch {
+                    mut body,
+                    epoch,
+                    purposes,
+                } = batch;
                 self.refresh(view, &mut body);
                 self.counter = Entry::next_counter(self.counter, view.time_of_day());
                 let guard = epoch.map_or(Guard::Session(author.session), Guard::Epoch);
@@ -373,7 +385,7 @@ impl Appends {
         view: &BrokerView,
         id: EntryId,
         resolution: Resolution,
-    ) -> Vec<(Purpose, Resolution)> {
+    ) -> Vec<Outcome> {
         let Some(mut in_flight) = self.in_flight.remove(&id) else {
             return Vec::new();
         };
@@ -407,8 +419,8 @@ impl Appends {
             }
             _ => {}
         }
-        let ended = in_flight.into_parts(view, &resolution, &mut self.lanes);
-        for (purpose, _) in &ended {
+        let ended = in_flight.into_parts(view, resolution, &mut self.lanes);
+        for purpose in ended.iter().flat_map(|outcome| &outcome.purposes) {
             match purpose {
                 Purpose::Step(bundle) => _ = self.steps.remove(bundle),
                 Purpose::Notice(bundle) => _ = self.notices.remove(bundle),
@@ -429,9 +441,9 @@ impl InFlight {
     fn into_parts(
         self,
         view: &BrokerView,
-        resolution: &Resolution,
+        resolution: Resolution,
         lanes: &mut Lanes,
-    ) -> Vec<(Purpose, Resolution)> {
+    ) -> Vec<Outcome> {
         let Self {
             entry,
             kind,
@@ -441,10 +453,10 @@ impl InFlight {
         if purposes.len() < 2
             || !matches!(resolution, Resolution::Rejected(_) | Resolution::Skipped)
         {
-            return purposes
-                .into_iter()
-                .map(|purpose| (purpose, resolution.clone()))
-                .collect();
+            return vec![Outcome {
+                purposes,
+                resolution,
+            }];
         }
         let lane = lanes.get_mut(kind);
         let count = purposes.len();
@@ -453,24 +465,30 @@ impl InFlight {
         let mut ended = Vec::new();
         for (change, purpose) in entry.changes().iter().zip(purposes).rev() {
             let alone = std::slice::from_ref(change);
-            match (
-                resolve_changes(
-                    &table.stored(),
-                    table.next(),
-                    entry.signature(),
-                    alone,
-                    &mut rows,
-                ),
-                resolution,
-            ) {
-                (Ok(_), _) => lane.waiting.push_front(Item {
+            let verdict = resolve_changes(
+                &table.stored(),
+                table.next(),
+                entry.signature(),
+                alone,
+                &mut rows,
+            );
+            let Err(rejection) = verdict else {
+                lane.waiting.push_front(Item {
                     content: Content::Change(change.clone()),
                     epoch: entry.epoch,
                     purpose,
-                }),
-                (Err(_), Resolution::Skipped) => ended.push((purpose, Resolution::Skipped)),
-                (Err(rejection), _) => ended.push((purpose, Resolution::Rejected(rejection))),
-            }
+                });
+                continue;
+            };
+            let resolution = match resolution {
+                // The change may conflict with nothing but its own effect.
+                Resolution::Skipped => Resolution::Skipped,
+                _ => Resolution::Rejected(rejection),
+            };
+            ended.push(Outcome {
+                purposes: vec![purpose],
+                resolution,
+            });
         }
         // If most changes conflicted, a large entry finds further conflicts fastest.
         if ended.len() * 2 < count {

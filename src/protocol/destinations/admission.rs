@@ -63,7 +63,11 @@ impl Destinations {
         change: &RowChange,
     ) {
         if !self.checks_incoming(view) {
-            return self.incoming.clear();
+            // This runs for every change, and clearing even an empty tree has a cost.
+            if !self.incoming.is_empty() {
+                self.incoming.clear();
+            }
+            return;
         }
         let bundle = &change.bundle;
         let row = change.after.as_ref();

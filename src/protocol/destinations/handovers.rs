@@ -10,7 +10,9 @@ use crate::ids::{BrokerId, BundleId, IdMap, SessionToken};
 use crate::log::Members;
 use crate::planner::{AvoidReason, Avoided, Stall};
 use crate::protocol::io::config::Config;
-use crate::state::{AttemptState, BundleAttempts, FAILURES_MAX, FailureKind, Row, Scope, State};
+use crate::state::{
+    AttemptState, BundleAttempts, FAILURES_MAX, FailureKind, Offer, Row, Scope, State,
+};
 use crate::table::{RowChange, Table};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -119,6 +121,10 @@ impl Handovers {
         broker: &BrokerId,
         bundle: &BundleId,
     ) -> Option<AvoidReason> {
+        // A takeover asks this for every bundle and every broker, and usually none has a problem.
+        if self.watched.is_empty() && self.offers.is_empty() && !self.windows.has_failures(broker) {
+            return None;
+        }
         let is_closed = |avoided: &Avoided| !avoided.is_probe_due();
         let overall = self.verdict(now, broker).filter(is_closed);
         let closed = overall.or_else(|| {
@@ -188,7 +194,8 @@ impl Handovers {
         change: &RowChange,
         table: &Table,
     ) {
-        self.follow(now, author, change, table);
+        let offer = table.offer_for(&change.bundle, change.after.as_ref());
+        self.follow(now, author, change, offer, table);
     }
 
     /// Like [`on_change`](Self::on_change). Returns the stalled offer that the change gives up.
@@ -197,17 +204,16 @@ impl Handovers {
         now: Tick,
         author: Option<&BrokerId>,
         change: &RowChange,
+        offer: Option<&Offer>,
         table: &Table,
     ) -> Option<OpenOffer> {
         let bundle = &change.bundle;
         let row = change.after.as_ref();
-        let offered_to = table
-            .offer_for(bundle, row)
-            .and_then(|offer| offer.destination());
+        let offered_to = offer.and_then(Offer::destination);
         let mut ended = None;
         let mut has_stalled = false;
         if Row::state_of(change.before.as_ref()) == State::Owned
-            && let Some(offer) = self.offers.get(bundle)
+            && let Some(offer) = self.offers.take(bundle)
         {
             let destination = row.and_then(|row| row.record.destination()).or(offered_to);
             let goes_on = destination == Some(&offer.to);
@@ -221,7 +227,8 @@ impl Handovers {
             } else {
                 OfferEnd::Refused
             };
-            ended = self.offers.close(now, bundle, end);
+            self.offers.close(now, bundle, &offer, end);
+            ended = Some(offer);
         }
         if let Some(to) = offered_to {
             let offer = OpenOffer::new(to, Row::version_of(row), author.is_some(), ended.as_ref());
@@ -259,13 +266,17 @@ impl Handovers {
     }
 
     /// Reads the attempts of a bundle again, as after a notice.
+    #[inline]
     pub fn watch(&mut self, now: Tick, bundle: &BundleId, table: &Table) {
         if self.windows.follow(now, table) {
             self.find_quick_broker(table);
         }
-        if self.watched.is_empty() && table.attempts().is_empty() {
-            return;
+        if !self.watched.is_empty() || !table.attempts().is_empty() {
+            self.read_attempts(now, bundle, table);
         }
+    }
+
+    fn read_attempts(&mut self, now: Tick, bundle: &BundleId, table: &Table) {
         let failing_since = self
             .unwatch(bundle)
             .and_then(|watched| watched.failing_since);

@@ -21,7 +21,7 @@ use crate::protocol::destinations::windows::restarts::RestartMemory;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{BundleAttempts, Row};
+use crate::state::{BundleAttempts, Offer, Row};
 use crate::table::{Destination, RowChange};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
@@ -96,19 +96,21 @@ impl Destinations {
         self.placement.observe(load);
     }
 
-    /// Follows a change of the table, with its author if that is known. Returns the stalled offer
-    /// that it gives up.
+    /// Follows a change of the table, with its author if that is known. `offer` is the bundle's
+    /// offer after the change. Returns the stalled offer that the change gives up.
     pub(crate) fn on_change(
         &mut self,
         view: &BrokerView,
         author: Option<&BrokerId>,
         change: &RowChange,
+        offer: Option<&Offer>,
     ) -> Option<OpenOffer> {
-        self.follow(view, &change.bundle, change.after.as_ref());
+        self.follow(view, &change.bundle, change.after.as_ref(), offer);
         self.follow_incoming(view, author, change);
         // A replay does not show how long its handovers took.
         let author = author.filter(|_| view.caught_up);
-        self.tracker.follow(view.now, author, change, &view.table)
+        self.tracker
+            .follow(view.now, author, change, offer, &view.table)
     }
 
     /// Follows a new member list, and replaces old choices with the table's state.
@@ -126,7 +128,8 @@ impl Destinations {
             && view.now.since(*at) >= view.config.in_flight_limit
             && let Some((_, bundle)) = self.chosen.pop_front()
         {
-            self.follow(view, &bundle, view.table.get(&bundle));
+            let row = view.table.get(&bundle);
+            self.follow(view, &bundle, row, view.table.offer_for(&bundle, row));
         }
     }
 
@@ -135,14 +138,23 @@ impl Destinations {
         if self.chosen.back().is_some_and(|(_, last)| last == bundle) {
             self.chosen.pop_back();
         }
-        self.follow(view, bundle, view.table.get(bundle));
+        let row = view.table.get(bundle);
+        self.follow(view, bundle, row, view.table.offer_for(bundle, row));
     }
 
     /// Informs placement which broker has a bundle, or is about to get it.
-    fn follow(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
-        let next = row.and_then(|row| Destination::from_row(&view.table, bundle, row)?.broker());
-        let is_offer = row.is_some_and(|row| row.record.destination().is_none());
-        let next = next.filter(|broker| !is_offer || view.is_destination(broker));
+    fn follow(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        row: Option<&Row>,
+        offer: Option<&Offer>,
+    ) {
+        let next = match offer {
+            Some(offer) => offer.destination().filter(|to| view.is_destination(to)),
+            None => row.and_then(|row| row.record.destination()),
+        };
+        let next = next.and_then(|name| Destination::from_name(name).broker());
         let holder = row.and_then(|row| Some(&row.record.holder()?.broker));
         self.placement.follow(bundle, next.or(holder));
     }

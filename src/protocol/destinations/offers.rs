@@ -88,6 +88,10 @@ impl OpenOffer {
 }
 
 impl OpenOffers {
+    pub(super) fn is_empty(&self) -> bool {
+        self.offers.is_empty()
+    }
+
     pub(crate) fn get(&self, bundle: &BundleId) -> Option<&OpenOffer> {
         self.offers.get(bundle)
     }
@@ -223,18 +227,24 @@ impl OpenOffers {
         self.offers.insert(bundle.clone(), offer);
     }
 
-    pub(super) fn close(
-        &mut self,
-        now: Tick,
-        bundle: &BundleId,
-        end: OfferEnd,
-    ) -> Option<OpenOffer> {
-        let offer = self.offers.remove(bundle)?;
-        let preparer = self.brokers.get_mut(&offer.to)?;
+    /// Removes the offer of a bundle. It counts for its destination until it is [closed](Self::close).
+    #[inline]
+    pub(super) fn take(&mut self, bundle: &BundleId) -> Option<OpenOffer> {
+        if self.offers.is_empty() {
+            return None;
+        }
+        self.offers.remove(bundle)
+    }
+
+    /// Records how an offer has ended.
+    pub(super) fn close(&mut self, now: Tick, bundle: &BundleId, offer: &OpenOffer, end: OfferEnd) {
+        let Some(preparer) = self.brokers.get_mut(&offer.to) else {
+            return;
+        };
         let Some(admitted_at) = offer.admitted_at else {
             preparer.queued -= 1;
             self.queue.remove(&(offer.order, bundle.clone()));
-            return Some(offer);
+            return;
         };
         preparer.preparing -= 1;
         if end != OfferEnd::Unanswered {
@@ -248,7 +258,6 @@ impl OpenOffers {
                 *slowest = fading.max(took);
             }
         }
-        Some(offer)
     }
 
     /// Lets queued offers proceed as far as the limit allows; `admitted` gets each with its

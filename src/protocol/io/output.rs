@@ -48,6 +48,12 @@ impl Output {
         self.push(Command::Answer { ticket, answer });
     }
 
+    /// Moves the commands into a buffer, in place of its content.
+    pub(crate) fn move_commands(&mut self, buffer: &mut Vec<Command>) {
+        buffer.clear();
+        std::mem::swap(&mut self.commands, buffer);
+    }
+
     /// Takes the commands, in order.
     pub(crate) fn drain(&mut self) -> Drain<'_, Command> {
         self.commands.drain(..)

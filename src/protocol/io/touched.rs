@@ -24,13 +24,26 @@ impl Touched {
         self.round.is_empty() && self.added.is_empty()
     }
 
+    #[inline]
     pub(crate) fn pop_first(&mut self) -> Option<BundleId> {
-        if self.round.is_empty() && !self.added.is_empty() {
-            std::mem::swap(&mut self.round, &mut self.added);
-            self.round.sort_by(|a, b| b.cmp(a));
-            self.round.dedup();
+        if self.round.is_empty() {
+            // Most events touch a single bundle.
+            if self.added.len() <= 1 {
+                return self.added.pop();
+            }
+            self.begin_round();
         }
         self.round.pop()
+    }
+
+    fn begin_round(&mut self) {
+        std::mem::swap(&mut self.round, &mut self.added);
+        // The changes of an entry are usually in order already.
+        if !self.round.is_sorted_by(|bundle, next| bundle < next) {
+            self.round.sort();
+            self.round.dedup();
+        }
+        self.round.reverse();
     }
 }
 
@@ -60,10 +73,16 @@ impl WaitList {
     }
 
     #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
     pub(crate) fn pop(&mut self) -> Option<BundleId> {
-        self.order.front()?;
-        let mut all =
-            std::iter::from_fn(|| self.urgent.pop_front().or_else(|| self.order.pop_front()));
-        all.find(|bundle| self.members.remove(bundle).is_some())
+        loop {
+            let bundle = self.urgent.pop_front().or_else(|| self.order.pop_front())?;
+            if self.members.remove(&bundle).is_some() {
+                return Some(bundle);
+            }
+        }
     }
 }

@@ -97,7 +97,8 @@ impl Machine {
         {
             self.output.call(RegistryCall::Leave(session));
         }
-        self.preparations.cancel_all(&mut self.output);
+        self.preparations
+            .cancel_all(&mut self.bundles.local, &mut self.output);
         self.requests().on_closed();
         self.output.push(Command::Closed(CloseReport { left }));
     }

@@ -4,8 +4,8 @@
 use super::Machine;
 use crate::ids::{EntryId, Namespace, Position, SessionToken};
 use crate::log::{AppendRefused, Member};
-use crate::protocol::appends::Resolution;
 use crate::protocol::appends::lane::Purpose;
+use crate::protocol::appends::{Outcome, Resolution};
 use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::SessionSignal;
@@ -29,9 +29,7 @@ impl Machine {
         };
         let resolution = match &applied.outcome {
             Ok(changes) => {
-                for change in changes {
-                    self.on_change(Some(entry), change);
-                }
+                self.on_changes(Some(entry), changes);
                 Resolution::Accepted { position }
             }
             Err(rejection)
@@ -52,13 +50,8 @@ impl Machine {
             }
         };
         // The bundles that wait after crashes may be tried at once.
-        if self
-            .view
-            .table
-            .attempts()
-            .recovery
-            .is_some_and(|recovery| recovery.position == position)
-        {
+        let recovery = self.view.table.attempts().recovery;
+        if recovery.is_some_and(|recovery| recovery.position == position) {
             self.schedule_cleanup(Duration::ZERO);
         }
         self.on_fact(applied.fact.as_ref());
@@ -98,11 +91,10 @@ impl Machine {
     /// Repeats the changes of a rejected entry that only this broker may make. Commands request
     /// them in this way.
     fn repeat_requests(&mut self, rejected: &Entry) {
-        for change in rejected
-            .changes()
-            .iter()
-            .filter(|_| rejected.epoch.is_none())
-        {
+        if rejected.epoch.is_some() {
+            return;
+        }
+        for change in rejected.changes() {
             let row = self.view.table.get(&change.bundle);
             let Some(row) = row.filter(|row| row.version == change.expected).cloned() else {
                 continue;
@@ -254,9 +246,7 @@ impl Machine {
             self.view.session.last_record = read_to.previous();
         }
         self.on_members_changed();
-        for change in &changes {
-            self.on_change(None, change);
-        }
+        self.on_changes(None, &changes);
         self.output.push(Command::Jumped {
             horizon: self.view.table.next(),
             changes,
@@ -327,16 +317,31 @@ impl Machine {
 
     /// Passes the outcome of an entry to the part that appended it.
     pub(super) fn on_resolved(&mut self, id: EntryId, resolution: Resolution) {
-        for (purpose, resolution) in self.appends.resolve(&self.view, id, resolution) {
+        for outcome in self.appends.resolve(&self.view, id, resolution) {
+            let Outcome {
+                purposes,
+                resolution,
+            } = outcome;
+            // An entry without parts has been queued again.
+            let Some(first) = purposes.first() else {
+                continue;
+            };
+            // The leader's changes share an entry only with each other.
+            let are_overrides = matches!(first, Purpose::Override { .. });
             self.record_outcome(&resolution);
-            // The first part of a fenced entry ends the session, and the others with it.
-            if self.view.holder().is_some() {
-                self.on_part_resolved(purpose, resolution);
+            for purpose in purposes {
+                // The first part of a fenced entry ends the session, and the others with it.
+                if self.view.holder().is_some() {
+                    self.on_part_resolved(purpose, &resolution);
+                }
+            }
+            if are_overrides && self.view.holder().is_some() {
+                self.on_override(&resolution);
             }
         }
     }
 
-    fn on_part_resolved(&mut self, purpose: Purpose, resolution: Resolution) {
+    fn on_part_resolved(&mut self, purpose: Purpose, resolution: &Resolution) {
         let fenced = matches!(resolution, Resolution::Refused(AppendRefused::Fenced));
         match purpose {
             Purpose::Step(_) | Purpose::Notice(_) | Purpose::Operation(_) if fenced => {
@@ -367,18 +372,17 @@ impl Machine {
                 self.check_drain_after_marker();
                 self.touch_own();
             }
-            Purpose::LeaderStarted => self.on_leader_started(&resolution),
+            Purpose::LeaderStarted => self.on_leader_started(resolution),
             Purpose::Override { removes, .. } => {
                 if matches!(resolution, Resolution::Accepted { .. }) {
                     self.output.counters.count_override(removes);
                 }
-                self.on_override(&resolution);
             }
-            Purpose::Rules => self.on_override(&resolution),
+            Purpose::Rules => self.on_override(resolution),
             Purpose::End(_) if matches!(resolution, Resolution::Accepted { .. }) => {}
             Purpose::End(namespace) => {
                 self.schedule_namespace_end(namespace, self.view.config.retry_interval);
-                self.on_override(&resolution);
+                self.on_override(resolution);
             }
         }
     }

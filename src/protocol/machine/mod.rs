@@ -24,6 +24,7 @@ use crate::protocol::ownership::Ownership;
 use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Publisher;
 use crate::protocol::ownership::preparations::Preparations;
+use crate::protocol::ownership::publishing::publish_peer_change;
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::awaiting_members::AwaitingMembers;
 use crate::protocol::requests::deferred::DeferredAssignments;
@@ -104,6 +105,17 @@ impl Machine {
 
     /// Handles one event at `now`, and returns the commands to carry out, in order.
     pub(crate) fn step(&mut self, now: Tick, event: Event) -> Drain<'_, Command> {
+        self.handle(now, event);
+        self.output.drain()
+    }
+
+    /// Like [`step`](Self::step), for a driver that unlocks the machine before it runs the commands.
+    pub(crate) fn step_into(&mut self, now: Tick, event: Event, commands: &mut Vec<Command>) {
+        self.handle(now, event);
+        self.output.move_commands(commands);
+    }
+
+    fn handle(&mut self, now: Tick, event: Event) {
         match event {
             Event::TimeOfDay(time) => self.set_time_of_day(now, time),
             Event::HookCalled(id) => self.bundles.runs.on_called(now, id),
@@ -116,7 +128,6 @@ impl Machine {
             Event::Flush => self.flush(),
             event => self.advance(now, event),
         }
-        self.output.drain()
     }
 
     pub(crate) const fn now(&self) -> Tick {
@@ -184,34 +195,20 @@ impl Machine {
     /// requests whose answer is known.
     fn reconcile(&mut self) {
         self.touch_last_bundles();
-        self.destinations
-            .tracker
-            .offers
-            .admit(self.view.now, &self.view.config, |bundle, to| {
-                if *to == self.view.me {
-                    self.bundles.touch(bundle);
-                }
-            });
+        let offers = &mut self.destinations.tracker.offers;
+        offers.admit(self.view.now, &self.view.config, |bundle, to| {
+            if *to == self.view.me {
+                self.bundles.touch(bundle);
+            }
+        });
         loop {
             if let Some(bundle) = self.bundles.next_touched() {
                 self.ownership().reconcile(&bundle);
-                // This broker names itself once it serves, and that depends on its hooks.
-                self.lookups.touch(&bundle);
-                self.operations.touch(&bundle);
+                self.touch_requests(&bundle);
             } else if let Some(bundle) = self.next_waiting() {
                 self.bundles.touch(&bundle);
             } else if let Some(bundle) = self.operations.next_touched() {
-                self.requests().steer(&bundle);
-                let view = &self.view;
-                let output = &mut self.output;
-                self.operations.check_bundle(view, output, &bundle);
-                self.operations.check_served(
-                    view,
-                    &self.bundles,
-                    &mut self.appends,
-                    output,
-                    &bundle,
-                );
+                self.check_operations(&bundle);
             } else if let Some(bundle) = self.lookups.next_touched() {
                 self.requests().check_lookups(&bundle);
             } else {
@@ -223,35 +220,63 @@ impl Machine {
         }
     }
 
+    /// Marks the requests whose answer depends on who serves the bundle.
+    #[inline]
+    fn touch_requests(&mut self, bundle: &BundleId) {
+        self.lookups.touch(bundle);
+        self.operations.touch_waiting(&self.bundles, bundle);
+    }
+
+    /// Takes the next step of the bundle's commands, and answers those that are complete.
+    fn check_operations(&mut self, bundle: &BundleId) {
+        self.requests().steer(bundle);
+        let view = &self.view;
+        let output = &mut self.output;
+        self.operations.check_bundle(view, output, bundle);
+        self.operations
+            .check_served(view, &self.bundles, &mut self.appends, output, bundle);
+    }
+
     /// The next bundle whose hook has waited for a slot that is free now.
     fn next_waiting(&mut self) -> Option<BundleId> {
         let next = self.bundles.runs.next_waiting(&self.view);
         next.or_else(|| self.preparations.next_waiting(&self.view))
     }
 
-    /// Marks all that depends on a bundle's row: it is reconciled before the step ends.
-    fn on_change(&mut self, entry: Option<&Entry>, change: &RowChange) {
-        let view = &self.view;
-        let author = entry.map(|entry| &entry.author);
-        let stalled =
-            self.destinations
-                .on_change(view, author.map(|author| &author.broker), change);
-        // The log cannot tell this from an operator's cancellation, so the author explains it.
-        if let Some(offer) = stalled.filter(|_| author.is_some() && author == view.holder()) {
-            self.appends.append_notice(Notice::Stalled.to_change(
-                &change.bundle,
-                &offer.to,
-                offer.version,
-            ));
-        }
-        let is_own_step =
-            entry.is_some_and(|entry| entry.epoch.is_none()) && author == view.holder();
-        self.bundles.on_change(view, is_own_step, change);
-        if view.startup.is_legacy && entry.is_some_and(|entry| entry.epoch.is_some()) {
-            self.deferred.add_orphan(view, change);
-        }
-        if let Some(leadership) = &mut self.leadership {
-            leadership.on_change(&self.view, &mut self.output, change);
+    /// Passes the changed rows to all parts. `entry` is `None` after a jump to a snapshot.
+    fn on_changes(&mut self, entry: Option<&Entry>, changes: &[RowChange]) {
+        let author = entry.map(|entry| &entry.author.broker);
+        let is_own = entry.is_some_and(|entry| Some(&entry.author) == self.view.holder());
+        let is_forced = entry.is_some_and(|entry| entry.epoch.is_some());
+
+        for change in changes {
+            let view = &self.view;
+            let bundle = &change.bundle;
+            let row = change.after.as_ref();
+            let offer = view.table.offer_for(bundle, row);
+
+            let stalled = self.destinations.on_change(view, author, change, offer);
+            // The log cannot tell this from an operator's cancellation, so the author explains it.
+            if is_own && let Some(stalled) = stalled {
+                let notice = Notice::Stalled.to_change(bundle, &stalled.to, stalled.version);
+                self.appends.append_notice(notice);
+            }
+            if view.startup.is_legacy && is_forced {
+                self.deferred.add_orphan(view, change);
+            }
+            if let Some(leadership) = &mut self.leadership {
+                leadership.on_change(view, &mut self.output, change);
+            }
+            self.operations.on_change(view, change, offer);
+            self.bundles.forget_obsolete_failures(view, change);
+
+            if self.bundles.is_involved(view, bundle, row, offer) {
+                self.bundles.on_change(view, is_own && !is_forced, change);
+            } else {
+                // Most changes in a large cluster are between other brokers, and need no reconciling.
+                publish_peer_change(&mut self.publisher, &view.me, change);
+                self.touch_requests(bundle);
+            }
         }
     }
 
@@ -271,10 +296,10 @@ impl Machine {
 
     /// Marks all bundles that are offered or prepared.
     fn touch_offers(&mut self) {
-        let offered = self.view.table.offers().map(|(bundle, _)| bundle);
-        for bundle in offered.chain(self.preparations.bundles()) {
+        for (bundle, _) in self.view.table.offers() {
             self.bundles.touch(bundle);
         }
+        self.bundles.touch_prepared();
     }
 
     fn on_event(&mut self, event: Event) {
@@ -306,8 +331,11 @@ impl Machine {
             Event::HookDone { id, end } => {
                 let view = &self.view;
                 let output = &mut self.output;
-
-                match self.preparations.on_hook_done(view, output, id, &end) {
+                let local = &mut self.bundles.local;
+                match self
+                    .preparations
+                    .on_hook_done(view, local, output, id, &end)
+                {
                     Some(cause) => self.bundles.touch(&cause),
                     None => self.bundles.on_hook_done(view, output, id, end),
                 }

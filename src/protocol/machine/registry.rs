@@ -273,7 +273,8 @@ impl Machine {
             self.appends.forget();
             // The leader takes over what that session held.
             self.outgoing = OutgoingBundles::default();
-            self.preparations.cancel_all(&mut self.output);
+            self.preparations
+                .cancel_all(&mut self.bundles.local, &mut self.output);
             self.touch_own();
         }
     }

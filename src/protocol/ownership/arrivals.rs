@@ -7,7 +7,8 @@
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, IdMap};
-use crate::protocol::ownership::bundles::Stage;
+use crate::protocol::ownership::bundles::Bundles;
+use crate::protocol::ownership::local::{Arrival, LocalBundles, Stage};
 use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals::SessionSignal;
 use crate::state::{FAILURES_MAX, Scope};
@@ -19,19 +20,10 @@ const ARRIVING_MAX: usize = 500;
 /// The prepared bundles, from the end of their hook until this broker owns them.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
-    bundles: IdMap<BundleId, Arrival>,
     /// A source with slow hooks blocks no other.
     sources: IdMap<BrokerId, Source>,
     /// The windows of this broker for each drained one.
     drains: IdMap<BrokerId, IdMap<Scope, DrainWindow>>,
-}
-
-#[derive(Debug)]
-struct Arrival {
-    from: BrokerId,
-    has_turn: bool,
-    /// The window whose probe it is.
-    probes: Option<Scope>,
 }
 
 #[derive(Debug, Default)]
@@ -50,14 +42,21 @@ struct DrainWindow {
 }
 
 impl Arrivals {
+    /// Whether any bundle has a turn.
+    pub(crate) fn has_turns(&self) -> bool {
+        !self.sources.is_empty()
+    }
+
     /// Whether it is the bundle's turn. If not, it waits for it.
     pub(crate) fn try_admit(
         &mut self,
         view: &BrokerView,
+        local: &mut LocalBundles,
         bundle: &BundleId,
         owner: &Holder,
     ) -> bool {
-        if let Some(arrival) = self.bundles.get(bundle) {
+        let work = local.pending_or_default(bundle);
+        if let Some(arrival) = &work.arrival {
             return arrival.has_turn;
         }
         let from = owner.broker.clone();
@@ -85,45 +84,47 @@ impl Arrivals {
         } else {
             source.waiting.push_back(bundle.clone());
         }
-        self.bundles.insert(
-            bundle.clone(),
-            Arrival {
-                from,
-                has_turn,
-                probes,
-            },
-        );
+        work.arrival = Some(Arrival {
+            from,
+            has_turn,
+            probes,
+        });
         has_turn
     }
 
-    /// The bundle has arrived, or does not come. Returns those that may get their turn now.
-    pub(crate) fn end_turn(
-        &mut self,
-        bundle: &BundleId,
-        stage: impl FnOnce() -> Option<Stage>,
-    ) -> Vec<BundleId> {
-        let mut woken = Vec::new();
-        let Some(arrival) = self.bundles.get(bundle).filter(|arrival| arrival.has_turn) else {
-            return woken;
+    /// The bundle has arrived, or does not come. Marks those that may get their turn now.
+    pub(crate) fn end_turn(&mut self, bundles: &mut Bundles, bundle: &BundleId) {
+        let Some(work) = bundles.local.pending_mut(bundle) else {
+            return;
         };
-        let from = arrival.from.clone();
-        if let (Some(probed), Some(windows)) = (&arrival.probes, self.drains.get_mut(&from)) {
-            let is_served = match stage() {
+        let Some(arrival) = work.arrival.take_if(|arrival| arrival.has_turn) else {
+            return;
+        };
+        if let Some(probed) = &arrival.probes
+            && let Some(windows) = self.drains.get_mut(&arrival.from)
+        {
+            let stage = bundles
+                .stage(bundle)
+                .filter(|_| !bundles.is_overdue(bundle));
+            if matches!(stage, Some(Stage::Acquiring { .. })) {
                 // It was confirmed early, so the probe goes on.
-                Some(Stage::Acquiring { .. }) => return woken,
-                stage => matches!(stage, Some(Stage::Acquired { .. })),
-            };
+                bundles.local.pending_or_default(bundle).arrival = Some(arrival);
+                return;
+            }
+            let is_served = matches!(stage, Some(Stage::Acquired { .. }));
             for scope in Scope::covering(bundle.namespace()) {
                 let ended = u32::from(scope == *probed);
                 let window = windows.entry(scope).or_default();
                 window.probes = window.probes.saturating_sub(ended);
                 window.is_open |= is_served;
-                woken.extend(std::mem::take(&mut window.waiting));
+                for waiting in std::mem::take(&mut window.waiting) {
+                    bundles.touch(&waiting);
+                }
             }
         }
-        self.bundles.remove(bundle);
-        woken.extend(self.pass_turn(&from));
-        woken
+        if let Some(next) = self.pass_turn(&mut bundles.local, &arrival.from) {
+            bundles.touch(&next);
+        }
     }
 
     /// Forgets the drains that have ended. The next one starts with a probe again.
@@ -136,10 +137,11 @@ impl Arrivals {
     }
 
     /// Gives a turn that has ended to the next bundle of the same source, and returns that one.
-    fn pass_turn(&mut self, from: &BrokerId) -> Option<BundleId> {
+    fn pass_turn(&mut self, local: &mut LocalBundles, from: &BrokerId) -> Option<BundleId> {
         let source = self.sources.get_mut(from)?;
         if let Some(next) = source.waiting.pop_front() {
-            self.bundles.get_mut(&next)?.has_turn = true;
+            let arrival = local.pending_mut(&next)?.arrival.as_mut()?;
+            arrival.has_turn = true;
             return Some(next);
         }
         source.arriving -= 1;

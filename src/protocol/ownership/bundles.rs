@@ -1,23 +1,24 @@
 //! The bundles that this process has open, and the stage of their hooks.
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, Cuts, Fence, IdMap, KeyRange};
+use crate::ids::{BrokerId, BundleId, Fence, IdMap, KeyRange};
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, HookEnd, HookId};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::io::touched::Touched;
 use crate::protocol::ownership::hook_runs::HookRuns;
+use crate::protocol::ownership::local::{LocalBundles, Stage};
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Record, Row, State};
+use crate::state::{Offer, Record, Row, State};
 use crate::table::{Destination, RowChange, Transition};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The stage of each open bundle, and the bundles to reconcile.
+/// The records of the local bundles, their failures, and the bundles to reconcile.
 #[derive(Debug, Default)]
 pub(crate) struct Bundles {
-    stages: IdMap<BundleId, Stage>,
+    pub(crate) local: LocalBundles,
     pub(crate) runs: HookRuns,
     /// The bundles that this broker has, but must not open yet.
     pub(crate) backoffs: IdMap<BundleId, Backoff>,
@@ -32,8 +33,6 @@ pub(crate) struct Bundles {
     /// The bundles whose `release` had not ended, or not even started, when the broker left.
     abandoned: BTreeSet<BundleId>,
     touched: Touched,
-    /// For a bundle whose hook runs, the bundles that wait for its end.
-    awaited: IdMap<BundleId, Vec<BundleId>>,
     /// Bundles that are still open here although other bundles have their keys by now.
     replaced: BTreeSet<BundleId>,
     /// Bundles whose `acquire` waits for a release or for a free slot, and since when.
@@ -77,87 +76,49 @@ pub(crate) struct Backoff {
     pub(crate) needs_new_fence: bool,
 }
 
-/// The stage of a bundle's hooks, which run one at a time. A bundle without a stage is not open.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Stage {
-    /// `acquire` runs. The keys have been waiting for this broker since `since`.
-    Acquiring { fence: Fence, since: Tick },
-    /// The bundle is served.
-    Acquired { fence: Fence },
-    /// It is served, and `split` runs, after this many failures.
-    Splitting {
-        fence: Fence,
-        cuts: Cuts,
-        failures: u32,
-    },
-    /// It is served, and `split` has failed.
-    SplitFailed {
-        fence: Fence,
-        failures: u32,
-        at: Tick,
-    },
-    /// It is served, and ready to be replaced by its children.
-    Split { fence: Fence, cuts: Cuts },
-    /// It is no longer served, and `release` waits for a free slot.
-    Stopped { fence: Fence },
-    /// `release` runs.
-    Releasing,
-}
-
-impl Stage {
-    pub(crate) const fn is_running(&self) -> bool {
-        matches!(
-            self,
-            Self::Acquiring { .. } | Self::Splitting { .. } | Self::Releasing
-        )
-    }
-
-    /// The fence with which the bundle is served.
-    pub(crate) const fn fence(&self) -> Option<Fence> {
-        match self {
-            Self::Acquired { fence }
-            | Self::Splitting { fence, .. }
-            | Self::SplitFailed { fence, .. }
-            | Self::Split { fence, .. } => Some(*fence),
-            Self::Acquiring { .. } | Self::Stopped { .. } | Self::Releasing => None,
-        }
-    }
-}
-
 impl Bundles {
     /// Marks the bundle: it is reconciled before the step ends.
+    #[inline]
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
         self.touched.push(bundle.clone());
     }
 
     /// Marks all open bundles.
     pub(crate) fn touch_served(&mut self) {
-        self.touched.extend(self.stages.keys().cloned());
+        let open = self.local.stages();
+        self.touched.extend(open.map(|(bundle, _)| bundle.clone()));
+    }
+
+    /// Marks the bundles that are prepared, and those whose rows have asked for that.
+    pub(crate) fn touch_prepared(&mut self) {
+        for (bundle, work) in self.local.all_pending() {
+            if work.cause.is_some() || work.target.is_some() {
+                self.touched.push(bundle.clone());
+            }
+        }
     }
 
     /// Marks `waiting` when the hook of `bundle` ends, if one runs.
     pub(crate) fn touch_after_hook(&mut self, bundle: &BundleId, waiting: &BundleId) {
         if self.stage(bundle).is_some_and(Stage::is_running) {
-            self.wait_for(bundle.clone(), waiting);
+            self.wait_for(bundle, waiting);
         }
     }
 
-    fn wait_for(&mut self, bundle: BundleId, waiting: &BundleId) {
-        self.awaited
-            .entry(bundle)
-            .or_default()
-            .push(waiting.clone());
+    fn wait_for(&mut self, bundle: &BundleId, waiting: &BundleId) {
+        let work = self.local.pending_or_default(bundle);
+        work.waiting.push(waiting.clone());
     }
 
     /// Marks a bundle whose hook has ended or timed out, and all that waited for it.
     fn touch_with_waiting(&mut self, bundle: BundleId) {
-        if !self.awaited.is_empty() {
-            self.touched
-                .extend(self.awaited.remove(&bundle).unwrap_or_default());
+        if let Some(work) = self.local.pending_mut(&bundle) {
+            self.touched.extend(work.waiting.drain(..));
         }
         self.touched.push(bundle);
     }
 
+    #[inline]
     pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
         self.touched.pop_first()
     }
@@ -165,7 +126,13 @@ impl Bundles {
     /// The table may have learnt how an attempt at the bundle went.
     pub(crate) fn on_attempts_changed(&mut self, view: &BrokerView, bundle: &BundleId) {
         self.touch(bundle);
-        if let Some(failure) = self.failures.get(bundle)
+        self.forget_resolved_failure(view, bundle);
+    }
+
+    #[inline]
+    fn forget_resolved_failure(&mut self, view: &BrokerView, bundle: &BundleId) {
+        if !self.failures.is_empty()
+            && let Some(failure) = self.failures.get(bundle)
             && !view.has_fence(bundle, failure.fence)
             && view.table.attempts().failures(bundle) == 0
         {
@@ -173,10 +140,26 @@ impl Bundles {
         }
     }
 
-    /// The bundle's row has changed. An own step is one of this session, and not as the leader.
-    pub(crate) fn on_change(&mut self, view: &BrokerView, is_own_step: bool, change: &RowChange) {
+    /// Whether this broker may have to act on a bundle with this row and offer.
+    #[inline]
+    pub(crate) fn is_involved(
+        &self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        row: Option<&Row>,
+        offer: Option<&Offer>,
+    ) -> bool {
+        names_broker(row, &view.me)
+            || offer.and_then(Offer::destination) == Some(&view.me)
+            || self.local.get(bundle).is_some()
+            || !self.delayed.is_empty() && self.delayed.contains_key(bundle)
+    }
+
+    /// Forgets the failures that a change of the bundle's row has made obsolete.
+    #[inline]
+    pub(crate) fn forget_obsolete_failures(&mut self, view: &BrokerView, change: &RowChange) {
         let bundle = &change.bundle;
-        self.on_attempts_changed(view, bundle);
+        self.forget_resolved_failure(view, bundle);
         if !self.backoffs.is_empty()
             && self
                 .backoffs
@@ -190,8 +173,19 @@ impl Bundles {
         {
             self.suspects.remove(bundle);
         }
+    }
+
+    /// The row of a bundle in which this broker is involved has changed. An own step is one that this
+    /// session has written, and not as the leader.
+    #[inline]
+    pub(crate) fn on_change(&mut self, view: &BrokerView, is_own_step: bool, change: &RowChange) {
+        let bundle = &change.bundle;
+        let state = Row::state_of(change.after.as_ref());
+        self.touch(bundle);
+
         // A forced command has made this broker give the bundle up while its hook runs.
         if is_own_step
+            && matches!(state, State::Assigning | State::Free)
             && self.stage(bundle).is_some_and(Stage::is_running)
             && let Transition::Released { .. } | Transition::PassedOn { .. } =
                 Transition::decode(change, None, Some(&view.me), &view.table)
@@ -199,11 +193,7 @@ impl Bundles {
             self.runs.expire(bundle);
             self.touch_with_waiting(bundle.clone());
         }
-        let is_gone = matches!(
-            Row::state_of(change.after.as_ref()),
-            State::Deleted | State::Init
-        );
-        if is_gone && self.stages.contains_key(bundle) {
+        if matches!(state, State::Deleted | State::Init) && self.stage(bundle).is_some() {
             self.replaced.insert(bundle.clone());
         }
     }
@@ -223,8 +213,11 @@ impl Bundles {
             .rev()
             .take_while(|other| other.namespace() == bundle.namespace())
             .find(|other| *other != bundle && other.overlaps(bundle) && !self.is_overdue(other));
-        let open = open.cloned();
-        open.map(|open| self.wait_for(open, bundle)).is_some()
+        let Some(open) = open.cloned() else {
+            return false;
+        };
+        self.wait_for(&open, bundle);
+        true
     }
 
     /// Ends the delay of a bundle's `acquire`. Returns when it began, unless the ownership has
@@ -237,26 +230,30 @@ impl Bundles {
         (row?.fence == delayed.fence).then_some(delayed.since)
     }
 
+    #[inline]
     pub(crate) fn stage(&self, bundle: &BundleId) -> Option<&Stage> {
-        self.stages.get(bundle)
+        self.local.get(bundle)?.stage()
     }
 
     pub(crate) fn set_stage(&mut self, bundle: &BundleId, stage: Stage) {
-        self.stages.insert(bundle.clone(), stage);
+        self.local.set_stage(bundle, stage);
     }
 
     /// Whether the bundle is served with this fence.
+    #[inline]
     pub(crate) fn serves(&self, bundle: &BundleId, fence: Fence) -> bool {
         self.stage(bundle)
             .is_some_and(|stage| self.serves_in(stage, bundle, fence))
     }
 
     /// Like [`serves`](Self::serves), for a caller that has the stage.
+    #[inline]
     pub(crate) fn serves_in(&self, stage: &Stage, bundle: &BundleId, fence: Fence) -> bool {
         stage.fence() == Some(fence) && self.backoff(bundle, fence).is_none()
     }
 
     /// The backoff for the ownership with this fence.
+    #[inline]
     pub(crate) fn backoff(&self, bundle: &BundleId, fence: Fence) -> Option<Backoff> {
         let backoff = self.backoffs.get(bundle).copied();
         backoff.filter(|backoff| backoff.fence == fence)
@@ -323,20 +320,19 @@ impl Bundles {
 
     /// Whether nothing is open, except for bundles with an overdue hook.
     pub(crate) fn is_idle(&self) -> bool {
-        self.stages.len() == self.runs.overdue_count()
+        self.local.open_count() == self.runs.overdue_count()
     }
 
     /// Whether the application may still flush writes of a bundle whose hook is not overdue.
     pub(crate) fn may_flush(&self) -> bool {
-        let mut stages = self.stages.iter();
-        stages.any(|(bundle, stage)| {
+        self.local.stages().any(|(bundle, stage)| {
             !matches!(stage, Stage::Acquiring { .. }) && !self.is_overdue(bundle)
         })
     }
 
     /// Records which bundles are not released yet, because the session ends without waiting for them.
     pub(crate) fn abandon_all(&mut self) {
-        for (bundle, stage) in &self.stages {
+        for (bundle, stage) in self.local.stages() {
             if !matches!(stage, Stage::Acquiring { .. }) {
                 self.abandoned.insert(bundle.clone());
             }
@@ -408,7 +404,6 @@ impl Bundles {
     pub(crate) fn on_hook_done(
         &mut self,
         view: &BrokerView,
-
         output: &mut Output,
         id: HookId,
         end: HookEnd,
@@ -426,7 +421,7 @@ impl Bundles {
         output
             .counters
             .count_hook(run.kind, view.now.since(run.since), end.is_ok());
-        let next = match (self.stages.get(&bundle).cloned(), end) {
+        let next = match (self.local.take_stage(&bundle), end) {
             (Some(Stage::Acquiring { fence, .. }), Ok(())) => {
                 if self.failures.contains_key(&bundle) && view.has_fence(&bundle, fence) {
                     self.failures.remove(&bundle);
@@ -462,10 +457,18 @@ impl Bundles {
         match next {
             Some(next) => self.set_stage(&bundle, next),
             None => {
-                self.stages.remove(&bundle);
                 self.replaced.remove(&bundle);
             }
         }
         self.touch_with_waiting(bundle);
     }
+}
+
+/// Whether a row names a broker as its holder, in any session, or as its destination.
+#[inline]
+pub(super) fn names_broker(row: Option<&Row>, broker: &BrokerId) -> bool {
+    row.is_some_and(|row| {
+        let holder = row.record.holder().map(|holder| &holder.broker);
+        holder == Some(broker) || row.record.destination() == Some(broker)
+    })
 }

@@ -139,7 +139,7 @@ impl Ownership<'_> {
         &mut self,
         bundle: &BundleId,
         row: &Row,
-        want: Want,
+        want: Want<'_>,
         order: StopOrder,
     ) {
         let destination = order.destination();
@@ -155,7 +155,7 @@ impl Ownership<'_> {
     /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as if
     /// it had failed: `is_mine` is false for what it gives up, and the fence stops late writes. The
     /// bundle's next hook here still waits for this one.
-    pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want) {
+    pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want<'_>) {
         let is_needed = matches!(want, Want::Take | Want::Serve | Want::Split(_));
         if is_needed
             && self.may_keep(bundle)

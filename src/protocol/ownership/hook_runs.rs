@@ -16,13 +16,20 @@ pub(crate) struct HookRuns {
     running: IdMap<HookId, Run>,
     /// The bundles whose hook has timed out.
     overdue: BTreeMap<BundleId, HookId>,
-    /// The position of the last hook that the driver reported as called, and when. The driver calls
-    /// hooks in order, so later ones were still in its queue at that time.
-    called: (u64, Tick),
+    /// The last hook that the driver reported as called. The driver calls hooks in order, so later
+    /// ones were still in its queue at that time.
+    called: ReportedCall,
     /// The hooks that the driver has queued again, by their new position.
     requeued: IdMap<HookId, HookId>,
     /// The bundles whose next hook waits for [`Config::hooks_max`].
     pub(crate) waiting: WaitList,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ReportedCall {
+    /// The hook's position in the driver's queue.
+    position: u64,
+    at: Tick,
 }
 
 /// A running hook.
@@ -66,8 +73,12 @@ impl HookRuns {
     }
 
     /// The next waiting bundle, if a slot is free.
+    #[inline]
     pub(crate) fn next_waiting(&mut self, view: &BrokerView) -> Option<BundleId> {
-        self.has_slot(view).then(|| self.waiting.pop())?
+        if self.waiting.is_empty() || !self.has_slot(view) {
+            return None;
+        }
+        self.waiting.pop()
     }
 
     pub(crate) fn start(&mut self, now: Tick, id: HookId, hook: &Hook) {
@@ -88,7 +99,9 @@ impl HookRuns {
     pub(crate) fn end(&mut self, id: HookId) -> Option<(Run, bool)> {
         let run = self.running.remove(&id)?;
         let was_overdue = self.overdue.remove(&run.bundle).is_some();
-        self.requeued.remove(&run.position);
+        if run.position != id {
+            self.requeued.remove(&run.position);
+        }
         Some((run, was_overdue))
     }
 
@@ -130,18 +143,18 @@ impl HookRuns {
     /// the previous report closely.
     pub(crate) fn on_called(&mut self, now: Tick, id: HookId) {
         let HookId(position) = self.get(id).map_or(id, |run| run.position);
-        let (previous, at) = self.called;
-        if position <= previous {
+        let previous = self.called;
+        if position <= previous.position {
             return;
         }
-        for between in (previous..position).map(HookId) {
+        for between in (previous.position..position).map(HookId) {
             let id = self.requeued.get(&between).unwrap_or(&between);
             if let Some(run) = self.running.get_mut(id) {
-                run.since = run.since.max(at);
-                run.alive_at = run.alive_at.max(at);
+                run.since = run.since.max(previous.at);
+                run.alive_at = run.alive_at.max(previous.at);
             }
         }
-        self.called = (position, now);
+        self.called = ReportedCall { position, at: now };
     }
 
     /// The driver has moved a hook that it had not called yet to the end of its queue.
@@ -177,9 +190,8 @@ impl HookRuns {
             return false;
         };
         // A queued hook times out only if the driver's queue has stalled.
-        let (last_called, at) = self.called;
-        let alive_at = if run.position.0 >= last_called {
-            run.alive_at.max(at)
+        let alive_at = if run.position.0 >= self.called.position {
+            run.alive_at.max(self.called.at)
         } else {
             run.alive_at
         };
@@ -191,6 +203,7 @@ impl HookRuns {
         self.overdue.insert(run.bundle.clone(), id).is_none()
     }
 
+    #[inline]
     pub(crate) fn is_overdue(&self, bundle: &BundleId) -> bool {
         self.overdue.contains_key(bundle)
     }

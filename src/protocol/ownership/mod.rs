@@ -10,8 +10,10 @@ mod declining;
 mod giving_up;
 pub(super) mod holdings;
 pub(super) mod hook_runs;
+mod local;
 mod offers;
 pub(super) mod preparations;
+pub(super) mod publishing;
 mod retrying;
 mod splitting;
 pub(super) mod unserved;
@@ -24,8 +26,9 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::Hook;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::ownership::bundles::{Bundles, Opening, Stage};
-use crate::protocol::ownership::holdings::{Hold, Holding, Publisher};
+use crate::protocol::ownership::bundles::{Bundles, Opening};
+use crate::protocol::ownership::holdings::Publisher;
+use crate::protocol::ownership::local::{LocalBundle, Stage};
 use crate::protocol::ownership::preparations::Preparations;
 use crate::protocol::session::Addressee;
 use crate::protocol::session::view::BrokerView;
@@ -44,7 +47,8 @@ pub(crate) struct Ownership<'a> {
 }
 
 /// What a row wants of this broker.
-enum Want {
+#[derive(Clone, Copy)]
+enum Want<'a> {
     /// Nothing: the bundle is not this session's.
     Nothing,
     /// To take a bundle that is assigned to it.
@@ -52,68 +56,104 @@ enum Want {
     /// To serve it.
     Serve,
     /// To split it.
-    Split(Cuts),
+    Split(&'a Cuts),
     /// To release it.
-    Release(Option<BrokerId>),
+    Release(Option<&'a BrokerId>),
     /// To take over what an older session of this broker holds.
-    TakeOver(Holder),
+    TakeOver(&'a Holder),
+}
+
+impl<'a> Want<'a> {
+    fn of(view: &'a BrokerView, row: Option<&'a Row>) -> Self {
+        let (Some(row), Some(session)) = (row, view.holder()) else {
+            return Self::Nothing;
+        };
+        let me = &view.me;
+        if let Some(holder) = row.record.holder()
+            && holder.broker == *me
+            && holder.session < session.session
+        {
+            return Self::TakeOver(session);
+        }
+        match &row.record {
+            Record::Assigning { destination } if destination == me => Self::Take,
+            record if record.holder() != Some(session) => Self::Nothing,
+            Record::Owned { .. } => Self::Serve,
+            Record::Splitting { cuts, .. } => Self::Split(cuts),
+            Record::Releasing { destination, .. } => Self::Release(destination.as_ref()),
+            Record::Free | Record::Assigning { .. } | Record::Deleted => Self::Nothing,
+        }
+    }
 }
 
 impl Ownership<'_> {
     /// Brings a bundle one step closer to what its row wants: runs a hook, or appends.
     pub(crate) fn reconcile(&mut self, bundle: &BundleId) {
-        let row = self.view.table.get(bundle);
-        if !self.view.caught_up {
-            return self.publish(bundle, row);
+        let view = self.view;
+        // After this search, everything below finds the record without hashing.
+        let record = self.bundles.local.get_mut(bundle).map(|record| &*record);
+        let stage = record.and_then(LocalBundle::stage).cloned();
+        let has_pending_work = record.is_some_and(LocalBundle::has_pending_work);
+        let mut row_slot = record.map_or(0, |record| record.row_slot);
+        let row = view.table.get_with_hint(bundle, &mut row_slot);
+
+        // During the initial replay, a row may be long out of date.
+        if view.caught_up {
+            if has_pending_work {
+                let local = &mut self.bundles.local;
+                self.preparations
+                    .cancel_outdated(view, local, self.output, bundle, row);
+            }
+            self.follow_row(bundle, row, stage.as_ref());
+            self.follow_offer(bundle, row);
         }
-        let want = self.want(row);
-        self.preparations
-            .cancel_outdated(self.view, self.output, bundle, row);
-        let is_overdue = self.bundles.is_overdue(bundle);
-        let since = self.bundles.take_delay(bundle, row);
-        let stage = self.bundles.stage(bundle).cloned();
-        if let Some(Stage::Splitting { .. }) = stage {
-            self.while_split_runs(bundle, row, &want);
+
+        let holding = self.holding(bundle, row);
+        match self.bundles.local.get_mut(bundle) {
+            Some(record) => {
+                record.row_slot = row_slot;
+                if holding.is_none() || record.published != holding {
+                    record.published = holding;
+                    self.publisher.set(bundle, holding);
+                }
+                self.bundles.local.prune(bundle);
+            }
+            None => self.publisher.set(bundle, holding),
+        }
+    }
+
+    fn follow_row(&mut self, bundle: &BundleId, row: Option<&Row>, stage: Option<&Stage>) {
+        let want = Want::of(self.view, row);
+        let Some(stage) = stage else {
+            let since = self
+                .bundles
+                .take_delay(bundle, row)
+                .unwrap_or(self.view.now);
+            if let Some(row) = row {
+                self.while_idle(bundle, row, want, since);
+            }
+            return;
+        };
+        if let Stage::Splitting { .. } = stage {
+            self.while_split_runs(bundle, row, want);
         }
         match (stage, row) {
-            (Some(_), Some(row)) if is_overdue => self.while_overdue(bundle, row, want),
-            (Some(Stage::Acquiring { fence, since }), Some(row))
+            (_, Some(row)) if self.bundles.is_overdue(bundle) => {
+                self.while_overdue(bundle, row, want)
+            }
+            (&Stage::Acquiring { fence, since }, Some(row))
                 if matches!(want, Want::Take | Want::Serve) && row.fence == fence =>
             {
                 self.confirm_if_due(bundle, row, since);
             }
-            (Some(stage), _) if stage.is_running() => {}
-            (Some(stage), row) => self.while_open(bundle, row, want, &stage),
-            (None, Some(row)) => self.while_idle(bundle, row, want, since.unwrap_or(self.view.now)),
-            (None, None) => {}
-        }
-        self.follow_offer(bundle, row);
-        self.publish(bundle, row);
-    }
-
-    fn want(&self, row: Option<&Row>) -> Want {
-        let (Some(row), Some(session)) = (row, self.view.holder()) else {
-            return Want::Nothing;
-        };
-        let me = &self.view.me;
-        if let Some(holder) = row.record.holder()
-            && holder.broker == *me
-            && holder.session < session.session
-        {
-            return Want::TakeOver(session.clone());
-        }
-        match &row.record {
-            Record::Assigning { destination } if destination == me => Want::Take,
-            record if record.holder() != Some(session) => Want::Nothing,
-            Record::Owned { .. } => Want::Serve,
-            Record::Splitting { cuts, .. } => Want::Split(cuts.clone()),
-            Record::Releasing { destination, .. } => Want::Release(destination.clone()),
-            Record::Free | Record::Assigning { .. } | Record::Deleted => Want::Nothing,
+            // The end of the hook reconciles the bundle again.
+            _ if stage.is_running() => {}
+            _ => self.while_open(bundle, row, want, stage),
         }
     }
 
     /// The bundle is not open here. If it is to be, its keys have been waiting since `since`.
-    fn while_idle(&mut self, bundle: &BundleId, row: &Row, want: Want, since: Tick) {
+    fn while_idle(&mut self, bundle: &BundleId, row: &Row, want: Want<'_>, since: Tick) {
         let leaving = &self.view.leaving;
         // It would claim bundles that it cannot serve.
         if self.view.log.is_stalled() {
@@ -145,17 +185,20 @@ impl Ownership<'_> {
             {
                 self.cancel_change(bundle, row)
             }
-            Want::Serve
-                if self.bundles.suspects.contains_key(bundle) && self.mark_opening(bundle, row) => {
+            // If `acquire` kills this process too, the log has to show that it was running.
+            Want::Serve if self.bundles.suspects.contains_key(bundle) => {
+                if !self.mark_opening(bundle, row) {
+                    self.acquire(bundle, row, since);
+                }
             }
             Want::Serve | Want::Split(_) => self.acquire(bundle, row, since),
             Want::Release(destination) => self.finish_release(bundle, row, destination),
-            Want::TakeOver(session) => self.take_over(bundle, row, session),
+            Want::TakeOver(session) => self.take_over(bundle, row, session.clone()),
         }
     }
 
     /// The bundle is open here, and none of its hooks runs.
-    fn while_open(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want, stage: &Stage) {
+    fn while_open(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want<'_>, stage: &Stage) {
         let may_serve = |row: &&Row| {
             self.bundles.serves_in(stage, bundle, row.fence) && !self.view.leaving.stops_serving()
         };
@@ -195,6 +238,7 @@ impl Ownership<'_> {
             };
             self.run_hook(hook, Stage::Releasing);
         } else if stage.fence().is_some() {
+            // Requests and background work must stop now, although the hook has to wait.
             self.bundles.set_stage(bundle, Stage::Stopped { fence });
             self.output.push(Command::StopServing(bundle.clone()));
         }
@@ -218,9 +262,8 @@ impl Ownership<'_> {
         if self.destinations.is_misdirected(view, bundle) {
             return self.decline_assignment(bundle, row);
         }
-        let read_to = SessionToken::at(view.table.next());
-        let is_unread = view.session.token() >= Some(read_to);
-        let has_written = view.table.session_of(&view.me) >= view.session.token();
+        let is_unread = view.session.token() >= Some(SessionToken::at(view.table.next()));
+        let has_written = || view.table.session_of(&view.me) >= view.session.token();
         match view.session.addressee(row.version, view.gone_below) {
             Addressee::This => self.acquire(bundle, row, since),
             Addressee::PerhapsLater => self.reconcile_later(bundle),
@@ -235,7 +278,7 @@ impl Ownership<'_> {
             }
             // The record of this session may still be ahead. It precedes the session's first
             // entry, so an empty entry shows whether the engine writes such records at all.
-            Addressee::Unknown if is_unread && !has_written => {
+            Addressee::Unknown if is_unread && !has_written() => {
                 if !view.session.is_in_log {
                     self.appends.append_marker();
                 }
@@ -255,25 +298,36 @@ impl Ownership<'_> {
         if self.bundles.awaits_release(bundle)
             || !self.bundles.runs.try_take_slot(self.view, bundle)
         {
-            self.bundles
-                .delayed
-                .insert(bundle.clone(), Opening { fence, since });
-            if !self.confirm_if_due(bundle, row, since) && row.record.holder().is_none() {
-                self.output.set(
-                    self.view.config.confirm_at(since),
-                    Timer::Reconcile(bundle.clone()),
-                );
-            }
-            return;
+            return self.delay_acquire(bundle, row, since);
         }
-        self.preparations.on_acquire(self.output, bundle);
+        self.preparations
+            .on_acquire(&mut self.bundles.local, self.output, bundle);
         self.on_return(bundle);
-        self.bundles.suspects.remove(bundle);
+        if !self.bundles.suspects.is_empty() {
+            self.bundles.suspects.remove(bundle);
+        }
         let hook = Hook::Acquire {
             bundle: bundle.clone(),
             fence,
         };
         self.run_hook(hook, Stage::Acquiring { fence, since });
+    }
+
+    /// `acquire` has to wait for a release or for a free slot.
+    fn delay_acquire(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
+        let opening = Opening {
+            fence: row.fence,
+            since,
+        };
+        self.bundles.delayed.insert(bundle.clone(), opening);
+
+        // The leader takes away an assignment that stays unconfirmed, even from a broker that waits.
+        let is_due = self.confirm_if_due(bundle, row, since);
+        if !is_due && row.record.holder().is_none() {
+            let confirm_at = self.view.config.confirm_at(since);
+            self.output
+                .set(confirm_at, Timer::Reconcile(bundle.clone()));
+        }
     }
 
     /// Whether this broker takes bundles of this namespace.
@@ -312,13 +366,14 @@ impl Ownership<'_> {
     }
 
     /// The process has released the bundle: it goes to its destination, or is free.
-    fn finish_release(&mut self, bundle: &BundleId, row: &Row, destination: Option<BrokerId>) {
+    fn finish_release(&mut self, bundle: &BundleId, row: &Row, destination: Option<&BrokerId>) {
         // A child that was never acquired here may still have unflushed keys in its parent.
         if self.bundles.awaits_release(bundle) {
             return;
         }
-        let live = !self.view.table.is_ending(bundle.namespace());
-        self.append_step(bundle, row, assigning(destination.filter(|_| live)));
+        let is_live = !self.view.table.is_ending(bundle.namespace());
+        let destination = destination.filter(|_| is_live).cloned();
+        self.append_step(bundle, row, assigning(destination));
     }
 
     /// Takes over a bundle that an older session of this broker holds. The broker waits for nothing
@@ -397,37 +452,6 @@ impl Ownership<'_> {
         let period = Tick::ZERO.after(interval).nanos().max(1);
         let again = Tick::from_nanos(now.nanos() / period * period).after(interval);
         self.output.set(again, Timer::Reconcile(bundle.clone()));
-    }
-
-    /// Publishes who holds the bundle.
-    fn publish(&mut self, bundle: &BundleId, row: Option<&Row>) {
-        let row = row.filter(|row| !matches!(row.record, Record::Deleted));
-        let holding = row.map(|row| self.holding(bundle, row).unwrap_or_default());
-        self.publisher.set(bundle, holding);
-    }
-
-    fn holding(&self, bundle: &BundleId, row: &Row) -> Option<Holding> {
-        let own = self.view.holder();
-        let holder = row.record.holder();
-        let hold = match &row.record {
-            Record::Assigning { destination } if *destination == self.view.me => Hold::Acquiring,
-            Record::Owned { .. } | Record::Splitting { .. } if holder != own => {
-                let session = holder?.session;
-                return Some(Holding {
-                    session,
-                    hold: None,
-                });
-            }
-            _ if holder != own => return None,
-            Record::Releasing { .. } => Hold::Releasing,
-            _ if self.view.leaving.stops_serving() => Hold::Releasing,
-            _ if self.bundles.serves(bundle, row.fence) => Hold::Served(row.fence),
-            _ => Hold::Acquiring,
-        };
-        Some(Holding {
-            session: own?.session,
-            hold: Some(hold),
-        })
     }
 }
 

@@ -5,6 +5,7 @@ use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId, Holder, SessionToken};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::hook::Origin;
+use crate::protocol::ownership::local::{Cause, FewBundles};
 use crate::protocol::ownership::preparations::Readiness;
 use crate::state::{Body, Offer, Record, Row, merge_changes};
 use crate::table::Destination;
@@ -16,17 +17,12 @@ impl Ownership<'_> {
         if let (Some(offer), Some(row)) = (offer, row) {
             self.while_offered(bundle, row, offer);
         }
+        if !self.preparations.arrivals.has_turns() {
+            return;
+        }
         let destination = row.and_then(|row| row.record.destination());
         if destination.or(offer.and_then(Offer::destination)) != Some(&self.view.me) {
-            let stage = || {
-                self.bundles
-                    .stage(bundle)
-                    .cloned()
-                    .filter(|_| !self.bundles.is_overdue(bundle))
-            };
-            for next in self.preparations.arrivals.end_turn(bundle, stage) {
-                self.bundles.touch(&next);
-            }
+            self.preparations.arrivals.end_turn(self.bundles, bundle);
         }
     }
 
@@ -61,12 +57,11 @@ impl Ownership<'_> {
             return;
         }
         let source = from.broker.clone();
-        if self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source })
-            && self
-                .preparations
-                .arrivals
-                .try_admit(self.view, bundle, from)
-        {
+        if !self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source }) {
+            return;
+        }
+        let arrivals = &mut self.preparations.arrivals;
+        if arrivals.try_admit(self.view, &mut self.bundles.local, bundle, from) {
             self.append_step(bundle, row, releasing(row, Some(self.view.me.clone())));
         }
     }
@@ -74,20 +69,23 @@ impl Ownership<'_> {
     /// The owner withdraws an offer whose destination is gone, takes too long, or blocks others.
     fn watch_offer(&mut self, bundle: &BundleId, row: &Row, destination: &BrokerId) {
         let view = self.view;
-        self.preparations.watch(view, bundle, row);
-        let session = view
-            .members
-            .list()
-            .and_then(|list| list.session_of(destination));
+        let work = self.bundles.local.pending_or_default(bundle);
+        let cause = work
+            .cause
+            .get_or_insert_with(|| Cause::new(view.now, row, FewBundles::new()));
+        let has_timed_out = cause.readiness(view) == Readiness::Failed;
+
+        // An older member list may lack a destination that has only just joined.
+        let knows_members = view.members.is_newer_than(row.version);
+        let session = || view.members.list()?.session_of(destination);
+        let has_restarted =
+            |session| view.session.is_in_log && session > SessionToken::at(row.version);
         // Its process may have died in `prepare`, and the next one would too.
-        let has_died = view.members.is_newer_than(row.version)
-            && session
-                .is_none_or(|now| view.session.is_in_log && now > SessionToken::at(row.version));
+        let has_died = knows_members && session().is_none_or(has_restarted);
         if has_died && view.leaving.is_standby() && !self.appends.has_step(bundle, row) {
             self.on_return(bundle);
         }
-        let is_gone = has_died
-            || view.members.is_newer_than(row.version) && !view.is_destination(destination);
+        let is_gone = has_died || knows_members && !view.is_destination(destination);
         // A drain risks only a probe on a broker that fails to acquire.
         let is_risky = view.leaving.is_standby()
             && self.destinations.rank(view, destination, bundle) == Rank::CannotAcquire
@@ -98,7 +96,7 @@ impl Ownership<'_> {
         if is_gone
             || is_risky
             || self.destinations.tracker.must_yield(view.now, bundle)
-            || self.preparations.readiness(view, bundle) == Some(Readiness::Failed)
+            || has_timed_out
         {
             self.cancel_change(bundle, row);
         }
@@ -147,31 +145,39 @@ impl Ownership<'_> {
         if !self.view.prepares() {
             return true;
         }
-        match self.preparations.readiness(self.view, cause) {
+        let asked = self
+            .bundles
+            .local
+            .pending(cause)
+            .and_then(|work| work.cause.as_ref());
+        match asked.map(|asked| asked.readiness(self.view)) {
             Some(Readiness::Ready) => return true,
-            Some(Readiness::Running) => {
-                self.preparations
-                    .begin_queued(self.view, self.output, cause, origin)
-            }
+            Some(Readiness::Running) => self.begin_preparations(cause, origin),
             Some(Readiness::Failed) => self.cancel_change(cause, row),
+            // The timeout starts only when the first hook can run.
             None if !self.preparations.try_take_slot(self.view, cause) => {}
             None => {
-                let bundles: Vec<_> = bundles.into_iter().collect();
+                let targets = FewBundles::from_iter(bundles);
                 // An earlier ownership of the same bundle may not be released yet.
-                if bundles
+                if targets
                     .iter()
-                    .any(|bundle| self.bundles.stage(bundle).is_some())
+                    .any(|target| self.bundles.stage(target).is_some())
                 {
-                    self.wait_for_hooks(cause, row, &bundles);
+                    self.wait_for_hooks(cause, row, &targets);
                     return false;
                 }
-                self.preparations.watch(self.view, cause, row);
-                self.preparations.queue(cause, bundles);
-                self.preparations
-                    .begin_queued(self.view, self.output, cause, origin);
+                let work = self.bundles.local.pending_or_default(cause);
+                work.cause = Some(Cause::new(self.view.now, row, targets));
+                self.begin_preparations(cause, origin);
             }
         }
         false
+    }
+
+    fn begin_preparations(&mut self, cause: &BundleId, origin: &Origin) {
+        let local = &mut self.bundles.local;
+        self.preparations
+            .begin_queued(self.view, local, self.output, cause, origin);
     }
 
     /// Reconciles `cause` again when the hook of one of these bundles ends, unless one is overdue.

@@ -5,48 +5,24 @@
 //! exactly one of two ways: the bundle is acquired, or the preparation is cancelled.
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, IdMap, Position};
+use crate::ids::{BundleId, IdMap};
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{HookEnd, HookId, Origin, Preparation};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::WaitList;
 use crate::protocol::ownership::arrivals::Arrivals;
+use crate::protocol::ownership::local::{Cause, FewBundles, LocalBundles, Target};
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
 
-/// The bundles that are prepared or being prepared.
+/// The running `prepare` hooks. Causes and targets are in the records of their bundles.
 #[derive(Debug, Default)]
 pub(crate) struct Preparations {
-    causes: IdMap<BundleId, Cause>,
-    targets: IdMap<BundleId, Target>,
     running: IdMap<HookId, BundleId>,
     /// The causes whose next hook waits for
     /// [`prepares_max`](crate::protocol::Config::prepares_max).
     waiting: WaitList,
     pub(crate) arrivals: Arrivals,
-}
-
-/// What one version of a row has asked for.
-#[derive(Debug)]
-struct Cause {
-    version: Position,
-    since: Tick,
-    targets: Vec<BundleId>,
-    /// How many of them have been started.
-    begun: usize,
-    /// How many of them are not ready.
-    missing: usize,
-    has_failed: bool,
-}
-
-/// A bundle that is prepared or being prepared.
-#[derive(Debug)]
-struct Target {
-    cause: BundleId,
-    version: Position,
-    since: Tick,
-    /// The hook, until it is done.
-    run: Option<HookId>,
 }
 
 /// How far the preparations for a row are.
@@ -58,43 +34,43 @@ pub(crate) enum Readiness {
     Failed,
 }
 
-impl Preparations {
-    /// The causes and the prepared bundles, in no particular order.
-    pub(crate) fn bundles(&self) -> impl Iterator<Item = &BundleId> {
-        self.causes.keys().chain(self.targets.keys())
+impl Cause {
+    /// Starts the timeout of a row's preparations. `targets` is empty if another broker runs them.
+    pub(super) fn new(now: Tick, row: &Row, targets: FewBundles) -> Self {
+        Self {
+            version: row.version,
+            since: now,
+            begun: 0,
+            missing: targets.len(),
+            has_failed: false,
+            targets,
+        }
     }
 
+    pub(super) fn readiness(&self, view: &BrokerView) -> Readiness {
+        if self.has_failed || view.now.since(self.since) >= view.config.prepare_limit {
+            Readiness::Failed
+        } else if self.missing == 0 {
+            Readiness::Ready
+        } else {
+            Readiness::Running
+        }
+    }
+}
+
+impl Preparations {
     /// How many hooks run.
     pub(crate) fn running_count(&self) -> usize {
         self.running.len()
     }
 
-    /// How far the preparations for a row are; none if they have not begun.
-    pub(crate) fn readiness(&self, view: &BrokerView, cause: &BundleId) -> Option<Readiness> {
-        let cause = self.causes.get(cause)?;
-        let is_late = view.now.since(cause.since) >= view.config.prepare_limit;
-        Some(match cause.missing {
-            _ if cause.has_failed || is_late => Readiness::Failed,
-            0 => Readiness::Ready,
-            _ => Readiness::Running,
-        })
-    }
-
-    /// Starts the timeout of a row's preparations, which may be another broker's.
-    pub(crate) fn watch(&mut self, view: &BrokerView, cause: &BundleId, row: &Row) {
-        self.causes.entry(cause.clone()).or_insert(Cause {
-            version: row.version,
-            since: view.now,
-            targets: Vec::new(),
-            begun: 0,
-            missing: 0,
-            has_failed: false,
-        });
+    fn has_slot(&self, view: &BrokerView) -> bool {
+        self.running.len() < view.config.prepares_max
     }
 
     /// Whether a hook may start now. If not, the cause waits for a slot.
     pub(crate) fn try_take_slot(&mut self, view: &BrokerView, cause: &BundleId) -> bool {
-        let has_slot = self.running.len() < view.config.prepares_max;
+        let has_slot = self.has_slot(view);
         if !has_slot {
             self.waiting.push(cause);
         }
@@ -102,84 +78,88 @@ impl Preparations {
     }
 
     /// The next waiting cause, if a slot is free.
+    #[inline]
     pub(crate) fn next_waiting(&mut self, view: &BrokerView) -> Option<BundleId> {
-        (self.running.len() < view.config.prepares_max).then(|| self.waiting.pop())?
-    }
-
-    /// Sets the bundles to prepare for a row that is [watched](Self::watch).
-    pub(crate) fn queue(&mut self, cause: &BundleId, targets: Vec<BundleId>) {
-        if let Some(watched) = self.causes.get_mut(cause) {
-            watched.missing = targets.len();
-            watched.targets = targets;
+        if self.waiting.is_empty() || !self.has_slot(view) {
+            return None;
         }
+        self.waiting.pop()
     }
 
     /// Starts as many of a row's remaining preparations as there are free slots.
     pub(crate) fn begin_queued(
         &mut self,
         view: &BrokerView,
+        local: &mut LocalBundles,
         output: &mut Output,
         cause: &BundleId,
         origin: &Origin,
     ) {
-        while let Some(watched) = self.causes.get(cause)
-            && let Some(bundle) = watched.targets.get(watched.begun).cloned()
+        while let Some(work) = local.pending_mut(cause)
+            && let Some(asked) = &mut work.cause
+            && let Some(bundle) = asked.targets.get(asked.begun).cloned()
+            && self.try_take_slot(view, cause)
         {
-            let version = watched.version;
-            if !self.try_take_slot(view, cause) {
-                return;
-            }
-            self.causes
-                .entry(cause.clone())
-                .and_modify(|watched| watched.begun += 1);
-            self.cancel(output, &bundle);
+            asked.begun += 1;
             let id = output.next_hook();
             let target = Target {
                 cause: cause.clone(),
-                version,
+                version: asked.version,
                 since: view.now,
                 run: Some(id),
             };
-            self.targets.insert(bundle.clone(), target);
+            if let Some(earlier) = local.pending_or_default(&bundle).target.replace(target) {
+                self.cancel(output, &bundle, &earlier);
+            }
             self.running.insert(id, bundle.clone());
             let origin = origin.clone();
             output.push(Command::Prepare(Preparation::Begin { id, bundle, origin }));
         }
     }
 
-    /// A hook has ended. Returns its cause, if it was one of these.
+    /// A hook has ended. Returns its cause, if it was a `prepare`.
     pub(crate) fn on_hook_done(
         &mut self,
         view: &BrokerView,
+        local: &mut LocalBundles,
         output: &mut Output,
         id: HookId,
         end: &HookEnd,
     ) -> Option<BundleId> {
-        let bundle = self.running.remove(&id)?;
-        let target = self.targets.get_mut(&bundle)?;
-        target.run = None;
-        let name = target.cause.clone();
-        let cause = self.causes.get_mut(&name)?;
-        let done = end.is_ok();
-        output
-            .counters
-            .count_hook("prepare", view.now.since(target.since), done);
-        if done {
-            cause.missing -= 1;
-        } else {
-            cause.has_failed = true;
-            self.targets.remove(&bundle);
+        if self.running.is_empty() {
+            return None;
         }
-        Some(name)
+        let bundle = self.running.remove(&id)?;
+        let target = local.pending_mut(&bundle)?.target.as_mut()?;
+        target.run = None;
+        let took = view.now.since(target.since);
+        let cause = target.cause.clone();
+
+        let asked = local.pending_mut(&cause)?.cause.as_mut()?;
+        output.counters.count_hook("prepare", took, end.is_ok());
+        if end.is_ok() {
+            asked.missing -= 1;
+        } else {
+            asked.has_failed = true;
+            local.pending_mut(&bundle)?.target = None;
+            local.prune(&bundle);
+        }
+        Some(cause)
     }
 
     /// The bundle is acquired, with what is prepared. Its keys wait, so a hook that still runs is
     /// cancelled.
-    pub(crate) fn on_acquire(&mut self, output: &mut Output, bundle: &BundleId) {
-        match self.targets.get(bundle) {
-            Some(Target { run: Some(_), .. }) => self.cancel(output, bundle),
-            Some(_) => _ = self.targets.remove(bundle),
-            None => {}
+    pub(crate) fn on_acquire(
+        &mut self,
+        local: &mut LocalBundles,
+        output: &mut Output,
+        bundle: &BundleId,
+    ) {
+        if let Some(work) = local.pending_mut(bundle)
+            && let Some(target) = work.target.take()
+            && target.run.is_some()
+        {
+            self.cancel(output, bundle, &target);
         }
     }
 
@@ -188,53 +168,65 @@ impl Preparations {
     pub(crate) fn cancel_outdated(
         &mut self,
         view: &BrokerView,
+        local: &mut LocalBundles,
         output: &mut Output,
         bundle: &BundleId,
         row: Option<&Row>,
     ) {
-        let is_over = |cause: &Cause| Row::version_of(row) != cause.version;
-        if self.causes.get(bundle).is_some_and(is_over)
-            && let Some(ended) = self.causes.remove(bundle)
+        let is_over = |cause: &mut Cause| cause.version != Row::version_of(row);
+        if let Some(work) = local.pending_mut(bundle)
+            && let Some(ended) = work.cause.take_if(is_over)
         {
             for target in ended.targets.iter().filter(|target| *target != bundle) {
-                self.cancel_unless_wanted(view, output, target, view.table.get(target));
+                self.cancel_unless_wanted(view, local, output, target, view.table.get(target));
             }
         }
-        self.cancel_unless_wanted(view, output, bundle, row);
+        self.cancel_unless_wanted(view, local, output, bundle, row);
     }
 
     fn cancel_unless_wanted(
         &mut self,
         view: &BrokerView,
+        local: &mut LocalBundles,
         output: &mut Output,
         bundle: &BundleId,
         row: Option<&Row>,
     ) {
         let is_wanted = |target: &Target| {
-            target.run.is_none() && is_next_owner(view, row)
-                || Row::version_of(view.table.get(&target.cause)) == target.version
+            // The cause has a new version once the change goes ahead, but `acquire` is still to come.
+            let awaits_acquire = target.run.is_none() && is_next_owner(view, row);
+            awaits_acquire || Row::version_of(view.table.get(&target.cause)) == target.version
         };
-        if !self.targets.get(bundle).is_none_or(is_wanted) {
-            self.cancel(output, bundle);
+        if let Some(work) = local.pending_mut(bundle)
+            && let Some(target) = work.target.take_if(|target| !is_wanted(target))
+        {
+            self.cancel(output, bundle, &target);
+            local.prune(bundle);
         }
     }
 
     /// Cancels all preparations, in the order of their bundles.
-    pub(crate) fn cancel_all(&mut self, output: &mut Output) {
-        let mut bundles: Vec<_> = std::mem::take(self).targets.into_keys().collect();
+    pub(crate) fn cancel_all(&mut self, local: &mut LocalBundles, output: &mut Output) {
+        *self = Self::default();
+        let mut bundles = Vec::from_iter(local.all_pending().map(|(bundle, _)| bundle.clone()));
         bundles.sort_unstable();
         for bundle in bundles {
-            output.push(Command::Prepare(Preparation::Cancel { bundle }));
+            let work = local.pending_or_default(&bundle);
+            work.cause = None;
+            work.arrival = None;
+            if let Some(target) = work.target.take() {
+                self.cancel(output, &bundle, &target);
+            }
+            local.prune(&bundle);
         }
     }
 
-    fn cancel(&mut self, output: &mut Output, bundle: &BundleId) {
-        if let Some((bundle, target)) = self.targets.remove_entry(bundle) {
-            if let Some(id) = target.run {
-                self.running.remove(&id);
-            }
-            output.push(Command::Prepare(Preparation::Cancel { bundle }));
+    fn cancel(&mut self, output: &mut Output, bundle: &BundleId, target: &Target) {
+        if let Some(id) = target.run {
+            self.running.remove(&id);
         }
+        let bundle = bundle.clone();
+        output.push(Command::Prepare(Preparation::Cancel { bundle }));
     }
 }
 

@@ -7,7 +7,8 @@ use super::Ownership;
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::destinations::Rank;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::ownership::bundles::{Backoff, Stage};
+use crate::protocol::ownership::bundles::Backoff;
+use crate::protocol::ownership::local::Stage;
 use crate::state::{Row, State};
 
 impl Ownership<'_> {

@@ -5,7 +5,7 @@ use crate::ids::{BundleId, Cuts};
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, Origin};
 use crate::protocol::io::timers::Timer;
-use crate::protocol::ownership::bundles::Stage;
+use crate::protocol::ownership::local::Stage;
 use crate::state::{Record, Row};
 
 /// How often the `split` hook may fail before the split is cancelled.
@@ -13,11 +13,11 @@ const SPLIT_FAILURES_MAX: u32 = 5;
 
 impl Ownership<'_> {
     /// The bundle is served here, and its row asks for a split.
-    pub(super) fn run_split(&mut self, bundle: &BundleId, row: &Row, cuts: Cuts, stage: &Stage) {
+    pub(super) fn run_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts, stage: &Stage) {
         let view = self.view;
         let failures = match stage {
-            Stage::Split { cuts: ready, .. } if *ready == cuts => {
-                return self.finish_split(bundle, row, &cuts);
+            Stage::Split { cuts: ready, .. } if ready == cuts => {
+                return self.finish_split(bundle, row, cuts);
             }
             &Stage::SplitFailed { failures, at, .. } => {
                 // Protocol version 1 cannot cancel a split, so the hook is retried indefinitely.
@@ -38,22 +38,25 @@ impl Ownership<'_> {
             let hook = Hook::Split {
                 bundle: bundle.clone(),
                 fence,
-                children: bundle.children(&cuts).collect(),
+                children: bundle.children(cuts).collect(),
             };
-            self.run_hook(
-                hook,
-                Stage::Splitting {
-                    fence,
-                    cuts,
-                    failures,
-                },
-            );
+            let stage = Stage::Splitting {
+                fence,
+                cuts: cuts.clone(),
+                failures,
+            };
+            self.run_hook(hook, stage);
         }
     }
 
     /// The `split` hook runs, and delays `release`. Notifies the driver if it is no longer needed,
     /// and if the bundle is no longer served.
-    pub(super) fn while_split_runs(&mut self, bundle: &BundleId, row: Option<&Row>, want: &Want) {
+    pub(super) fn while_split_runs(
+        &mut self,
+        bundle: &BundleId,
+        row: Option<&Row>,
+        want: Want<'_>,
+    ) {
         let is_served = matches!(want, Want::Serve | Want::Split(_))
             && row.is_some_and(|row| self.bundles.serves(bundle, row.fence))
             && !self.view.leaving.stops_serving();
@@ -71,13 +74,10 @@ impl Ownership<'_> {
         if self.view.prepares() && self.view.leaving.is_leaving() {
             return self.cancel_change(bundle, row);
         }
-        let parent = bundle.clone();
-        if self.prepare(
-            bundle,
-            row,
-            bundle.children(cuts),
-            &Origin::Split { parent },
-        ) {
+        let origin = Origin::Split {
+            parent: bundle.clone(),
+        };
+        if self.prepare(bundle, row, bundle.children(cuts), &origin) {
             self.append_step(bundle, row, Record::Deleted);
         }
     }

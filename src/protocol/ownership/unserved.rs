@@ -3,7 +3,8 @@
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::protocol::destinations::handovers::Handovers;
-use crate::protocol::ownership::bundles::{Bundles, Opening, Stage};
+use crate::protocol::ownership::bundles::{Bundles, Opening};
+use crate::protocol::ownership::local::Stage;
 use crate::protocol::session::view::BrokerView;
 use crate::table::Destination;
 use std::cmp::Reverse;

@@ -82,9 +82,15 @@ pub(crate) enum Progress {
 }
 
 impl Goal {
-    /// The progress towards the goal, according to the table and the bundle's row.
-    pub(crate) fn progress(&self, table: &Table, bundle: &BundleId, row: Option<&Row>) -> Progress {
-        match (self, table.offer_for(bundle, row)) {
+    /// The progress towards the goal, according to the bundle's row and offer.
+    pub(crate) fn progress(
+        &self,
+        table: &Table,
+        bundle: &BundleId,
+        row: Option<&Row>,
+        offer: Option<&Offer>,
+    ) -> Progress {
+        match (self, offer) {
             (Self::OwnedBy(broker), Some(Offer::Transfer { destination }))
                 if broker == destination =>
             {

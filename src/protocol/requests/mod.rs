@@ -120,14 +120,12 @@ impl Requests<'_> {
     /// Handles the outcome of an operation's entry. If it was accepted, the bundle's row shows when
     /// the operation is complete. Otherwise the operation fails, and lookups that waited for it
     /// continue.
-    pub(crate) fn on_entry(&mut self, id: OperationId, resolution: Resolution) {
+    pub(crate) fn on_entry(&mut self, id: OperationId, resolution: &Resolution) {
         let view = self.view;
         let operations = &mut *self.operations;
         // The holder of a splitting bundle takes this rejected entry as a request to cancel.
-        if let (
-            Resolution::Rejected(Rejection::WrongAuthor { .. }),
-            Some(Subject::Bundle(_, Goal::SplitCancelled)),
-        ) = (&resolution, operations.subject(id))
+        if let Resolution::Rejected(Rejection::WrongAuthor { .. }) = resolution
+            && let Some(Subject::Bundle(_, Goal::SplitCancelled)) = operations.subject(id)
         {
             operations.on_entry(id, true);
             return operations.check(view, self.output, id);
@@ -140,16 +138,16 @@ impl Requests<'_> {
         let answer = match resolution {
             Resolution::Accepted { position } => {
                 return match subject {
-                    Subject::Created(_) => operations.finish_done(self.output, id, position),
+                    Subject::Created(_) => operations.finish_done(self.output, id, *position),
                     _ => operations.check(view, self.output, id),
                 };
             }
-            Resolution::Rejected(rejection) => {
-                let row = row();
-                Answer::Conflict { rejection, row }
-            }
+            Resolution::Rejected(rejection) => Answer::Conflict {
+                rejection: rejection.clone(),
+                row: row(),
+            },
             Resolution::Skipped => Answer::Superseded { row: row() },
-            Resolution::Refused(refusal) => Answer::Refused(Refused::Log(refusal)),
+            Resolution::Refused(refusal) => Answer::Refused(Refused::Log(refusal.clone())),
         };
         if let Some(bundle) = subject.looked_up() {
             match answer {

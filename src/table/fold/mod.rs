@@ -372,6 +372,19 @@ impl Table {
         }
     }
 
+    /// Like [`get`](Self::get), for a caller that asks for the same bundle repeatedly. `slot` is where
+    /// the row was last time. It may have any value, and is corrected if it is wrong.
+    #[inline]
+    pub(crate) fn get_with_hint(&self, bundle: &BundleId, slot: &mut u32) -> Option<&Row> {
+        if let Some((found, row)) = self.rows.row(*slot)
+            && found == bundle
+        {
+            return Some(row);
+        }
+        *slot = self.rows.slot(bundle)?;
+        self.rows.row(*slot).map(|(_, row)| row)
+    }
+
     /// Skips a position that holds no entry.
     pub fn skip(&mut self, position: Position) {
         self.next = self.next.max(position.next());

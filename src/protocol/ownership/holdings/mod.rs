@@ -143,7 +143,7 @@ fn find_slot(layout: Option<&RangeList<Slot>>, range: KeyRange) -> Option<&Slot>
 pub(crate) struct Publisher {
     pub(crate) holdings: Arc<Holdings>,
     /// The bundles that this step has added or, with `None`, removed.
-    reshaped: BTreeMap<Namespace, BTreeMap<KeyRange, Option<Holding>>>,
+    reshaped: BTreeMap<Namespace, Vec<(KeyRange, Option<Holding>)>>,
 }
 
 impl Publisher {
@@ -157,7 +157,7 @@ impl Publisher {
         }
         if slot.is_some() != holding.is_some() {
             let changes = self.reshaped.entry(bundle.namespace().clone());
-            changes.or_default().insert(bundle.range(), holding);
+            changes.or_default().push((bundle.range(), holding));
         }
     }
 
@@ -171,11 +171,27 @@ impl Publisher {
     }
 
     /// Publishes the added and removed bundles, the broker's session and the end of its lease.
+    #[inline]
     pub(crate) fn end_step(&mut self, session: SessionToken, lease_deadline: Tick) {
+        if !self.reshaped.is_empty() {
+            self.replace_layouts();
+        }
         let holdings = &*self.holdings;
+        if holdings.session.load(Ordering::Relaxed) != session.get() {
+            holdings.lease_deadline.store(0, Ordering::Release);
+            holdings.session.store(session.get(), Ordering::Release);
+        }
+        // Even a store of the same value would take the cache line away from all readers.
+        let until = lease_deadline.nanos();
+        if holdings.lease_deadline.load(Ordering::Relaxed) != until {
+            holdings.lease_deadline.store(until, Ordering::Release);
+        }
+    }
+
+    fn replace_layouts(&mut self) {
         while let Some((namespace, changes)) = self.reshaped.pop_first() {
-            let layouts = &holdings.layouts;
-            let guard = holdings.layouts.guard();
+            let layouts = &self.holdings.layouts;
+            let guard = layouts.guard();
             let mut layout = layouts.get(&namespace, &guard).cloned().unwrap_or_default();
             for (range, holding) in changes {
                 layout.set(range, holding.map(Slot::new));
@@ -185,15 +201,6 @@ impl Publisher {
             } else {
                 layouts.insert(namespace, layout, &guard)
             };
-        }
-        if holdings.session.load(Ordering::Relaxed) != session.get() {
-            holdings.lease_deadline.store(0, Ordering::Release);
-            holdings.session.store(session.get(), Ordering::Release);
-        }
-        // Even a store of the same value would take the cache line away from all readers.
-        let until = lease_deadline.nanos();
-        if holdings.lease_deadline.load(Ordering::Relaxed) != until {
-            holdings.lease_deadline.store(until, Ordering::Release);
         }
     }
 }

@@ -6,21 +6,27 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::Touched;
+use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::requests::goal::{Goal, Progress, Reach, Steering, Subject};
 use crate::protocol::requests::outgoing::OutgoingBundles;
 use crate::protocol::session::view::BrokerView;
-use crate::state::State;
+use crate::state::{Offer, State};
+use crate::table::{Destination, RowChange};
 use serving::{Finishing, Wait};
+use smallvec::SmallVec;
+use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use tickets::Tickets;
 
 mod serving;
+mod tickets;
 
 /// The commands in flight.
 #[derive(Debug, Default)]
 pub(crate) struct Operations {
     count: u64,
     all: IdMap<OperationId, Operation>,
-    by_bundle: IdMap<BundleId, Vec<OperationId>>,
+    by_bundle: IdMap<BundleId, SmallVec<[OperationId; 2]>>,
     /// The first one about each namespace or broker.
     by_subject: IdMap<Subject, OperationId>,
     by_ticket: IdMap<Ticket, OperationId>,
@@ -29,7 +35,7 @@ pub(crate) struct Operations {
     /// The steering state of those that do not follow their row yet.
     steered: IdMap<OperationId, Steering>,
     /// Those that wait for each bundle to be served.
-    waits: IdMap<BundleId, Vec<Wait>>,
+    waits: IdMap<BundleId, SmallVec<[Wait; 1]>>,
     /// Bundles whose operations are to be checked.
     touched: Touched,
 }
@@ -49,7 +55,7 @@ struct Operation {
     subject: Subject,
     /// Whether its entry was accepted. Until then the row does not reflect it.
     accepted: bool,
-    tickets: BTreeSet<Ticket>,
+    tickets: Tickets,
     /// Whether it has been checked.
     is_checked: bool,
     /// Whether it joined a change of unknown age.
@@ -65,6 +71,47 @@ impl Operations {
     /// Marks the operations of a bundle: they are checked before the step ends.
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle) {
+            self.touched.push(bundle.clone());
+        }
+    }
+
+    /// Marks the operations that a change of their bundle has completed or superseded.
+    #[inline]
+    pub(crate) fn on_change(
+        &mut self,
+        view: &BrokerView,
+        change: &RowChange,
+        offer: Option<&Offer>,
+    ) {
+        let bundle = &change.bundle;
+        let Some(ids) = self.by_bundle.get(bundle) else {
+            return;
+        };
+        let needs_check = |operation: &Operation| match &operation.subject {
+            // The first check records whether the operation has joined a change late.
+            _ if !operation.is_checked => true,
+            Subject::Bundle(_, goal) if operation.accepted => {
+                let progress = goal.progress(&view.table, bundle, change.after.as_ref(), offer);
+                !matches!(progress, Progress::Pending)
+            }
+            _ => false,
+        };
+        if ids
+            .iter()
+            .filter_map(|id| self.all.get(id))
+            .any(needs_check)
+        {
+            self.touched.push(bundle.clone());
+        }
+    }
+
+    /// Marks the operations of a bundle that depend on more than its row: those that wait until it is
+    /// served, those that are steered, and those that a failed hook may end.
+    #[inline]
+    pub(crate) fn touch_waiting(&mut self, bundles: &Bundles, bundle: &BundleId) {
+        if !self.steered.is_empty() || !bundles.backoffs.is_empty() {
+            self.touch(bundle);
+        } else if self.waits.contains_key(bundle) {
             self.touched.push(bundle.clone());
         }
     }
@@ -148,7 +195,7 @@ impl Operations {
         let operation = Operation {
             subject,
             accepted,
-            tickets: BTreeSet::new(),
+            tickets: Tickets::default(),
             is_checked: false,
             joined_late: false,
             is_forced: false,
@@ -199,7 +246,7 @@ impl Operations {
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
         let id = self.by_ticket.remove(&ticket)?;
         let operation = self.all.get_mut(&id)?;
-        operation.tickets.remove(&ticket);
+        operation.tickets.remove(ticket);
         let subject = operation.subject.clone();
         if self.steered.contains_key(&id) || matches!(subject, Subject::Bundle(_, Goal::Served)) {
             self.remove(id);
@@ -207,27 +254,26 @@ impl Operations {
         Some(subject)
     }
 
-    fn remove(&mut self, id: OperationId) -> BTreeSet<Ticket> {
-        let Some(operation) = self.all.remove(&id) else {
-            return BTreeSet::new();
-        };
-        self.drains.remove(&id);
-        self.steered.remove(&id);
-        if self.by_subject.get(&operation.subject) == Some(&id) {
-            self.by_subject.remove(&operation.subject);
-        }
-        if let Some(bundle) = operation.subject.bundle()
-            && let Some(ids) = self.by_bundle.get_mut(bundle)
-        {
-            ids.retain(|other| *other != id);
-            if ids.is_empty() {
-                self.by_bundle.remove(bundle);
+    fn remove(&mut self, id: OperationId) -> Option<Operation> {
+        let operation = self.all.remove(&id)?;
+        if let Some(bundle) = operation.subject.bundle() {
+            self.steered.remove(&id);
+            if let Entry::Occupied(mut ids) = self.by_bundle.entry(bundle.clone()) {
+                ids.get_mut().retain(|other| *other != id);
+                if ids.get().is_empty() {
+                    ids.remove();
+                }
+            }
+        } else {
+            self.drains.remove(&id);
+            if self.by_subject.get(&operation.subject) == Some(&id) {
+                self.by_subject.remove(&operation.subject);
             }
         }
-        for ticket in &operation.tickets {
-            self.by_ticket.remove(ticket);
-        }
-        operation.tickets
+        operation
+            .tickets
+            .for_each(|ticket| _ = self.by_ticket.remove(&ticket));
+        Some(operation)
     }
 
     /// Ends all operations. Returns the requests that wait, and the bundle of each.
@@ -282,10 +328,10 @@ impl Operations {
     }
 
     /// The entry of an operation has ended. Returns what the operation is about.
-    pub(crate) fn on_entry(&mut self, id: OperationId, accepted: bool) -> Option<Subject> {
+    pub(crate) fn on_entry(&mut self, id: OperationId, accepted: bool) -> Option<&Subject> {
         let operation = self.all.get_mut(&id)?;
         operation.accepted = accepted;
-        Some(operation.subject.clone())
+        Some(&operation.subject)
     }
 
     /// Answers the operations of a bundle that are complete.
@@ -295,11 +341,11 @@ impl Operations {
         output: &mut Output,
         bundle: &BundleId,
     ) {
-        match self.by_bundle.get(bundle).map_or(&[][..], Vec::as_slice) {
-            &[id] => self.check(view, output, id),
-            ids => Vec::from(ids)
-                .into_iter()
-                .for_each(|id| self.check(view, output, id)),
+        let Some(ids) = self.by_bundle.get(bundle).cloned() else {
+            return;
+        };
+        for id in ids {
+            self.check(view, output, id);
         }
     }
 
@@ -322,7 +368,8 @@ impl Operations {
             return;
         };
         let row = view.table.get(bundle);
-        match goal.progress(&view.table, bundle, row) {
+        let offer = view.table.offer_for(bundle, row);
+        match goal.progress(&view.table, bundle, row, offer) {
             Progress::Pending => {}
             Progress::Complete(position) => {
                 // If the row is gone, the last entry read has completed it.
@@ -335,17 +382,16 @@ impl Operations {
                 let owned = row.filter(|row| row.record.state() == State::Owned);
                 let fence = owned.map(|row| row.fence);
                 // The answer to a probe would conflict with the caller's next command.
-                let is_probed = || {
-                    view.table
-                        .destination(bundle)
-                        .is_some_and(|to| to.is_probe())
-                };
+                let offered = offer
+                    .and_then(Offer::destination)
+                    .map(Destination::from_name);
+                let is_probed = offered.is_some_and(Destination::is_probe);
                 let opened = match goal {
                     Goal::OwnedBy(owner)
                         if operation.joined_late
                             || view.is_opening(bundle)
                             || *owner == view.me && view.confirms_first()
-                            || is_probed() =>
+                            || is_probed =>
                     {
                         vec![bundle.clone()]
                     }
@@ -418,10 +464,11 @@ impl Operations {
 
     /// Ends an operation, and answers all requests that wait for it.
     pub(crate) fn finish(&mut self, output: &mut Output, id: OperationId, answer: &Answer) {
-        let answer = match (answer, self.all.get(&id)) {
-            (&Answer::Done { position, fence }, Some(operation))
-                if !operation.unreleased.is_empty() =>
-            {
+        let Some(operation) = self.remove(id) else {
+            return;
+        };
+        let answer = match answer {
+            &Answer::Done { position, fence } if !operation.unreleased.is_empty() => {
                 &Answer::ReleaseTimedOut {
                     position,
                     fence,
@@ -430,8 +477,8 @@ impl Operations {
             }
             _ => answer,
         };
-        for ticket in self.remove(id) {
-            output.answer_command(ticket, answer.clone());
-        }
+        operation
+            .tickets
+            .for_each(|ticket| output.answer_command(ticket, answer.clone()));
     }
 }

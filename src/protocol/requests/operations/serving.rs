@@ -16,8 +16,9 @@ use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::requests::outgoing::bundles_at;
 use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals;
-use crate::state::{Record, Row};
+use crate::state::{Offer, Record, Row};
 use crate::table::Destination;
+use smallvec::SmallVec;
 
 /// An operation that is complete in the log.
 #[derive(Debug)]
@@ -79,9 +80,10 @@ impl Operations {
         {
             self.finish(output, id, &Answer::Superseded { row: row.cloned() });
         }
-        let Some(mut waits) = self.waits.remove(bundle) else {
+        let Some(waits) = self.waits.get_mut(bundle) else {
             return;
         };
+        let mut served = SmallVec::<[OperationId; 1]>::new();
         waits.retain_mut(|wait| {
             let id = wait.operation;
             let Some(operation) = self.all.get_mut(&id) else {
@@ -125,12 +127,15 @@ impl Operations {
             }
             *missing -= 1;
             if *missing == 0 {
-                self.on_served(view, output, id);
+                served.push(id);
             }
             false
         });
-        if !waits.is_empty() {
-            self.waits.insert(bundle.clone(), waits);
+        if waits.is_empty() {
+            self.waits.remove(bundle);
+        }
+        for id in served {
+            self.on_served(view, output, id);
         }
     }
 
@@ -162,12 +167,18 @@ impl Wait {
         is_moving_on: bool,
     ) -> bool {
         let holder = row.record.holder();
+        let offer = view.table.offer_for(bundle, Some(row));
         // This offer may have replaced the probe without showing on the bundle.
-        if view.table.merge_partner(bundle).is_some() {
+        if self.probed.is_some() && view.table.merge_partner(bundle).is_some() {
             self.probed = None;
         }
-        let destination = Destination::from_row(&view.table, bundle, row);
-        match (&row.record, view.table.offer(bundle)) {
+        let offered = offer.and_then(Offer::destination);
+        let destination = row
+            .record
+            .destination()
+            .or(offered)
+            .map(Destination::from_name);
+        match (&row.record, offer) {
             (Record::Assigning { .. }, _) => destination != Some(Destination::Suspended),
             (Record::Releasing { .. }, _) => true,
             (Record::Owned { .. }, _) if destination.is_some_and(Destination::is_probe) => {
