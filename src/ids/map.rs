@@ -114,6 +114,10 @@ impl<const NEIGHBOURS: u64> Hasher for IdHasher<NEIGHBOURS> {
 
     #[inline]
     fn finish(&self) -> u64 {
+        debug_assert!(
+            !matches!(self.bounds, [None, Some(_)]),
+            "only key ranges have 32-bit parts"
+        );
         let mut seed = self.mixed;
         let mut index = self.last;
         if let [Some(lower), Some(upper)] = self.bounds {

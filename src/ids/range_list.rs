@@ -225,35 +225,35 @@ mod tests {
     }
 
     proptest! {
-            #[test]
-            fn list_agrees_with_an_ordered_map_and_clones_keep_their_content(
-                changes in prop::collection::vec((range(), prop::option::of(0..100_u8)), 0..300),
-                key: u32,
-                after in prop::option::of(range()),
-            ) {
-                let mut list = RangeList::default();
-    let mut map = BTreeMap::new();
-                let mut versions = Vec::new();
-                let removals = changes.iter().map(|(range, _)| (*range, None));
-                for (range, value) in changes.iter().copied().chain(removals) {
-                    list.set(range, value);
-                    match value {
-                        Some(value) => map.insert(range, value),
-                        None => map.remove(&range),
-                    };
-                    versions.push((list.clone(), map.clone()));
-                }
-                for (list, map) in versions.iter().rev().step_by(7) {
-                    let later = map.iter().filter(|(range, _)| Some(**range) > after);
-                    prop_assert!(list.values_after(after).eq(later.map(|(_, value)| value)));
-                    let below = || map.iter().rev().filter(|(range, _)| range.lower() <= key);
-                    let last = below().next().map(|(range, value)| (*range, *value));
-                    prop_assert_eq!(list.last_starting_by(key).copied(), last);
-                    let small = |value: &u8| (*value < 10).then_some(*value);
-                    let found = below().find_map(|(_, value)| small(value));
-                    prop_assert_eq!(list.rfind_map(key, &small), found);
-                    prop_assert_eq!(list.is_empty(), map.is_empty());
-                }
+        #[test]
+        fn list_agrees_with_an_ordered_map_and_clones_keep_their_content(
+            changes in prop::collection::vec((range(), prop::option::of(0..100_u8)), 0..300),
+            key: u32,
+            after in prop::option::of(range()),
+        ) {
+            let mut list = RangeList::default();
+        let mut map = BTreeMap::new();
+            let mut versions = Vec::new();
+            let removals = changes.iter().map(|(range, _)| (*range, None));
+            for (range, value) in changes.iter().copied().chain(removals) {
+                list.set(range, value);
+                match value {
+                    Some(value) => map.insert(range, value),
+                    None => map.remove(&range),
+                };
+                versions.push((list.clone(), map.clone()));
+            }
+            for (list, map) in versions.iter().rev().step_by(7) {
+                let later = map.iter().filter(|(range, _)| Some(**range) > after);
+                prop_assert!(list.values_after(after).eq(later.map(|(_, value)| value)));
+                let below = || map.iter().rev().filter(|(range, _)| range.lower() <= key);
+                let last = below().next().map(|(range, value)| (*range, *value));
+                prop_assert_eq!(list.last_starting_by(key).copied(), last);
+                let small = |value: &u8| (*value < 10).then_some(*value);
+                let found = below().find_map(|(_, value)| small(value));
+                prop_assert_eq!(list.rfind_map(key, &small), found);
+                prop_assert_eq!(list.is_empty(), map.is_empty());
             }
         }
+    }
 }

@@ -208,7 +208,7 @@ impl Stepper {
         let entry = entry.map(|(position, entry)| (position, Arc::clone(entry)));
         let is_from_registry = matches!(event, Event::Registry(_));
         let changes_report = matches!(event, Event::Constrain(_) | Event::Checkup(_));
-        let is_about_one_bundle = matches!(event, Event::Ask { .. } | Event::HookDone { .. });
+        let is_frequent = matches!(event, Event::Ask { .. } | Event::HookDone { .. });
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
@@ -240,8 +240,9 @@ impl Stepper {
         if !self.commands.is_empty() {
             self.start_commands(core)?;
         }
-        // A bulk move has thousands of these. The `Flush` at the end of the batch reports for them.
-        if !is_about_one_bundle {
+        // A bulk move has thousands of these. If one ends the lease, `is_mine` knows at once, and
+        // the `Flush` at the end of the batch reports it.
+        if !is_frequent {
             self.report_state(core, now, is_from_registry || changes_report);
         }
         ControlFlow::Continue(())

@@ -4,7 +4,7 @@
 //! record either: it is rare and has to be listed, so [`Bundles`](super::bundles::Bundles) keeps it
 //! in maps that are normally empty.
 
-use super::holdings::Holding;
+use super::holdings::{Holding, Publisher};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Fence, Position, id_hash};
 use crate::protocol::io::hook::HookId;
@@ -20,7 +20,7 @@ pub(crate) struct LocalBundle {
     /// Boxed, because most bundles are served for a long time without a change.
     pending: Option<Box<PendingWork>>,
     /// What the routing table says about the bundle, if that is known.
-    pub(super) published: Option<Holding>,
+    published: Option<Holding>,
     /// Where the table last had its row.
     pub(super) row_slot: u32,
 }
@@ -125,6 +125,16 @@ impl LocalBundle {
     pub(super) const fn has_pending_work(&self) -> bool {
         self.pending.is_some()
     }
+
+    /// Updates the routing table, unless it already has this entry.
+    #[inline]
+    pub(super) fn publish(&mut self, publisher: &mut Publisher, holding: Option<Holding>) {
+        // A new record does not know what was published before it existed.
+        if self.published.is_none() || self.published != holding {
+            self.published = holding;
+            publisher.set(&self.bundle, holding);
+        }
+    }
 }
 
 impl PendingWork {
@@ -139,7 +149,8 @@ impl PendingWork {
 /// The records of all local bundles.
 ///
 /// The protocol works on one bundle at a time, and many of its parts ask for that bundle's record.
-/// So the map remembers the last record that was borrowed mutably, and finds it without hashing.
+/// So the map remembers the last record that was selected or changed, and finds it without
+/// hashing.
 #[derive(Debug, Default)]
 pub(crate) struct LocalBundles {
     records: Vec<LocalBundle>,
@@ -154,6 +165,13 @@ pub(crate) struct LocalBundles {
 }
 
 impl LocalBundles {
+    /// Finds the record of the bundle that is worked on next, so that later calls need no search.
+    #[inline]
+    pub(super) fn select(&mut self, bundle: &BundleId) -> Option<&LocalBundle> {
+        self.current = self.index_of(bundle)?;
+        self.records.get(self.current)
+    }
+
     #[inline]
     pub(super) fn get(&self, bundle: &BundleId) -> Option<&LocalBundle> {
         self.records.get(self.index_of(bundle)?)

@@ -90,8 +90,7 @@ impl Ownership<'_> {
     /// Brings a bundle one step closer to what its row wants: runs a hook, or appends.
     pub(crate) fn reconcile(&mut self, bundle: &BundleId) {
         let view = self.view;
-        // After this search, everything below finds the record without hashing.
-        let record = self.bundles.local.get_mut(bundle).map(|record| &*record);
+        let record = self.bundles.local.select(bundle);
         let stage = record.and_then(LocalBundle::stage).cloned();
         let has_pending_work = record.is_some_and(LocalBundle::has_pending_work);
         let mut row_slot = record.map_or(0, |record| record.row_slot);
@@ -109,26 +108,20 @@ impl Ownership<'_> {
         }
 
         let holding = self.holding(bundle, row);
-        match self.bundles.local.get_mut(bundle) {
-            Some(record) => {
-                record.row_slot = row_slot;
-                if holding.is_none() || record.published != holding {
-                    record.published = holding;
-                    self.publisher.set(bundle, holding);
-                }
-                self.bundles.local.prune(bundle);
-            }
-            None => self.publisher.set(bundle, holding),
-        }
+        let Some(record) = self.bundles.local.get_mut(bundle) else {
+            return self.publisher.set(bundle, holding);
+        };
+        record.row_slot = row_slot;
+        record.publish(self.publisher, holding);
+        self.bundles.local.prune(bundle);
     }
 
+    /// Compares what the row wants with the stage of the hooks, and takes the next step.
     fn follow_row(&mut self, bundle: &BundleId, row: Option<&Row>, stage: Option<&Stage>) {
         let want = Want::of(self.view, row);
         let Some(stage) = stage else {
-            let since = self
-                .bundles
-                .take_delay(bundle, row)
-                .unwrap_or(self.view.now);
+            let delayed_since = self.bundles.take_delay(bundle, row);
+            let since = delayed_since.unwrap_or(self.view.now);
             if let Some(row) = row {
                 self.while_idle(bundle, row, want, since);
             }

@@ -109,9 +109,9 @@ impl Operations {
     /// served, those that are steered, and those that a failed hook may end.
     #[inline]
     pub(crate) fn touch_waiting(&mut self, bundles: &Bundles, bundle: &BundleId) {
-        if !self.steered.is_empty() || !bundles.backoffs.is_empty() {
-            self.touch(bundle);
-        } else if self.waits.contains_key(bundle) {
+        let is_steered = !self.steered.is_empty() && !self.steered(bundle).is_empty();
+        let has_failed = !bundles.backoffs.is_empty() && bundles.backoffs.contains_key(bundle);
+        if is_steered || has_failed || self.waits.contains_key(bundle) {
             self.touched.push(bundle.clone());
         }
     }
