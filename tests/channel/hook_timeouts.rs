@@ -226,3 +226,42 @@ fn command_reports_a_release_that_a_forced_command_has_cut_short() {
         forced.wait_result().unwrap();
     }
 }
+
+#[test]
+fn command_reports_a_release_that_was_forced_while_it_waited_for_a_slot() {
+    for is_forced_by_owner in [true, false] {
+        let (cluster, clock) = manual_cluster();
+        let (calls, gates) = mpsc::channel();
+        let timeout = 100 * Config::default().hook_limit;
+        let mut config = Config::default();
+        config.hooks_max = 1;
+        let builder = Channel::join(cluster.clone(), name("a")).config(config);
+        let a = start(builder.handler(Blocking(calls)));
+        let other = BundleId::new("acme/other".parse().unwrap(), KeyRange::FULL);
+        a.ensure_namespace(other.namespace(), None)
+            .wait_result()
+            .unwrap();
+        for bundle in [&whole(), &other] {
+            a.place(bundle).wait_result().unwrap();
+        }
+        let b = start(Channel::join(cluster, name("b")));
+
+        let _takes_the_slot = a.unload(&other);
+        let release = gates.recv_timeout(LIMIT).unwrap();
+        let plain = b.on(&whole()).within(timeout).unload();
+        until(|| a.served().is_empty());
+        let forcing = if is_forced_by_owner { &a } else { &b };
+        let forced = forcing.on(&whole()).within(timeout).force_unload();
+        advance_until(&clock, &[&a, &b], || plain.get().is_some());
+        drop(release);
+        // The hook still gets its chance to flush.
+        drop(gates.recv_timeout(LIMIT).unwrap());
+
+        let bundles = vec![whole()];
+        assert_eq!(
+            plain.wait_result(),
+            Err(CommandError::ReleaseTimedOut { bundles })
+        );
+        forced.wait_result().unwrap();
+    }
+}

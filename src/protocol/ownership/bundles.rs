@@ -311,6 +311,22 @@ impl Bundles {
         self.runs.is_overdue(bundle)
     }
 
+    /// Ends the wait for a `release` that runs or needs a slot, and returns whether there was one.
+    pub(crate) fn cut_release_short(&mut self, bundle: &BundleId) -> bool {
+        if let Some(&Stage::Stopped {
+            fence,
+            is_forced: false,
+        }) = self.stage(bundle)
+        {
+            let is_forced = true;
+            self.set_stage(bundle, Stage::Stopped { fence, is_forced });
+        } else if !self.runs.cut_release_short(bundle) {
+            return false;
+        }
+        self.touch(bundle);
+        true
+    }
+
     /// Whether a change may take an assignment from this broker. A suspension waits for its hooks.
     pub(crate) fn may_reassign(&self, bundle: &BundleId, next: &Record) -> bool {
         next.destination().map(Destination::from_name) != Some(Destination::Suspended)

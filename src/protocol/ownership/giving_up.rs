@@ -127,9 +127,10 @@ impl Ownership<'_> {
             _ => false,
         };
         let ends_release = is_mine && matches!(row.record, Record::Releasing { .. });
-        if ends_release && self.bundles.runs.cut_release_short(&change.bundle) {
-            self.bundles.touch(&change.bundle);
-        } else if let Some(next) = change.next.clone().filter(|_| is_mine) {
+        if ends_release && self.bundles.cut_release_short(&change.bundle) {
+            return;
+        }
+        if let Some(next) = change.next.clone().filter(|_| is_mine) {
             self.append_step(&change.bundle, row, next);
         }
     }

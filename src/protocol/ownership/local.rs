@@ -46,8 +46,8 @@ pub(crate) enum Stage {
     },
     /// It is served, and ready to be replaced by its children.
     Split { fence: Fence, cuts: Cuts },
-    /// It is no longer served, and `release` waits for a free slot.
-    Stopped { fence: Fence },
+    /// It is no longer served, and `release` waits for a free slot, unless a command has forced it.
+    Stopped { fence: Fence, is_forced: bool },
     /// `release` runs.
     Releasing,
 }

@@ -220,19 +220,31 @@ impl Ownership<'_> {
 
     fn release(&mut self, bundle: &BundleId, row: Option<&Row>, stage: &Stage) {
         let fence = match stage {
-            Stage::Stopped { fence } => *fence,
+            Stage::Stopped { fence, .. } => *fence,
             stage => stage.fence().unwrap_or_default(),
         };
-        if self.bundles.runs.try_take_slot(self.view, bundle) {
+        let is_forced = matches!(
+            stage,
+            Stage::Stopped {
+                is_forced: true,
+                ..
+            }
+        );
+        if is_forced || self.bundles.runs.try_take_slot(self.view, bundle) {
             let hook = Hook::Release {
                 bundle: bundle.clone(),
                 fence,
                 destination: row.and_then(|row| self.next_server(row)),
             };
             self.run_hook(hook, Stage::Releasing);
+            if is_forced {
+                // It is overdue from the start, so it takes no slot.
+                self.bundles.cut_release_short(bundle);
+            }
         } else if stage.fence().is_some() {
             // Requests and background work must stop now, although the hook has to wait.
-            self.bundles.set_stage(bundle, Stage::Stopped { fence });
+            self.bundles
+                .set_stage(bundle, Stage::Stopped { fence, is_forced });
             self.output.push(Command::StopServing(bundle.clone()));
         }
     }

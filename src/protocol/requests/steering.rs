@@ -183,9 +183,7 @@ impl Requests<'_> {
                     self.output.set(due, Timer::Reconcile(bundle.clone()));
                 } else if is_holder && self.bundles.runs.is_unreported(bundle) {
                     // Reading this broker's notice about the `release` resumes the command.
-                } else if is_holder && self.bundles.runs.cut_release_short(bundle) {
-                    self.bundles.touch(bundle);
-                } else {
+                } else if !(is_holder && self.bundles.cut_release_short(bundle)) {
                     return Step::Append(assigning(destination.clone()));
                 }
                 Step::Wait
