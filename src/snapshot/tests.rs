@@ -220,10 +220,10 @@ fn newer_version_is_distinguished_from_foreign_data() {
         read(&blocks)
     };
     let newer = Error::NewerFormat {
-        version: 4,
-        known: 3,
+        version: 3,
+        known: 2,
     };
-    assert_eq!(with_version(4), Err(newer));
+    assert_eq!(with_version(3), Err(newer));
     assert_eq!(with_version(0), Err(Error::NotASnapshot));
     assert_eq!(read(&[b"deedlog".to_vec()]), Err(Error::NotASnapshot));
     assert_eq!(read(&[Vec::new()]), Err(Error::NotASnapshot));
