@@ -1,6 +1,6 @@
 //! Deploys and crash loops under every safe strategy.
 //!
-//! `cargo test --test sim deploys -- --nocapture` prints the figures of docs/planner.md.
+//! `cargo test --test sim deploys -- --nocapture` prints the figures of docs/placement.md.
 
 use deedbook::ids::BrokerId;
 use deedbook::planner::{BrokerLoad, ClusterLoad, Mode, PlacementKind, Resource, Strategy};
