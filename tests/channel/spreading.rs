@@ -9,7 +9,7 @@ use deedbook::protocol::Config;
 use deedbook::{BrokerId, BundleId, Channel, Cluster, Served, Strategy};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::future::pending;
+use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -328,4 +328,37 @@ fn bursts_do_not_move_a_partition_again_within_its_cool_down() {
     });
     let starts = *starts.lock();
     assert!(starts.iter().all(|count| *count <= 3), "{starts:?}");
+}
+
+#[test]
+fn worker_that_failed_in_one_job_gets_its_share_after_a_restart() {
+    let shop = Shop::new();
+    let worker = |broker| {
+        let builder = shop
+            .email_worker(broker)
+            .handler(Ignore)
+            .serves([whole().namespace().clone()]);
+        builder.balance(balancer(Strategy::Avg))
+    };
+    let a = shop.start_first(worker("a"));
+    a.switch_balancing(Switch::Off);
+    let broken = start(worker("b").claim_with(|_, _| ready(Err("wrong password".into()))));
+    until(|| a.members().sessions().len() == 2);
+
+    // These failures close the job's window for an hour, which is longer than the test waits.
+    for partition in a.owned().iter().cycle().take(12) {
+        let moved = a.transfer(partition, &name("b"));
+        advance_until(&shop.clock, &[&a, &broken], || {
+            moved.get().is_some() && a.owned().len() == 6
+        });
+    }
+    // This success opens the window for everything else.
+    a.on(&whole()).assign(name("b")).wait_result().unwrap();
+    broken.close(LIMIT).wait().unwrap();
+
+    let repaired = start(worker("b"));
+    a.switch_balancing(Switch::On);
+    advance_until(&shop.clock, &[&a, &repaired], || {
+        partitions(&repaired, EMAILS).len() == 3
+    });
 }

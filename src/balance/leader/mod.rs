@@ -199,9 +199,17 @@ impl LeaderBalancer {
             self.changed_at = now;
         }
         self.tracked = Some((usable, now));
-        self.balancer
-            .track(protocol.table(), avoided, protocol.retried());
+        self.track_failures(now, protocol);
         is_outdated
+    }
+
+    /// Gives the balancer the failing brokers and bundles, and the moves in flight.
+    fn track_failures(&mut self, now: Tick, protocol: &Protocol) {
+        self.balancer
+            .track(protocol.table(), protocol.avoided(now), protocol.retried());
+        if let Some(members) = protocol.members() {
+            self.balancer.windows.forget_restarted(members);
+        }
     }
 
     /// Drops the moves and merges that have not started.

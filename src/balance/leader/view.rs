@@ -20,8 +20,7 @@ impl LeaderBalancer {
         profiles: Profiles,
     ) -> (LoadView, Constraints) {
         let table = protocol.table();
-        self.balancer
-            .track(table, protocol.avoided(now), protocol.retried());
+        self.track_failures(now, protocol);
         let brokers = destinations(protocol);
         let mut constraints = served_namespaces::constraints(protocol, &brokers);
         // A leader that balances by count plans the moves of partitions too, and then leaves them
