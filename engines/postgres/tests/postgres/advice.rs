@@ -188,10 +188,11 @@ fn advice_on_an_imbalance_shows_why_the_bundles_stay() {
     for bundle in &bundles {
         busy.place(bundle).wait_result().unwrap();
     }
-    busy.constrain(Constraints {
+    let constraints = Constraints {
         pinned: bundles.into(),
         ..Constraints::default()
-    });
+    };
+    busy.constrain(constraints.clone());
     let idle = start_broker("idle");
 
     let advice = eventually("the imbalance is listed", || {
@@ -203,6 +204,8 @@ fn advice_on_an_imbalance_shows_why_the_bundles_stay() {
                     .limit("sessions", 100.0),
             );
         }
+        // This refreshes the health report in place of a heartbeat, which is minutes away.
+        busy.constrain(constraints.clone());
         shop.advice("imbalance")
     });
     let plan = shop.paste(&advice);
