@@ -230,6 +230,7 @@ fn broker_of(record: &Record) -> Option<&BrokerId> {
 
 /// Whether an author is known to take no bundles.
 fn is_guest(view: &BrokerView, author: &BrokerId) -> bool {
+    // The command joins under such names, and is no longer a member once it has exited.
     author.as_str().starts_with("operator:")
         || view
             .members

@@ -127,6 +127,7 @@ impl Ownership<'_> {
             _ => false,
         };
         let ends_release = is_mine && matches!(row.record, Record::Releasing { .. });
+        // Repeating the change would hide from other commands that the `release` has not ended.
         if ends_release && self.bundles.cut_release_short(&change.bundle) {
             return;
         }

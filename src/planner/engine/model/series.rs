@@ -15,7 +15,7 @@ pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 /// when noisy load ends, the fall does not stand out from the noise, and averaging would take hours.
 const OUTDATED_FACTOR: f64 = 100.0;
 
-/// A guess of the noise is refuted if it is this many times the largest residual so far.
+/// When learning ends, the guessed noise is limited to this many times the largest residual so far.
 const GUESS_FACTOR_MAX: f64 = 4.0;
 
 /// The reported amount of a bundle, with its estimate.
