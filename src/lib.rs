@@ -74,6 +74,8 @@ pub mod clock;
 pub mod compactor;
 mod compat;
 pub mod ids;
+#[doc(hidden)]
+pub mod internal;
 pub mod log;
 pub mod pending;
 pub mod planner;

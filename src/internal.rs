@@ -1,0 +1,3 @@
+//! Internals that the command and the engines of the same release need.
+//!
+//! This module is not part of the API, and any release may change it. It only re-exports.
