@@ -103,6 +103,9 @@ impl Projection {
             return;
         }
 
+        // Otherwise the traffic of a moving bundle would become its destination's whole total.
+        load.fill_in_totals();
+
         // First take each tracked bundle out of the reports that list it at the wrong broker.
         let target = |bundle: &_| moving.get(bundle).copied().or(holder(table, bundle));
         let is_misplaced = |broker: &BrokerId, bundle: &BundleId| {

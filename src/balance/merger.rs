@@ -142,6 +142,10 @@ impl Merger {
         }
     }
 
+    pub(super) fn speed_up(&mut self, factor: u32) {
+        self.config.small_for /= factor;
+    }
+
     /// Clears its history.
     pub(super) fn reset(&mut self) {
         self.small.clear();

@@ -287,8 +287,10 @@ impl<T> Builder<T> {
     /// Balances the cluster by CPU usage and traffic, which each broker measures itself. Call this
     /// on every broker, and [`Served::record_traffic`] for each message.
     ///
-    /// The broker reports 5 s after it is ready, and then twice in each round (every 30 s). Its
-    /// score is the CPU usage of the process as a share of the cgroup's quota, or of the available
+    /// The broker reports 5 s after it is ready, and then twice in each round (every 30 s). Each
+    /// report covers the length of a whole round.
+    ///
+    /// Its score is the CPU usage of the process as a share of the cgroup's quota, or of all
     /// cores if there is no quota. Outside Linux, and where brokers share a process, the message
     /// rate is the score instead, as the [metric](crate::planner::Metric) `load`.
     ///
@@ -322,6 +324,18 @@ impl<T> Builder<T> {
     /// ```
     pub const fn balance_by_traffic(mut self) -> Self {
         self.settings.measures_traffic = true;
+        self
+    }
+
+    /// Makes balancing run `factor` times as fast, for demos and tests. With 60, there is a round
+    /// every second instead of every minute. Use the same factor, from 1 to 1000, on all brokers.
+    /// Default: 1.
+    ///
+    /// It divides the times of the [`Schedule`](crate::balance::Schedule), the strategy's memory,
+    /// the cool-down and the wait before a merge. Sessions, timeouts and the hourly limits on moves
+    /// keep real time. Do not use it in production, where it would chase short bursts.
+    pub const fn speed_up_balancing(mut self, factor: u32) -> Self {
+        self.settings.balancing_speedup = factor;
         self
     }
 

@@ -73,6 +73,7 @@ pub(super) struct Settings {
     pub(super) config: Config,
     pub(super) policy: Policy,
     pub(super) balancer: Option<LeaderBalancer>,
+    pub(super) balancing_speedup: u32,
     pub(super) measure: Option<Measure>,
     /// Whether the handler was replaced after `balance_by`, which would then measure nothing.
     pub(super) measures_old_handler: bool,
@@ -96,6 +97,7 @@ impl Settings {
             config: Config::default(),
             policy: Policy::default(),
             balancer: None,
+            balancing_speedup: 1,
             measure: None,
             measures_old_handler: false,
             measures_traffic: false,
@@ -228,7 +230,11 @@ impl Settings {
         }
         self.metadata.spreads_jobs = !self.jobs.is_empty() && self.balancer.is_some();
         self.config.session_ttl = cluster.registry.ttl();
-        self.check_arguments().map(|()| cluster)
+        self.check_arguments()?;
+        if let Some(balancer) = &mut self.balancer {
+            balancer.speed_up(self.balancing_speedup);
+        }
+        Ok(cluster)
     }
 
     /// Completes the metadata, and checks all that does not depend on the cluster.
@@ -265,6 +271,8 @@ impl Settings {
                 "serves",
                 "called on a broker with jobs and a handler; `serves([])` runs only the jobs",
             ))
+        } else if !(1..=1000).contains(&self.balancing_speedup) {
+            Some(("speed_up_balancing", "given a factor from 1 to 1000"))
         } else if self.measures_old_handler {
             Some(("balance_by", "called after the handler is set"))
         } else if self.measures_traffic && self.measure.is_some() {

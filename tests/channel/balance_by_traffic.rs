@@ -182,9 +182,67 @@ fn traffic_of_a_job_is_reported() {
         partition.is_some()
     });
     cluster.measure_after(INTERVAL, [&a]);
-    partition.unwrap().record_traffic(90, 0);
+    cluster.measure_after(INTERVAL, [&a]);
+    partition.unwrap().record_traffic(180, 0);
     let [load] = cluster.measure_after(INTERVAL, [&a]);
     assert_eq!(load.traffic.messages(), 3.0);
+}
+
+#[test]
+fn traffic_that_comes_once_a_minute_is_in_every_report() {
+    let cluster = TestCluster::new();
+    let a = cluster.start(cluster.join("a"));
+    let bundle = here(&a, 7);
+    cluster.measure_after(INTERVAL, [&a]);
+    cluster.measure_after(INTERVAL, [&a]);
+    for messages in [600, 0, 600, 0] {
+        bundle.record_traffic(messages, 0);
+        let [load] = cluster.measure_after(INTERVAL, [&a]);
+        assert_eq!(load.traffic.messages(), 10.0);
+    }
+}
+
+/// The load is reversed after the first moves, so the second ones need a cool-down to end.
+#[test]
+fn speedup_shortens_rounds_and_the_cool_down() {
+    let cluster = TestCluster::new();
+    let join = |name| {
+        cluster
+            .join(name)
+            .speed_up_balancing(60)
+            .balance(Strategy::Avg)
+    };
+    let a = start(join("a"));
+    wait_until_leader(&a);
+    fill(&a);
+    let b = start(join("b"));
+    let seconds_until_move = |hot: &Channel, cold: &Channel| {
+        let seconds = (1..=60).find(|_| {
+            hot.report(manual_report(hot, 90.0, 9_000.0));
+            cold.report(manual_report(cold, 10.0, 1_000.0));
+            run_round_after(Duration::from_secs(1), &cluster, &a);
+            !a.balancing().unwrap().last.unwrap().plan.moves.is_empty()
+        });
+        until(|| {
+            let state = a.balancing().unwrap();
+            state.planned == 0 && state.under_way.is_empty()
+        });
+        seconds.expect("a bundle moves within a minute")
+    };
+    assert!(seconds_until_move(&a, &b) <= 5);
+    assert!((30..=35).contains(&seconds_until_move(&b, &a)));
+}
+
+#[test]
+fn speedup_out_of_range_is_refused() {
+    for factor in [0, 1001] {
+        let builder = TestCluster::new().join("a").balance_by_traffic();
+        let Err(StartError::Config { field, .. }) = builder.speed_up_balancing(factor).start()
+        else {
+            panic!("the broker has started");
+        };
+        assert_eq!(field, "speed_up_balancing");
+    }
 }
 
 fn splitter() -> Splitter {
@@ -285,7 +343,11 @@ fn avg(mode: Mode) -> LeaderBalancer {
 
 /// Lets the leader plan one round.
 fn run_round(cluster: &TestCluster, leader: &Channel) {
-    cluster.clock.advance(2 * INTERVAL);
+    run_round_after(2 * INTERVAL, cluster, leader);
+}
+
+fn run_round_after(time: Duration, cluster: &TestCluster, leader: &Channel) {
+    cluster.clock.advance(time);
     until(|| {
         leader.plan_balancing().wait().unwrap();
         let last = leader.balancing().unwrap().last;
@@ -326,14 +388,12 @@ fn assert_listed(mode: Mode, problem: &str, report: impl Fn(&Channel) -> LoadRep
 }
 
 #[test]
-fn report_without_the_total_traffic_is_a_problem() {
-    for mode in [Mode::Reference, Mode::Safe] {
-        assert_listed(mode, "`BrokerLoad::traffic`", |broker| {
-            let mut report = manual_report(broker, 95.0, 1_000.0);
-            report.load.traffic = Traffic::default();
-            report
-        });
-    }
+fn report_without_the_total_traffic_is_a_problem_in_reference_mode() {
+    assert_listed(Mode::Reference, "`BrokerLoad::traffic`", |broker| {
+        let mut report = manual_report(broker, 95.0, 1_000.0);
+        report.load.traffic = Traffic::default();
+        report
+    });
 }
 
 #[test]

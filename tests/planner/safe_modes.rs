@@ -497,3 +497,39 @@ fn departed_broker_returns_without_history() {
         }
     }
 }
+
+#[test]
+fn plans_do_not_need_the_total_traffic_of_brokers() {
+    let complete = load::cluster_with_bundles(&[("a", 90.0), ("b", 10.0)]);
+    let mut without_totals = complete.clone();
+    for report in without_totals.brokers.values_mut() {
+        report.traffic = Traffic::default();
+    }
+    let dry_runs = |load| {
+        let all = Strategy::all().map(|strategy| strategy.settings(Mode::Safe));
+        deedbook::planner::compare(load, &Constraints::default(), all).unwrap()
+    };
+    let results = dry_runs(&without_totals);
+    // Four bundles of 9 points fit into half of the difference.
+    assert_eq!(results[0].plan.moves.len(), 4);
+    assert_eq!(results, dry_runs(&complete));
+}
+
+#[test]
+fn strategies_are_found_by_their_pulsar_classes() {
+    for (class, strategy) in [
+        ("AvgShedder", Strategy::Avg),
+        ("ThresholdShedder", Strategy::Threshold),
+        ("OverloadShedder", Strategy::Overload),
+        ("UniformLoadShedder", Strategy::Uniform),
+        ("TransferShedder", Strategy::Transfer),
+    ] {
+        assert_eq!(class.parse(), Ok(strategy));
+        let qualified = format!("org.apache.pulsar.broker.loadbalance.impl.{class}");
+        assert_eq!(qualified.parse(), Ok(strategy));
+        let settings: Settings =
+            serde_json::from_value(serde_json::json!({ "strategy": class })).unwrap();
+        assert_eq!(settings.strategy(), strategy);
+    }
+    assert!("com.example.AvgShedder".parse::<Strategy>().is_err());
+}

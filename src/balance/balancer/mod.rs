@@ -36,6 +36,8 @@ pub struct Balancer {
     pub(super) config: Config,
     /// The strategy's cool-down, or else the configured one.
     cool_down: Duration,
+    /// How many times faster than real time the strategy's clock runs.
+    pub(super) speedup: u32,
     queue: VecDeque<Transfer>,
     /// Whether the next plan adds to the queue instead of replacing it.
     keeps_queue: bool,
@@ -90,6 +92,7 @@ impl Balancer {
             shedder,
             placement: None,
             config,
+            speedup: 1,
             queue: VecDeque::new(),
             keeps_queue: false,
             destinations: Vec::new(),
@@ -126,6 +129,13 @@ impl Balancer {
     pub fn placing(mut self, placement: Box<dyn Placement>) -> Self {
         self.placement = Some(Constrained::new(placement, Constraints::default()));
         self
+    }
+
+    /// Shortens the cool-down, the pause for deploys and the strategy's memory by a factor.
+    pub(super) fn speed_up(&mut self, factor: u32) {
+        self.speedup = factor;
+        self.cool_down /= factor;
+        self.roll_out_pause /= factor;
     }
 
     /// Records the metrics, labels and move costs of all brokers, for the next rounds.
@@ -202,8 +212,9 @@ impl Balancer {
         context.budget = self.hourly_budget.left(now, hourly);
         context.budget.moves = context.budget.moves.min(self.config.moves_per_round_max);
         context.equalizes_scores = true;
-        context.elapsed = self.last_round.map(|last| now.since(last));
-        context.observed = Some(now.since(self.first_round.unwrap_or(now)));
+        let since = |earlier| now.since(earlier).saturating_mul(self.speedup);
+        context.elapsed = self.last_round.map(since);
+        context.observed = Some(since(self.first_round.unwrap_or(now)));
         context
             .hand_overs
             .retain(|bundle, _| table.get(bundle).is_some());
@@ -264,7 +275,10 @@ impl Balancer {
         }
         for (broker, reported) in &mut load.brokers {
             let gave = last_gave.get(broker).map(|at| now.since(*at));
-            reported.since_unload = gave.map(|ago| ago.saturating_sub(reported.age));
+            reported.since_unload = gave.map(|ago| {
+                ago.saturating_sub(reported.age)
+                    .saturating_mul(self.speedup)
+            });
         }
         load.recently_moved.extend(self.moved.keys().cloned());
         self.in_table = in_flight::in_table(table, &self.context.avoided, &self.retried);

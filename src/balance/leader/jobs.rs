@@ -29,8 +29,12 @@ pub(super) enum Scope {
 }
 
 /// The moving average of each partition's traffic.
-#[derive(Debug, Default)]
-pub(super) struct PartitionTraffic(BTreeMap<BundleId, AverageTraffic>);
+#[derive(Debug)]
+pub(super) struct PartitionTraffic {
+    averages: BTreeMap<BundleId, AverageTraffic>,
+    /// How many times faster than real time the averages forget.
+    speedup: u32,
+}
 
 /// Keeps a partition that has moved for its traffic in place, so that a wandering hot spot does not
 /// restart tasks in every round. Counts do not fluctuate, so other partitions need no cool-down.
@@ -55,7 +59,11 @@ impl LeaderBalancer {
         let balancer = Balancer::new(Box::<CountShedder>::default(), limits);
         let mut spreading = Self::new(balancer, own.schedule.clone());
         spreading.switch(own.switch);
-        spreading.scope = Scope::Jobs(PartitionTraffic::default(), CoolDowns::new(own.cool_down()));
+        let traffic = PartitionTraffic {
+            averages: BTreeMap::new(),
+            speedup: own.balancer.speedup,
+        };
+        spreading.scope = Scope::Jobs(traffic, CoolDowns::new(own.cool_down()));
         spreading
     }
 }
@@ -133,7 +141,7 @@ impl PartitionTraffic {
             report.load.bundles.retain(|bundle, _| counts(bundle));
         }
 
-        self.0
+        self.averages
             .retain(|bundle, _| counts(bundle) && protocol.table().get(bundle).is_some());
         for report in measured {
             for (bundle, load) in &report.load.bundles {
@@ -163,9 +171,9 @@ impl PartitionTraffic {
         // Averages have single precision.
         let is_valid = |amount: f64| (0.0..f64::from(f32::MAX)).contains(&amount);
         if is_valid(traffic.messages()) && is_valid(traffic.bytes()) {
-            self.0
+            self.averages
                 .entry(bundle.clone())
-                .and_modify(|average| average.record(measured_at, traffic))
+                .and_modify(|average| average.record(measured_at, traffic, self.speedup))
                 .or_insert_with(|| AverageTraffic::new(measured_at, traffic));
         }
     }
@@ -173,7 +181,7 @@ impl PartitionTraffic {
     /// The weight of each measured partition. The average of each job is 1.
     fn weights(&self) -> BTreeMap<&BundleId, f64> {
         let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (bundle, traffic) in &self.0 {
+        for (bundle, traffic) in &self.averages {
             jobs.entry(job_of(bundle))
                 .or_default()
                 .push((bundle, traffic.get()));
@@ -224,7 +232,7 @@ impl CoolDowns {
             self.workers = workers;
         }
         let busy = traffic
-            .0
+            .averages
             .iter()
             .filter(|(_, average)| average.get() != Traffic::default());
         let weighed_jobs = BTreeSet::from_iter(busy.map(|(bundle, _)| job_of(bundle)));

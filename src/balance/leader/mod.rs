@@ -159,6 +159,17 @@ impl LeaderBalancer {
         self
     }
 
+    /// Divides all its times by a factor, which must not be 0.
+    pub(crate) fn speed_up(&mut self, factor: u32) {
+        self.schedule.interval /= factor;
+        self.schedule.report_ttl /= factor;
+        self.schedule.roll_out_pause /= factor;
+        self.balancer.speed_up(factor);
+        if let Some(merger) = &mut self.merger {
+            merger.speed_up(factor);
+        }
+    }
+
     /// Runs the loop once: checks who leads, and plans a round if one is due. Returns the planned
     /// round. Plans none while operators have [switched balancing off](is_balancing_off), and drops
     /// the plan if they do that meanwhile, or if this broker stops leading.

@@ -69,13 +69,24 @@ impl TrafficCounter {
 }
 
 /// The traffic between two measurements.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counts {
     messages: u64,
     bytes: u64,
 }
 
 impl Counts {
+    pub(super) const fn plus(self, other: Self) -> Self {
+        Self {
+            messages: self.messages.saturating_add(other.messages),
+            bytes: self.bytes.saturating_add(other.bytes),
+        }
+    }
+
+    pub(super) const fn is_zero(self) -> bool {
+        self.messages == 0 && self.bytes == 0
+    }
+
     /// Recorded traffic has no direction, so all of it is reported as incoming.
     pub(super) fn rate_over(self, time: Duration) -> Traffic {
         Traffic {

@@ -127,7 +127,7 @@ impl ReportCheck {
             self.stuck.contains_key(broker) && !self.has_traffic
         };
         let lacks_total = |broker: &BrokerId, _: Option<&StopReason>| {
-            self.stuck.contains_key(broker) && self.without_total.contains(broker)
+            is_reference && self.stuck.contains_key(broker) && self.without_total.contains(broker)
         };
         // If the hotter broker has less traffic than its partner, a lower minimum would not help.
         let is_below_minimum =

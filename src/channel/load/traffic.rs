@@ -1,7 +1,7 @@
 //! Turns counters and CPU time into the load reports of
 //! [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
 
-use super::counters::{TrafficCounter, TrafficCounters};
+use super::counters::{Counts, TrafficCounter, TrafficCounters};
 use super::cpu::CpuSample;
 use crate::balance::{self, Balancer, LeaderBalancer, Schedule};
 use crate::clock::Tick;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 const CPU_METRIC: &str = "cpu";
 
 /// The largest factor by which a measurement is scaled. So a bundle is reported once it has been
-/// open for a quarter of an interval.
+/// open for a quarter of the window.
 const SCALE_MAX: u32 = 4;
 
 /// `avg` without Apache Pulsar's minimum traffic for a move. That minimum suits cheap messages, and
@@ -31,12 +31,19 @@ pub(crate) fn default_balancer() -> LeaderBalancer {
     LeaderBalancer::new(balancer, Schedule::with_pause())
 }
 
-/// Computes the rates between successive measurements.
+/// Computes rates over a *window* of the last two intervals between measurements.
+///
+/// A broker measures twice in each round, and the leader reads only the last report. With a window
+/// of one interval, it would never see half of the time, and a different half on each broker.
 #[derive(Debug)]
 pub(super) struct TrafficSampler {
     source: Arc<TrafficCounters>,
-    counters: Vec<Arc<TrafficCounter>>,
+    /// Each counter, with its counts of the previous interval.
+    counters: Vec<(Arc<TrafficCounter>, Counts)>,
+    /// The start of the current interval.
     baseline: Option<Baseline>,
+    /// The start of the previous one.
+    previous_baseline: Option<Baseline>,
 }
 
 /// The clocks at the start of an interval.
@@ -57,7 +64,7 @@ pub(super) struct Measurement {
     cpu: Option<Resource>,
 }
 
-/// The traffic of a bundle that the report omits, averaged over the whole interval.
+/// The traffic of a bundle that the report omits, averaged over the whole window.
 struct Omitted<'a> {
     bundle: &'a BundleId,
     traffic: Traffic,
@@ -69,6 +76,7 @@ impl TrafficSampler {
             source,
             counters: Vec::new(),
             baseline: None,
+            previous_baseline: None,
         }
     }
 
@@ -80,29 +88,34 @@ impl TrafficSampler {
         cpu: Option<CpuSample>,
         is_served: impl Fn(&BundleId, Fence) -> bool,
     ) -> Option<Measurement> {
-        self.counters.extend(self.source.take_added());
-        let baseline = self.baseline.replace(Baseline { at: now, cpu });
-        let Some(baseline) = baseline.filter(|baseline| baseline.at < now) else {
-            for counter in &self.counters {
+        for counter in self.source.take_added() {
+            self.counters.push((counter, Counts::default()));
+        }
+        let ended = self.baseline.replace(Baseline { at: now, cpu });
+        let Some(ended) = ended.filter(|baseline| baseline.at < now) else {
+            for (counter, _) in &self.counters {
                 counter.take();
             }
             return None;
         };
-        let interval = now.since(baseline.at);
+        let baseline = self.previous_baseline.replace(ended).unwrap_or(ended);
+        let window = now.since(baseline.at);
 
         let mut measurement = Measurement::default();
         let mut handled = Traffic::default();
         let mut departed = Vec::new();
         let mut arrived = Vec::new();
-        for counter in &self.counters {
+        for (counter, previous) in &mut self.counters {
             let bundle = &counter.bundle;
-            let counts = counter.take();
-            let traffic = counts.rate_over(interval);
+            let latest = counter.take();
+            let counts = previous.plus(latest);
+            *previous = latest;
+            let traffic = counts.rate_over(window);
             handled = handled + traffic;
-            let open_for = now.since(counter.opened_at()).min(interval);
+            let open_for = now.since(counter.opened_at()).min(window);
             if !is_served(bundle, counter.fence) {
                 departed.push(Omitted { bundle, traffic });
-            } else if open_for * SCALE_MAX < interval {
+            } else if open_for * SCALE_MAX < window {
                 // Its rate would be a guess. It must not be listed as unknown either: the leader
                 // takes any listed bundle as proof that the report shows the move.
                 arrived.push(Omitted { bundle, traffic });
@@ -122,13 +135,14 @@ impl TrafficSampler {
         let reported = listed.sum::<Traffic>() + measurement.unattributed;
         measurement.cpu = baseline.cpu.zip(cpu).map(|(before, after)| {
             let time = after.time.saturating_sub(before.time);
-            let cores_used = time.div_duration_f64(interval);
+            let cores_used = time.div_duration_f64(window);
             Resource::new(cores_used * cpu_scale(reported, handled), after.cores)
         });
 
-        // Once a bundle is closed, only this list holds its counter.
+        // Once a bundle is closed, only this list holds its counter. Its last traffic is still
+        // part of the next window.
         self.counters
-            .retain(|counter| Arc::strong_count(counter) > 1);
+            .retain(|(counter, latest)| Arc::strong_count(counter) > 1 || !latest.is_zero());
         Some(measurement)
     }
 }
@@ -143,7 +157,7 @@ fn overlapping_traffic(bundles: &[Omitted<'_>], others: &[Omitted<'_>]) -> Traff
         .sum()
 }
 
-/// The CPU time of an interval includes work for bundles that have left since. Unscaled, a broker
+/// The CPU time of a window includes work for bundles that have left since. Unscaled, a broker
 /// that has just shed load would look hot, and shed again. The factor is bounded because some of
 /// the CPU time does not depend on traffic.
 fn cpu_scale(reported: Traffic, handled: Traffic) -> f64 {
@@ -324,6 +338,9 @@ mod tests {
         let report = broker.report();
         assert_eq!(rates(&report), [800.0]);
         assert_eq!(cpu_percent(&report), 40.0);
+
+        broker.serve(&[LOWER], 30, 800);
+        assert_eq!(cpu_percent(&broker.report()), 40.0);
         assert_eq!(broker.sampler.counters.len(), 1);
     }
 
@@ -331,7 +348,7 @@ mod tests {
     fn cpu_of_other_work_is_not_scaled_to_zero() {
         let mut broker = Broker::start(&[LOWER]);
         broker.serve(&[LOWER], 1, 1);
-        for expected in [25.0, 100.0] {
+        for expected in [25.0, 25.0, 100.0] {
             broker.serve(&[], 1_000, 0);
             broker.cpu_time += Duration::from_secs(2_000);
             assert_eq!(cpu_percent(&broker.report()), expected);

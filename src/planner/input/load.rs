@@ -6,6 +6,7 @@
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::Traffic;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
@@ -36,7 +37,8 @@ pub struct BrokerLoad {
     pub bandwidth_in: Option<Resource>,
     /// Outgoing network traffic, in bytes per second.
     pub bandwidth_out: Option<Resource>,
-    /// Messages and bytes per second, summed over all bundles.
+    /// Messages and bytes per second, summed over all bundles. If you leave it at zero, the
+    /// strategies add up [`bundles`](Self::bundles) themselves, except in reference mode.
     pub traffic: Traffic,
     /// The same, averaged over many samples; `None` if the broker keeps no such average.
     pub long_term: Option<Traffic>,
@@ -76,7 +78,46 @@ impl FromIterator<(BrokerId, BrokerLoad)> for ClusterLoad {
     }
 }
 
+impl ClusterLoad {
+    /// Returns the load with the total traffic of each broker that has left it out.
+    pub(crate) fn with_totals(&self) -> Cow<'_, Self> {
+        let lacks_total = |report: &BrokerLoad| report.missing_total().is_some();
+        let mut load = Cow::Borrowed(self);
+        if self.brokers.values().any(lacks_total) {
+            load.to_mut().fill_in_totals();
+        }
+        load
+    }
+
+    /// Sets the total traffic of each broker that has left it out.
+    pub(crate) fn fill_in_totals(&mut self) {
+        for report in self.brokers.values_mut() {
+            if let Some(total) = report.missing_total() {
+                report.traffic = total;
+            }
+        }
+    }
+}
+
 impl BrokerLoad {
+    /// Returns the sum of the valid traffic of its bundles.
+    pub(crate) fn bundle_traffic(&self) -> Traffic {
+        let bundles = self.bundles.values().flatten();
+        bundles
+            .map(|load| load.short_term)
+            .filter(Traffic::is_sound)
+            .sum()
+    }
+
+    /// Returns the traffic of its bundles, if they have some and the report has no total.
+    fn missing_total(&self) -> Option<Traffic> {
+        if self.traffic != Traffic::default() {
+            return None;
+        }
+        let total = self.bundle_traffic();
+        (total != Traffic::default()).then_some(total)
+    }
+
     /// Returns one resource of this broker, if it was reported.
     #[must_use]
     pub const fn resource(&self, kind: ResourceKind) -> Option<Resource> {

@@ -32,6 +32,7 @@ impl Plan {
     /// or with invalid traffic numbers.
     #[must_use]
     pub fn effect(&self, load: &ClusterLoad) -> Effect {
+        let load = load.with_totals();
         let known = load.brokers.iter().filter(|(_, report)| {
             let score = score::score(report, Weights::default(), crate::planner::Mode::Safe);
             score.is_some() && report.traffic.is_sound()

@@ -47,12 +47,31 @@ impl Strategy {
     }
 }
 
+/// Returns the class of a strategy in Apache Pulsar, if Pulsar has that strategy.
+const fn pulsar_class(strategy: Strategy) -> Option<&'static str> {
+    Some(match strategy {
+        Strategy::Avg => "AvgShedder",
+        Strategy::Threshold => "ThresholdShedder",
+        Strategy::Overload => "OverloadShedder",
+        Strategy::Uniform => "UniformLoadShedder",
+        Strategy::Transfer => "TransferShedder",
+        _ => return None,
+    })
+}
+
+/// Parses a [name](Strategy::name) such as `avg`, or a class of Apache Pulsar such as `AvgShedder`,
+/// with or without its package.
 impl FromStr for Strategy {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self, Error> {
+        let class = match name.rsplit_once('.') {
+            Some((package, class)) if package.starts_with("org.apache.pulsar.") => class,
+            _ => name,
+        };
         let mut named = Self::all().chain([Self::Count]);
-        let found = named.find(|strategy| strategy.name() == name);
+        let found = named
+            .find(|&strategy| strategy.name() == name || pulsar_class(strategy) == Some(class));
         found.ok_or_else(|| Error::UnknownStrategy {
             name: name.to_owned(),
         })
@@ -75,14 +94,19 @@ impl FromStr for Strategy {
 #[non_exhaustive]
 pub enum Settings {
     /// Of [`Strategy::Avg`].
+    #[serde(alias = "AvgShedder")]
     Avg(avg::Config),
     /// Of [`Strategy::Threshold`].
+    #[serde(alias = "ThresholdShedder")]
     Threshold(threshold::Config),
     /// Of [`Strategy::Overload`].
+    #[serde(alias = "OverloadShedder")]
     Overload(overload::Config),
     /// Of [`Strategy::Uniform`].
+    #[serde(alias = "UniformLoadShedder")]
     Uniform(uniform::Config),
     /// Of [`Strategy::Transfer`].
+    #[serde(alias = "TransferShedder")]
     Transfer(transfer::Config),
     /// Of [`Strategy::Global`].
     Global(global::Config),

@@ -22,12 +22,13 @@ impl AverageTraffic {
         }
     }
 
-    /// Adds a sample, unless an earlier round has seen it already.
-    pub(crate) fn record(&mut self, measured_at: Tick, sample: Traffic) {
+    /// Adds a sample, unless an earlier round has seen it already. Time counts `speedup` times.
+    pub(crate) fn record(&mut self, measured_at: Tick, sample: Traffic, speedup: u32) {
         if measured_at <= self.measured_at {
             return;
         }
-        let smoothing = Smoothing::after(Some(measured_at.since(self.measured_at)));
+        let elapsed = measured_at.since(self.measured_at);
+        let smoothing = Smoothing::after(Some(elapsed.saturating_mul(speedup)));
         self.messages.average(sample.messages(), smoothing);
         self.bytes.average(sample.bytes(), smoothing);
         self.measured_at = measured_at;

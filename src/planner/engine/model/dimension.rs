@@ -104,11 +104,7 @@ impl<'a> Report<'a> {
         if total.is_sound() && total != Traffic::default() {
             return total;
         }
-        let bundles = self.load.bundles.values().flatten();
-        bundles
-            .map(|load| load.short_term)
-            .filter(Traffic::is_sound)
-            .sum()
+        self.load.bundle_traffic()
     }
 }
 

@@ -9,6 +9,7 @@ use crate::planner::engine::worth::Uncertainty;
 use crate::planner::{
     BrokerLoad, ClusterLoad, Context, Mode, Plan, Profiles, Traffic, Weights, score,
 };
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ pub(crate) struct LastingLoad<'a> {
     estimated: Option<Arc<ClusterLoad>>,
     /// See [`Context::equalizes_scores`].
     pub(crate) equalizes_scores: bool,
-    reported: &'a ClusterLoad,
+    reported: Cow<'a, ClusterLoad>,
     weights: Weights,
     /// Empty if no broker has noise.
     uncertainties: BTreeMap<BrokerId, Uncertainty>,
@@ -33,8 +34,9 @@ impl<'a> LastingLoad<'a> {
         weights: Weights,
         context: &Context,
     ) -> Self {
+        let reported = reported.with_totals();
         let no_metrics = Profiles::new();
-        let reports = Report::all(reported, &no_metrics);
+        let reports = Report::all(&reported, &no_metrics);
         let mut dimensions = Vec::from(Dimension::of_traffic());
         dimensions.extend(Dimension::all(&reports, weights, &BTreeMap::new()));
         let smoothing = Smoothing::after(context.elapsed);
@@ -55,7 +57,7 @@ impl<'a> LastingLoad<'a> {
         let mut estimated = None;
         if nodes.iter().any(differs_from_report) {
             let spare = Arc::into_inner(previous).unwrap_or_default();
-            let load = Arc::new(estimate_reports(reported, &nodes, &dimensions, spare));
+            let load = Arc::new(estimate_reports(&reported, &nodes, &dimensions, spare));
             estimator.lasting_reports = Arc::clone(&load);
             estimated = Some(load);
         }
@@ -69,7 +71,7 @@ impl<'a> LastingLoad<'a> {
     }
 
     pub(crate) fn load(&self) -> &ClusterLoad {
-        self.estimated.as_deref().unwrap_or(self.reported)
+        self.estimated.as_deref().unwrap_or(&self.reported)
     }
 
     pub(crate) fn uncertainty(&self, broker: &BrokerId) -> Uncertainty {

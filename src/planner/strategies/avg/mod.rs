@@ -61,22 +61,30 @@ use std::collections::{BTreeMap, BTreeSet};
 /// # Examples
 ///
 /// ```
-/// use deedbook::planner::avg::{AvgShedder, Config};
-/// use deedbook::planner::{BrokerLoad, ClusterLoad, Constraints, Resource, Shedder};
+/// use deedbook::planner::avg::AvgShedder;
+/// use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Constraints, Resource, Shedder};
 ///
-/// let mut load = ClusterLoad::default();
-/// for (name, percent) in [("a", 80.0), ("b", 20.0)] {
-///     let broker = load.brokers.entry(name.parse()?).or_default();
-///     broker.cpu = Some(Resource::new(percent, 100.0));
+/// // One broker serves two busy bundles, and the other is idle.
+/// let mut busy = BrokerLoad::default();
+/// busy.cpu = Some(Resource::new(80.0, 100.0));
+/// for bundle in ["acme/orders/0x00000000_0x80000000", "acme/orders/0x80000000_0xffffffff"] {
+///     let mut load = BundleLoad::default();
+///     load.short_term.message_rate_in = 5_000.0;
+///     busy.bundles.insert(bundle.parse()?, Some(load));
 /// }
-/// let mut shedder = AvgShedder::new(Config::default())?;
+/// let mut idle = BrokerLoad::default();
+/// idle.cpu = Some(Resource::new(0.0, 100.0));
+/// let load = ClusterLoad::from_iter([("busy".parse()?, busy), ("idle".parse()?, idle)]);
+///
+/// // The difference could be a burst, so the first round only counts a hit.
+/// let mut shedder = AvgShedder::default();
 /// let plan = shedder.plan(&load, &Constraints::default());
 /// assert!(plan.moves.is_empty());
-/// let stopped = plan.brokers[&"a".parse()?].stopped.as_ref().map(ToString::to_string);
-/// assert_eq!(
-///     stopped.as_deref(),
-///     Some("too few hits in a row: 1 of 8 over the low threshold, 1 of 2 over the high one")
-/// );
+///
+/// let plan = shedder.plan(&load, &Constraints::default());
+/// assert_eq!(plan.moves.len(), 1);
+/// assert_eq!(plan.moves[0].to.as_str(), "idle");
+/// assert_eq!(plan.moves[0].to_score_after, 40.0);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug, Default)]
