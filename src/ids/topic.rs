@@ -93,6 +93,28 @@ impl Topic {
         &self.namespace
     }
 
+    /// Its name within the namespace. `Display` prints the full name, which parses to the same topic.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let topic = deedbook::Topic::in_namespace(&"shop/carts".parse()?, "alice")?;
+    /// assert_eq!(topic.name(), "alice");
+    /// assert_eq!(topic.to_string(), "persistent://shop/carts/alice");
+    /// # Ok::<(), deedbook::ids::Error>(())
+    /// ```
+    #[must_use]
+    #[doc(alias = "local_name")]
+    pub fn name(&self) -> &str {
+        let path = self.full_name().split_once("://").map(|(_, path)| path);
+        let name = path.and_then(|path| path.splitn(3, '/').nth(2));
+        name.expect("a topic has a domain, a namespace and a name")
+    }
+
+    fn full_name(&self) -> &str {
+        std::str::from_utf8(&self.name).expect("the name was copied from strings")
+    }
+
     /// Its key: the [`key_of`] its full name.
     #[must_use]
     pub const fn key(&self) -> u32 {
@@ -127,12 +149,18 @@ impl FromStr for Topic {
     }
 }
 
+impl fmt::Display for Topic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.full_name())
+    }
+}
+
 impl fmt::Debug for Topic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Topic")
             .field("namespace", &self.namespace)
             .field("key", &self.key)
-            .field("name", &String::from_utf8_lossy(&self.name))
+            .field("name", &self.full_name())
             .finish()
     }
 }
@@ -140,6 +168,24 @@ impl fmt::Debug for Topic {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn topic_prints_as_it_parses_and_gives_its_name() {
+        for domain in ["persistent", "non-persistent", "a/b"] {
+            for name in [
+                "eu",
+                "eu/north",
+                "größe",
+                "http://host/",
+                &"long".repeat(50),
+            ] {
+                let text = format!("{domain}://acme/orders/{name}");
+                let topic: Topic = text.parse().unwrap();
+                assert_eq!(topic.to_string(), text);
+                assert_eq!(topic.name(), name);
+            }
+        }
+    }
 
     #[test]
     fn local_topic_name_is_validated() {
