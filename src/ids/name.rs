@@ -181,12 +181,6 @@ impl Namespace {
             .split_once('/')
             .map_or("", |(tenant, _)| tenant)
     }
-
-    /// Whether this is a [signal](crate::protocol::signals) to the brokers, which has no bundles.
-    #[inline]
-    pub(crate) fn is_signal(&self) -> bool {
-        self.as_str().starts_with("deedbook-signals/")
-    }
 }
 
 /// Checks one `part` of a `name`. Errors show the whole name.

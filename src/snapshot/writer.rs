@@ -15,7 +15,7 @@ use crate::state::{Attempts, Facts, Offer, Row};
 /// A snapshot that is being written. Dropping it removes it.
 ///
 /// Pass the rows in order, each one once, as [`Table::rows`](crate::table::Table::rows) returns
-/// them. Those rows and the table's facts leave out signals and failed attempts, so use
+/// them. Those rows and the table's facts leave out the history of failures, so prefer
 /// [`Table::save`](crate::table::Table::save) or a [`compactor`](crate::compactor) for the log of a
 /// cluster.
 #[derive(Debug)]

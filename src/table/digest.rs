@@ -144,7 +144,11 @@ fn hash_facts(facts: &Facts) -> u128 {
         .write_u64(facts.epoch.get())
         .write_u64(facts.floor.get())
         .write_u64(facts.rules_version.into());
-    for (namespace, phase) in &facts.namespaces {
+    for (namespace, phase) in facts
+        .namespaces
+        .iter()
+        .filter(|(name, _)| !name.is_signal())
+    {
         hasher.write_str(namespace.as_str()).write_u64(match phase {
             Phase::Live => 0,
             Phase::BeingDeleted => 1,

@@ -51,7 +51,7 @@ impl Table {
     /// and may lie beyond the table's position.
     ///
     /// Unlike a snapshot that is built from [`facts`](Self::facts) and [`rows`](Self::rows), it
-    /// includes the signals of operators and the history of failures.
+    /// includes the history of failures, by which brokers are chosen.
     ///
     /// # Errors
     ///
@@ -75,7 +75,7 @@ impl Table {
         horizon: Position,
         block_bytes: usize,
     ) -> Result<Writer, snapshot::Error> {
-        let mut writer = Writer::begin(sink, horizon, &self.stored().facts(), block_bytes)?;
+        let mut writer = Writer::begin(sink, horizon, self.facts(), block_bytes)?;
         writer.add_attempts(self.attempts(), self.row_count());
         Ok(writer)
     }

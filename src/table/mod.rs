@@ -4,19 +4,23 @@
 //! that the rules of [`state`](crate::state) accept. Every reader of a log gets the same table and
 //! the same [`Digest`], whichever [`snapshot`](crate::snapshot) it starts from (invariant I1).
 //!
-//! Use a [`Reader`] to keep a table up to date with a log, or a [`Feed`] to apply the entries
-//! yourself.
+//! An [`OwnershipLog`](crate::OwnershipLog) or a [`Follower`](crate::Follower) keeps a table up to
+//! date for you. Use a [`Reader`] to see each entry, or a [`Feed`] to apply the entries yourself.
 
 mod attempts;
+#[doc(hidden)]
+pub mod class;
 mod destination;
 mod digest;
 mod error;
 mod feed;
 mod fold;
 mod index;
-mod notice;
+#[doc(hidden)]
+pub mod notice;
 mod reader;
 mod rows;
+pub(crate) mod signals;
 mod slots;
 mod times;
 mod transition;

@@ -80,23 +80,14 @@ impl Notice {
     /// Decodes the record of a change. Returns the notice and its broker, if it is one.
     #[inline]
     pub fn from_record(record: &Record<impl Borrow<BrokerId>>) -> Option<(Self, &BrokerId)> {
-        let Record::Releasing {
-            source,
-            destination: Some(broker),
-        } = record
-        else {
-            return None;
-        };
-        let name = source.broker.borrow().as_str().strip_prefix(PREFIX)?;
+        let (name, broker) = decode_notice(record)?;
         let notice = Self::ALL.into_iter().find(|notice| notice.name() == name)?;
-        Some((notice, broker.borrow()))
+        Some((notice, broker))
     }
 
     /// Whether an entry consists of notices, so that its rejection is no conflict.
     #[must_use]
     pub fn fills(entry: &Entry) -> bool {
-        let is_notice =
-            |change: &Change| change.next.as_ref().and_then(Self::from_record).is_some();
         !entry.changes().is_empty() && entry.changes().iter().all(is_notice)
     }
 
@@ -116,4 +107,24 @@ impl Notice {
             }),
         }
     }
+}
+
+/// The name of a notice and the broker that it is about, if the record is one. This includes
+/// notices that a later release has added.
+#[inline]
+pub fn decode_notice(record: &Record<impl Borrow<BrokerId>>) -> Option<(&str, &BrokerId)> {
+    let Record::Releasing {
+        source,
+        destination: Some(broker),
+    } = record
+    else {
+        return None;
+    };
+    let name = source.broker.borrow().as_str().strip_prefix(PREFIX)?;
+    Some((name, broker.borrow()))
+}
+
+#[inline]
+pub(super) fn is_notice<Bundle>(change: &Change<Bundle, impl Borrow<BrokerId>>) -> bool {
+    change.next.as_ref().and_then(decode_notice).is_some()
 }

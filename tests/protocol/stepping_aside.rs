@@ -41,6 +41,10 @@ fn slow_release_causes_no_election() {
     ask(&mut cluster, "a", &bundle(1, 2), transfer("a"));
     until_owned(&mut cluster, seconds(410), &bundle(0, 2), "b");
     assert_eq!(cluster.members().leader(), leader);
+
+    // The owners' heartbeats are empty entries, which conflict with nothing.
+    let counters = cluster.protocol(&broker("b")).unwrap().counters();
+    assert_eq!(counters.conflicts.get("change_count"), None);
 }
 
 #[test]

@@ -208,11 +208,12 @@ fn signal_is_in_snapshots_but_in_no_listing_or_digest() {
     }
     for table in [saved(&history.table), history.table] {
         assert!(deedbook::protocol::signals::is_balancing_off(&table));
-        assert_eq!(table.facts().namespaces.len(), 2);
+        assert_eq!(table.namespaces().count(), 2);
         let rows = table
             .rows()
             .map(|(bundle, row)| (bundle.clone(), row.clone()));
         let rebuilt = Table::from_snapshot(table.next(), table.facts().clone(), rows).unwrap();
+        assert!(deedbook::protocol::signals::is_balancing_off(&rebuilt));
         assert_eq!(rebuilt.digest(), table.digest());
     }
 }

@@ -6,6 +6,7 @@ use crate::{Error, Status, interrupt};
 use clap::{Args, Subcommand};
 use deedbook::log::file::FileLog;
 use deedbook::pulsar::ownership::Exporter;
+use deedbook::table::class::EntryClass;
 use deedbook::table::{Reader, ReaderEvent, RowChange};
 use serde::Serialize;
 use std::fmt;
@@ -88,10 +89,11 @@ impl Output {
         let mut is_whole = true;
         while let Some(event) = reader.poll()? {
             let changes = match event {
-                ReaderEvent::Applied { applied, .. } => applied.outcome.unwrap_or_else(|_| {
-                    self.rejected += 1;
-                    Vec::new()
-                }),
+                ReaderEvent::Applied { entry, applied } => {
+                    let rejection = EntryClass::of(&entry, &applied).rejection();
+                    self.rejected += u64::from(rejection.is_some());
+                    applied.outcome.unwrap_or_default()
+                }
                 ReaderEvent::Jumped { to, changes, .. } => {
                     self.from = to.get();
                     changes

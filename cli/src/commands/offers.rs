@@ -2,6 +2,7 @@
 
 use deedbook::ids::{BrokerId, BundleId};
 use deedbook::state::{Offer, Record, Row};
+use deedbook::table::notice::decode_notice;
 use deedbook::table::{Destination, RowChange, Table, Transition};
 use std::collections::HashMap;
 use std::fmt;
@@ -21,6 +22,9 @@ pub(super) fn is_probe(offer: &Offer) -> bool {
 
 /// A record in words.
 pub(super) fn describe_record(record: &Record) -> String {
+    if let Some((name, broker)) = decode_notice(record) {
+        return format!("notice `{name}` about {broker}");
+    }
     match (
         record.destination().map(Destination::from_name),
         record.holder(),
@@ -28,6 +32,7 @@ pub(super) fn describe_record(record: &Record) -> String {
         (None | Some(Destination::Broker(_)), _) => record.to_string(),
         (Some(to), Some(source)) => format!("Releasing from {source} -> {to}"),
         (Some(Destination::Suspended), None) => "suspended".to_owned(),
+        (Some(to), None) if to.is_probe() => "probe".to_owned(),
         (Some(_), None) => "waiting for a broker".to_owned(),
     }
 }

@@ -54,7 +54,7 @@ impl Balancer {
         let mut barred: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for broker in self.windows.brokers() {
             let window_for = |namespace| self.windows.get(self.now, broker, &Scope::of(namespace));
-            let namespaces = table.facts().namespaces.keys();
+            let namespaces = table.namespaces();
             let has_untried = || {
                 namespaces
                     .clone()

@@ -153,7 +153,7 @@ impl Leadership {
     /// Lets the next round look at all namespaces that are being deleted.
     pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
         let table = &view.table;
-        let all = table.facts().namespaces.keys().chain(table.signals());
+        let all = table.facts().namespaces.keys();
         self.ending
             .extend(all.filter(|namespace| table.is_ending(namespace)).cloned());
     }

@@ -10,6 +10,7 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::signals::SessionSignal;
 use crate::state::{Change, Entry, Fact, Rejection, State};
+use crate::table::class::EntryClass;
 use crate::table::{Destination, Error, Notice, Table};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,25 +28,24 @@ impl Machine {
             Ok(None) => return,
             Err(error) => return self.stop(error),
         };
+        let class = EntryClass::of(entry, &applied);
         let resolution = match &applied.outcome {
             Ok(changes) => {
                 self.on_changes(Some(entry), changes);
                 Resolution::Accepted { position }
             }
-            Err(rejection)
-                if Notice::fills(entry) && !matches!(rejection, Rejection::StaleSession { .. }) =>
-            {
+            Err(rejection) if class == EntryClass::Notice => {
                 for notice in entry.changes() {
                     self.on_notice(notice);
+                }
+                if entry.changes().is_empty() && self.view.caught_up {
+                    self.view.log.heard_from.insert(entry.author.session);
                 }
                 Resolution::Rejected(rejection.clone())
             }
             Err(rejection) => {
                 self.output.counters.count_rejection(rejection);
                 self.repeat_requests(entry);
-                if matches!(rejection, Rejection::ChangeCount { count: 0 }) && self.view.caught_up {
-                    self.view.log.heard_from.insert(entry.author.session);
-                }
                 Resolution::Rejected(rejection.clone())
             }
         };
@@ -56,7 +56,7 @@ impl Machine {
         }
         self.on_fact(applied.fact.as_ref());
         // A notice is rejected by design, so the program must not see it as a conflict.
-        if applied.outcome.is_ok() || !Notice::fills(entry) {
+        if class != EntryClass::Notice {
             self.output.push(Command::Applied(applied));
         }
         self.on_resolved(entry.id(), resolution);

@@ -15,6 +15,7 @@ use crate::protocol::{Action, Answer, Protocol, Request, Ticket};
 use crate::sim::scenario::{self, Scenario};
 use crate::sim::{Delays, Failure, Outcome, SimulatedCluster, Span};
 use crate::state::{OFFERS_SINCE, Record, Row};
+use crate::table::class::EntryClass;
 use crate::table::{self, Reader, ReaderEvent, Table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -462,8 +463,9 @@ fn read_to_end(reader: &mut Reader) -> Result<Vec<&'static str>, table::Error> {
     let mut rejected = Vec::new();
     while let Some(event) = reader.poll()? {
         match event {
-            ReaderEvent::Applied { applied, .. } => {
-                rejected.extend(applied.outcome.err().map(|rejection| rejection.name()));
+            ReaderEvent::Applied { entry, applied } => {
+                let rejection = EntryClass::of(&entry, &applied).rejection();
+                rejected.extend(rejection.map(|rejection| rejection.name()));
             }
             ReaderEvent::CaughtUp { .. } => break,
             ReaderEvent::Member { .. } | ReaderEvent::Jumped { .. } => {}

@@ -23,7 +23,10 @@ use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// The ownership of all bundles, according to the log up to a position.
+/// The table view: the ownership of all bundles, according to the log up to a position.
+///
+/// `deedbook::TableView` and `deedbook::table::Table` are the same type. You usually get one from an
+/// [`OwnershipLog`](crate::OwnershipLog), a [`Follower`](crate::Follower) or a [`Channel`](crate::Channel).
 ///
 /// # Examples
 ///
@@ -49,7 +52,6 @@ use std::sync::OnceLock;
 /// # Ok::<(), deedbook::ids::Error>(())
 /// ```
 #[derive(Clone, Debug)]
-#[doc(alias("TableView"))]
 pub struct Table {
     facts: Facts,
     /// The sessions among the facts, by hash.
@@ -154,7 +156,6 @@ impl Table {
         {
             table.signal_rows.complete(signal);
         }
-        table.facts.namespaces.retain(|name, _| !name.is_signal());
         let found = table.rows.index_all();
         found.map_err(|bundle| Error::Twice { bundle })?;
         table.check_whole()?;
@@ -354,11 +355,6 @@ impl Table {
 
     /// Applies the part of a fact that must come before its rows.
     fn apply_fact_before_rows(&mut self, position: Position, fact: &Fact) {
-        if let Fact::NamespaceCreated(namespace) | Fact::NamespaceMarked(namespace) = fact
-            && namespace.is_signal()
-        {
-            self.facts.namespaces.remove(namespace);
-        }
         match fact {
             Fact::NamespaceCreated(namespace) => {
                 self.rows.set_phase(namespace, Some(Phase::Live));
@@ -461,7 +457,7 @@ impl Table {
     /// [`Error::NotWhole`] for the first namespace where they do not.
     #[doc(alias = "check_partition")]
     pub fn check_whole(&self) -> Result<(), Error> {
-        for namespace in self.facts.namespaces.keys().chain(self.signals()) {
+        for namespace in self.facts.namespaces.keys() {
             let not_whole = |key| Error::NotWhole {
                 namespace: namespace.clone(),
                 key,

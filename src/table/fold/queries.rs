@@ -39,10 +39,51 @@ impl Table {
         self.next
     }
 
-    /// The table's metadata.
+    /// The table's metadata. Its namespaces include the [signals](crate::protocol::signals), which
+    /// [`namespaces`](Self::namespaces) leaves out.
     #[must_use]
     pub fn facts(&self) -> &Facts {
         &self.facts
+    }
+
+    /// The namespaces that have bundles, in order.
+    pub fn namespaces(&self) -> impl Iterator<Item = &Namespace> + Clone {
+        self.facts
+            .namespaces
+            .keys()
+            .filter(|name| !name.is_signal())
+    }
+
+    /// The state of a bundle, which is `Init` if there is no such bundle.
+    #[must_use]
+    pub fn state(&self, bundle: &BundleId) -> State {
+        Row::state_of(self.get(bundle))
+    }
+
+    /// The owner of a bundle that is `Owned` or `Splitting`. The table does not know whether that
+    /// broker is alive.
+    #[must_use]
+    pub fn owner(&self, bundle: &BundleId) -> Option<&BrokerId> {
+        let row = self.get(bundle)?;
+        let holder = row.record.holder()?;
+        row.is_served_by(Some(holder)).then_some(&holder.broker)
+    }
+
+    /// The bundles whose [`owner`](Self::owner) is this broker, in order.
+    pub fn owned_by<'a>(
+        &'a self,
+        broker: &BrokerId,
+    ) -> impl Iterator<Item = &'a BundleId> + use<'a> {
+        let mut bundles = Vec::new();
+        for holder in self.holders().filter(|holder| holder.broker == *broker) {
+            for (bundle, row) in self.held_by(holder) {
+                if row.is_served_by(Some(holder)) {
+                    bundles.push(bundle);
+                }
+            }
+        }
+        bundles.sort_unstable();
+        bundles.into_iter()
     }
 
     /// The row of a bundle.

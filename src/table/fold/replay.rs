@@ -1,13 +1,17 @@
 //! A faster fold for readers of many entries that do not need the outcome of each one.
 
-use super::{RowChange, Table};
-use crate::ids::{BundleId, Position};
+use super::{Resolution, RowChange, Table};
+use crate::ids::{BrokerId, BundleId, Position};
 use crate::log::{Entries, Payload, Replayed, ReplayedEntry};
 use crate::state::{
-    Context, Fault, OFFERS_SINCE, Offer, Phase, Row, Signature, State, change_row, resolve_changes,
+    Change, Context, Fault, OFFERS_SINCE, Offer, Phase, Row, Signature, State, change_row,
+    resolve_changes,
 };
+use crate::table::class::EntryClass;
+use crate::table::notice::is_notice;
 use crate::table::rows::SlotHints;
-use crate::table::{Destination, Error, Notice};
+use crate::table::{Destination, Error};
+use std::borrow::Borrow;
 
 /// A row is prefetched this many changes before it is needed, and its hint twice as early.
 const PREFETCH_DISTANCE: usize = 8;
@@ -25,11 +29,31 @@ pub struct Tally {
     pub records: u64,
     /// Accepted entries.
     pub accepted: u64,
-    /// Rejected entries.
+    /// Entries that were not accepted: [conflicts](Self::conflicts) and notices.
     pub rejected: u64,
+    /// Entries that were not meant to change a row.
+    pub notices: u64,
 }
 
 impl Tally {
+    /// The rejected entries that are not notices.
+    #[must_use]
+    pub const fn conflicts(&self) -> u64 {
+        self.rejected - self.notices
+    }
+
+    fn count_resolved<Bundle>(
+        &mut self,
+        changes: &[Change<Bundle, impl Borrow<BrokerId>>],
+        resolution: Option<Resolution>,
+    ) {
+        if let Some(resolution) = resolution {
+            let class = EntryClass::of_changes(changes, resolution.as_ref().err());
+            self.count_entry(class == EntryClass::Accepted);
+            self.notices += u64::from(class == EntryClass::Notice);
+        }
+    }
+
     fn count_entry(&mut self, is_accepted: bool) {
         self.records += 1;
         self.accepted += u64::from(is_accepted);
@@ -82,7 +106,7 @@ impl Table {
                 let resolution = self.fold_entry(position, entry, rows.as_mut())?;
                 replay_state
                     .tally
-                    .count_entry(matches!(resolution, Some(Ok(_))));
+                    .count_resolved(entry.changes(), resolution);
                 replay_state.report(position, rows);
             }
             Replayed::Payload(Payload::Member(_)) => {
@@ -140,9 +164,7 @@ impl Table {
                     resolve_changes(&table.stored(), position, signature, &changes, resolved)
                 },
             )?;
-            replay_state
-                .tally
-                .count_entry(matches!(resolution, Some(Ok(_))));
+            replay_state.tally.count_resolved(&changes, resolution);
             replay_state.report(position, rows);
         }
         Ok(())
@@ -166,7 +188,8 @@ impl Table {
         }
         let Some(slot) = self.rows.find(&mut replay_state.hints, number, bundle) else {
             // Only splits and merges create rows. Those of signals are kept elsewhere.
-            return (!bundle.namespace().is_signal()).then_some(false);
+            let needs_full_fold = bundle.namespace().is_signal() || is_notice(&change);
+            return (!needs_full_fold).then_some(false);
         };
         let Signature { author, epoch } = signature;
         let context = Context {
@@ -193,7 +216,7 @@ impl Table {
         match change_row(row, &change, context) {
             Ok(()) => {}
             // A notice is always rejected as a change, but the full fold has to record it.
-            Err(_) if Notice::from_record(next).is_some() => return None,
+            Err(_) if is_notice(&change) => return None,
             Err(Fault::Version) => return Some(false),
             // It may be an offer.
             Err(_) if self.facts.rules_version >= OFFERS_SINCE => return None,

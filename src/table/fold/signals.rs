@@ -2,11 +2,14 @@
 //!
 //! A signal is stored as a namespace, so the rules give it a row. Verdicts and snapshots include
 //! both, because they must agree with those of earlier releases. It is not a bundle, though. The
-//! table keeps it apart, where no listing, digest, index or listener finds it.
+//! table keeps the row apart, where no listing, digest, index or listener finds it.
+//!
+//! The namespace stays in the facts. Later verdicts depend on it, so a snapshot that a program
+//! writes from the facts and the rows must have it.
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Epoch, Fence, KeyRange, Namespace, Position, SessionToken};
-use crate::state::{Facts, Offer, Phase, Record, Row, View};
+use crate::state::{Offer, Phase, Record, Row, View};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -56,17 +59,6 @@ impl Table {
 }
 
 impl<'a> Stored<'a> {
-    /// The metadata, with the signals among the namespaces.
-    pub(crate) fn facts(self) -> Facts {
-        let mut facts = self.0.facts.clone();
-        for signal in self.0.signals() {
-            if let Some(phase) = self.0.namespace(signal) {
-                facts.namespaces.insert(signal.clone(), phase);
-            }
-        }
-        facts
-    }
-
     /// The rows of a namespace in order, or those after a range.
     pub(crate) fn rows_in(
         self,
@@ -86,26 +78,8 @@ impl<'a> Stored<'a> {
         let same = last.map(|last| self.rows_in(last.namespace(), Some(last.range())));
         let start = last.map_or(Bound::Unbounded, |last| Bound::Excluded(last.namespace()));
         let range = (start, Bound::Unbounded);
-        let mut namespaces = self
-            .0
-            .facts
-            .namespaces
-            .range::<Namespace, _>(range)
-            .map(|(name, _)| name)
-            .peekable();
-        let mut signals = self
-            .0
-            .signal_rows
-            .0
-            .range::<Namespace, _>(range)
-            .map(|(name, _)| name)
-            .peekable();
-        let later = std::iter::from_fn(move || {
-            let is_next =
-                |signal: &&Namespace| namespaces.peek().is_none_or(|other| signal < other);
-            signals.next_if(is_next).or_else(|| namespaces.next())
-        });
-        let later = later.flat_map(move |namespace| self.rows_in(namespace, None));
+        let later = self.0.facts.namespaces.range::<Namespace, _>(range);
+        let later = later.flat_map(move |(namespace, _)| self.rows_in(namespace, None));
         same.into_iter().flatten().chain(later)
     }
 

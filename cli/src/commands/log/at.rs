@@ -69,9 +69,9 @@ impl At {
         let log = self.source.open_read_only()?.with_snapshots_up_to(next);
         let read = replay_all(Arc::new(log), Some(next))?;
         let facts = read.table.facts();
-        let namespaces = facts.namespaces.iter().map(|(name, phase)| Namespace {
+        let namespaces = read.table.namespaces().map(|name| Namespace {
             namespace: name.to_string(),
-            being_deleted: *phase == Phase::BeingDeleted,
+            being_deleted: facts.namespaces.get(name) == Some(&Phase::BeingDeleted),
         });
         let rows = read.table.rows().map(|(bundle, row)| Row {
             bundle: bundle.to_string(),

@@ -65,7 +65,7 @@ impl Copy {
             log: log.id().to_string(),
             goes_on_at: next.get(),
             rows: super::bundle_count(table),
-            namespaces: table.facts().namespaces.len(),
+            namespaces: table.namespaces().count(),
             source_digest: table.digest().to_string(),
             destination_digest: copy.table().digest().to_string(),
         };

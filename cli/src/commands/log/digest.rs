@@ -43,9 +43,9 @@ impl Digest {
             from: read.from.get(),
             next: read.table.next().get(),
             rows: read.table.row_count(),
-            namespaces: read.table.facts().namespaces.len(),
+            namespaces: read.table.namespaces().count(),
             accepted: read.tally.accepted,
-            rejected: read.tally.rejected,
+            rejected: read.tally.conflicts(),
         })?;
         Ok(Status::Good)
     }

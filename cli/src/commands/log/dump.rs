@@ -2,7 +2,7 @@
 
 use super::replay::oldest;
 use super::{Folder, before, file_name};
-use crate::commands::offers::{Step, StepReader};
+use crate::commands::offers::{Step, StepReader, describe_record};
 use crate::engine::TIMEOUT;
 use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
@@ -14,7 +14,8 @@ use deedbook::ids::{BundleId, Position};
 use deedbook::log::file::FileLog;
 use deedbook::log::file::inspect::{self, StoredRecord};
 use deedbook::log::{EventLog, Member, Payload, ReadError, TailItem};
-use deedbook::state::{Body, Change, Entry};
+use deedbook::state::{Body, Change, Entry, Rejection};
+use deedbook::table::class::EntryClass;
 use deedbook::table::{Reader, ReaderEvent};
 use serde::Serialize;
 use std::fmt;
@@ -27,7 +28,7 @@ use std::sync::Arc;
 pub(crate) struct Dump {
     #[command(flatten)]
     folder: Folder,
-    /// Start at this position
+    /// Start at this position. Earlier records are not read, so rejections are not marked
     #[arg(long, value_name = "POSITION")]
     from: Option<Position>,
     /// Print at most this many records
@@ -56,22 +57,27 @@ struct Record {
     epoch: Option<u64>,
     /// Its content, one line for each change.
     says: Vec<String>,
+    /// Why it was rejected, if the replay has reached it.
+    reason: Option<&'static str>,
 }
 
-/// Replays the log during the dump, because only a table distinguishes an offer from an assignment.
+/// Replays the log during the dump, because only a table knows verdicts and recognises offers.
 /// It ends at its first error: a dump shows all that can be read.
 struct Steps(Option<Reader>, StepReader);
 
 impl Steps {
-    /// Adds to the lines of a record what they mean, if they are offers or merges.
+    /// Marks a record that was rejected, and explains offers and merges.
     fn explain(&mut self, mut record: Record) -> Record {
         while let Some(reader) = &mut self.0
             && reader.table().next().get() <= record.position
         {
             match reader.wait(TIMEOUT) {
-                Ok(Some(ReaderEvent::Applied { applied, .. }))
+                Ok(Some(ReaderEvent::Applied { entry, applied }))
                     if applied.position.get() == record.position =>
                 {
+                    record.reason = EntryClass::of(&entry, &applied)
+                        .rejection()
+                        .map(Rejection::name);
                     for change in applied.outcome.iter().flatten() {
                         if let Some(step) = self.1.read(change, reader.table()) {
                             record.explain(&change.bundle, &step);
@@ -219,10 +225,11 @@ pub(super) fn describe_entry(entry: &Entry) -> Vec<String> {
                       expected,
                       next,
                   }: &Change| match next {
-        Some(next) => format!("{bundle} @{expected}: {next}"),
+        Some(next) => format!("{bundle} @{expected}: {}", describe_record(next)),
         None => format!("{bundle} @{expected}: removed"),
     };
     match &entry.body {
+        Body::Changes(changes) if changes.is_empty() => vec!["notice: heartbeat".to_owned()],
         Body::Changes(changes) => changes.iter().map(change).collect(),
         Body::CreateNamespace {
             namespace,
@@ -273,6 +280,9 @@ impl fmt::Display for Record {
             write!(f, " {author}")?;
         }
         write_stamp(f, self.time, self.epoch)?;
+        if let Some(reason) = self.reason {
+            write!(f, " REJECTED, {reason}:")?;
+        }
         match self.says.as_slice() {
             [] => writeln!(f),
             [one] => writeln!(f, " {one}"),

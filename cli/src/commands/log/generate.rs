@@ -81,7 +81,7 @@ impl Generate {
             digest: table.digest().to_string(),
             next: table.next().get(),
             rows: table.row_count(),
-            namespaces: table.facts().namespaces.len(),
+            namespaces: table.namespaces().count(),
             accepted: history.accepted(),
             rejected: history.rejected(),
             seed: self.seed,

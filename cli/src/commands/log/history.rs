@@ -12,7 +12,8 @@ use deedbook::clock::UnixTime;
 use deedbook::ids::{BundleId, Position};
 use deedbook::log::EventLog;
 use deedbook::state::{Body, Entry, Row};
-use deedbook::table::{Applied, Notice, ReaderEvent, Table};
+use deedbook::table::class::EntryClass;
+use deedbook::table::{Applied, ReaderEvent, Table};
 use serde::Serialize;
 use std::fmt;
 use std::sync::Arc;
@@ -48,7 +49,7 @@ struct Event {
     time: Option<UnixTime>,
     epoch: Option<u64>,
     accepted: bool,
-    /// Why it was rejected, as a stable name.
+    /// Why it was rejected, as a stable name. A notice is neither accepted nor rejected.
     reason: Option<&'static str>,
     /// What it asked for, and the reason if it was rejected.
     says: String,
@@ -109,13 +110,15 @@ impl History {
             Some(change) => (change.before.as_ref(), change.after.as_ref()),
             None => (now, now),
         };
-        let rejection = applied.outcome.as_ref().err();
+        let class = EntryClass::of(entry, applied);
+        let rejection = class.rejection();
         let asked = entry
             .changes()
             .iter()
             .find(|change| change.bundle == self.bundle);
         let mut says = match asked {
             Some(change) => match &change.next {
+                Some(next) if class == EntryClass::Notice => describe_record(next),
                 Some(next) => format!(
                     "{}, if unchanged since {}",
                     describe_record(next),
@@ -128,13 +131,7 @@ impl History {
         if let Some(step) = changed.and_then(|change| steps.read(change, table)) {
             says = format!("it {step}");
         }
-        let notice = asked.and_then(|change| Notice::from_record(change.next.as_ref()?));
-        if let Some((notice, broker)) = notice {
-            says = format!(
-                "notice `{}` about {broker}; notices are always rejected",
-                notice.name()
-            );
-        } else if let Some(rejection) = rejection {
+        if let Some(rejection) = rejection {
             says = format!("{says}: {rejection}");
         }
         Some(Event {
@@ -143,7 +140,7 @@ impl History {
             author: entry.author.to_string(),
             time: entry.written_at(),
             epoch: entry.epoch.map(|epoch| epoch.get()),
-            accepted: rejection.is_none(),
+            accepted: class == EntryClass::Accepted,
             reason: rejection.map(|rejection| rejection.name()),
             says,
             before: before.map(record),
@@ -175,6 +172,7 @@ impl fmt::Display for Output {
         writeln!(f, "{:>8} {first}", self.from)?;
         for event in &self.events {
             let verdict = match event.reason {
+                None if !event.accepted => "notice".to_owned(),
                 None => event.after.clone().unwrap_or_else(absent),
                 Some(reason) => format!("REJECTED, {reason}"),
             };
@@ -183,7 +181,11 @@ impl fmt::Display for Output {
             dump::write_stamp(f, event.time, event.epoch)?;
             writeln!(f, ": {}", event.says)?;
         }
-        let rejected = self.events.iter().filter(|event| !event.accepted).count();
+        let rejected = self
+            .events
+            .iter()
+            .filter(|event| event.reason.is_some())
+            .count();
         writeln!(
             f,
             "{}: {} since position {}, {rejected} rejected",

@@ -111,7 +111,7 @@ impl Output {
             files: None,
             rows: super::bundle_count(&read.table),
             records_behind_snapshot: read.tally.records,
-            rejected: read.tally.rejected,
+            rejected: read.tally.conflicts(),
             dead_percent: dead_percent(read),
             rules: read.table.facts().rules_version,
             offers: offers.filter(|(_, offer)| !is_probe(offer)).count(),

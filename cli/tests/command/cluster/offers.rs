@@ -4,6 +4,7 @@ use super::{Day, LOWER, UPPER, afternoon, cluster, text};
 use crate::keys::{documented, keys};
 use deedbook::ids::{Cuts, Holder, Position};
 use deedbook::state::{Body, Change, Record};
+use deedbook::table::Notice;
 use serde_json::json;
 use std::collections::BTreeSet;
 
@@ -211,4 +212,24 @@ fn probe_does_not_count_as_a_change_that_is_being_prepared() {
     day.change(600, &a, None, LOWER, (LOWER_TAKEN, probe));
     assert_has(&log(&["dump", &day.dir()]), "is probed");
     assert_has(&log(&["stat", &day.dir()]), "0 changes being prepared");
+}
+
+#[test]
+fn log_commands_tell_notices_from_rejections() {
+    let (mut day, a, _) = raised();
+    let dir = day.dir();
+    let notice = Notice::Served.to_change(&LOWER.parse().unwrap(), &a.broker, Default::default());
+    day.change(600, &a, None, LOWER, (LOWER_TAKEN, notice.next.unwrap()));
+    day.change(601, &a, None, LOWER, (LOWER_TAKEN, Record::Free));
+
+    let history = log(&["history", &dir, LOWER]);
+    for output in [&log(&["dump", &dir]), &history] {
+        assert_has(output, "notice `served` about a:1");
+        assert_has(output, "REJECTED, invalid_transition");
+        assert_eq!(output.matches("REJECTED").count(), 1, "{output}");
+        assert!(!output.contains("deedbook-signals"), "{output}");
+    }
+    for output in [log(&["stat", &dir]), log(&["digest", &dir]), history] {
+        assert_has(&output, " 1 rejected");
+    }
 }

@@ -11,7 +11,7 @@ use crate::sim::cluster::runtime::describe::EntryText;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::world::World;
-use crate::table::Notice;
+use crate::table::class::EntryClass;
 use std::io::ErrorKind;
 use std::path::PathBuf;
 
@@ -72,14 +72,20 @@ impl SimulatedCluster {
             if let (Payload::Entry(entry), Some(applied)) = (&item.payload, &item.applied) {
                 self.checkers.on_entry_applied(&self.world, entry, applied);
             }
-            match (&item.payload, item.applied.map(|applied| applied.outcome)) {
+            let rejection = match (&item.payload, &item.applied) {
+                (Payload::Entry(entry), Some(applied)) => {
+                    EntryClass::of(entry, applied).rejection()
+                }
+                _ => None,
+            };
+            match (&item.payload, rejection) {
                 (Payload::Member(member), _) => {
                     self.world
                         .trace
                         .line(now, who, format_args!("{position} {member:?}"));
                     self.checkers.on_member_change(now);
                 }
-                (Payload::Entry(entry), Some(Err(rejection))) if !Notice::fills(entry) => {
+                (Payload::Entry(entry), Some(rejection)) => {
                     let what =
                         format_args!("{position} {} REJECTED: {rejection}", EntryText(entry));
                     self.world.trace.line(now, who, what);

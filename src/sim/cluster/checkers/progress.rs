@@ -48,7 +48,7 @@ impl Checkers {
         self.sweep_service(world, faults);
 
         // Without a broker that can take them, only the availability checker judges orphans.
-        let mut namespaces = world.table().facts().namespaces.keys();
+        let mut namespaces = world.table().namespaces();
         let lacks_server = !world.handlers.configurations.is_empty()
             && namespaces.any(|namespace| world.servers_of(namespace).next().is_none());
         if lacks_server || faults.may_prevent_service() {
@@ -132,7 +132,7 @@ impl Checkers {
             return Ok(());
         }
         self.check_drained(world)?;
-        let facts = table.stored().facts();
+        let facts = table.facts();
         let mut namespaces = facts.namespaces.iter();
         if let Some((name, _)) = namespaces.find(|(_, phase)| **phase == Phase::BeingDeleted) {
             return Err(Violation::NotDeleted(name.clone()));

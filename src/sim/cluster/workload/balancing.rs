@@ -299,14 +299,7 @@ fn new_balancer(world: &mut World, work: &Workload) -> Option<LeaderBalancer> {
             any().require("zone", ["0"]),
             any().prefer("zone", ["1"]),
         ];
-        config.places = world
-            .table()
-            .facts()
-            .namespaces
-            .keys()
-            .cloned()
-            .zip(places)
-            .collect();
+        config.places = world.table().namespaces().cloned().zip(places).collect();
         config.burst_time = every.max;
     }
     let shedder = settings.build().ok()?;
