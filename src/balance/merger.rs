@@ -191,7 +191,7 @@ impl Merger {
             return;
         }
         let excluded = &protocol.constraints().excluded_namespaces;
-        for namespace in facts.namespaces.keys() {
+        for namespace in protocol.table().namespaces() {
             if !excluded.contains(namespace) && !namespace.is_fixed() {
                 self.plan(now, protocol, namespace, &mut reports);
             }
