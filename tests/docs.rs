@@ -53,7 +53,14 @@ fn read(path: &Path) -> String {
 /// The Markdown files at the top of the repository and of its packages, and all below docs.
 fn documents() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for package in ["", "cli", "engines/etcd", "engines/postgres"] {
+    for package in [
+        "",
+        "cli",
+        "engines/etcd",
+        "engines/postgres",
+        "examples",
+        "examples/message-broker",
+    ] {
         collect(&root().join(package), false, &mut found);
     }
     collect(&root().join("docs"), true, &mut found);

@@ -1,4 +1,6 @@
 //! An HTTP service in several processes on one etcd: the owner of a bundle counts its requests.
+//!
+//! Set `ETCD` to the URL of an etcd server, and `BROKER` to the host and port to listen on.
 
 use axum::http::{StatusCode, Uri, header::RETRY_AFTER};
 use axum::response::{IntoResponse, Redirect, Response};

@@ -7,8 +7,6 @@
 //! ```
 #![cfg(test)]
 
-mod servers;
-
 use deedbook::channel::{Channel, Follower};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::compactor::{Attempt, Config, End};
@@ -19,7 +17,7 @@ use deedbook::state::{Body, Change, Entry, Record, Row, State};
 use deedbook::table::{Reader, ReaderEvent};
 use deedbook::testing::conformance::{broker, entry};
 use deedbook_etcd::{EtcdCluster, Options};
-use servers::Etcd;
+use deedbook_test_support::etcd::Etcd;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;

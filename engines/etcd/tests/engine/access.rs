@@ -1,18 +1,17 @@
 //! Servers with access control: passwords, and certificates on both sides.
 
-use crate::servers::line::Proxies;
-use crate::servers::{Etcd, free_port, patient, until};
 use deedbook::ids::Position;
 use deedbook::log::{Append, AppendError, Guard, TailItem};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{Address, Error, EtcdCluster, Options, Tls, TlsFault};
+use deedbook_test_support::etcd::{Etcd, endpoint, patient};
+use deedbook_test_support::{
+    Proxy, TIMEOUT, child_test, free_port, loopback, required_env, until, until_within,
+};
 use etcd_client::{GetOptions, Permission, PermissionType};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Far longer than it takes to detect the fault.
 const LONG_TIMEOUT: Duration = Duration::from_secs(600);
@@ -134,7 +133,7 @@ fn changing_users_stops_no_broker() {
         let (entry, guard) = (entry(9, counter), Guard::None);
         let appended = log.append(Append { entry, guard }).wait().unwrap();
         let position = appended.unwrap().position;
-        until("the entry is read", TIMEOUT, || {
+        until("the entry is read", || {
             let item = tail.next(Duration::from_secs(1)).unwrap();
             matches!(item, Some(TailItem::Payload { position: read, .. }) if read == position)
         });
@@ -167,14 +166,11 @@ fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
     let etcd = Etcd::one();
     add_user(&etcd, "writer", PermissionType::Readwrite);
     enable_auth(&etcd);
-    let (deaf, late) = (Proxies::default(), Proxies::default());
-    let server = etcd.endpoints().remove(0);
+    let deaf = Proxy::start(etcd.port(0));
+    let late = Proxy::start(etcd.port(0));
     let options = patient().user("writer", "secret").timeout(LONG_TIMEOUT);
-    let cluster = EtcdCluster::connect(
-        [deaf.start_proxy(&server), late.start_proxy(&server)],
-        options,
-    )
-    .unwrap();
+    let cluster =
+        EtcdCluster::connect([endpoint(deaf.port()), endpoint(late.port())], options).unwrap();
     deaf.hold_responses(true);
     late.hold(true);
     let (entry, guard) = (entry(9, 1), Guard::None);
@@ -186,12 +182,12 @@ fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
             Ok(client.get("deedbook/log/", Some(count)).await?.count())
         })
     };
-    until("the entry is in the log", TIMEOUT, || entries() == 1);
+    until("the entry is in the log", || entries() == 1);
     etcd.operate(0, |mut client| async move {
         client.update_user(root()).await?;
         client.user_revoke_role("writer", "writer").await.map(drop)
     });
-    deaf.break_all();
+    deaf.disconnect_all();
     late.hold(false);
     let outcome = outcome.wait().unwrap();
     assert!(
@@ -203,7 +199,7 @@ fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
 /// There is nothing to wait for where no server listens.
 #[test]
 fn closed_port_is_reported_immediately() {
-    let closed = format!("http://127.0.0.1:{}", free_port());
+    let closed = endpoint(free_port());
     let Error::Unreachable { kind, .. } =
         connect_error(Options::default().timeout(LONG_TIMEOUT), vec![closed])
     else {
@@ -238,7 +234,7 @@ fn encrypted(flags: &[&str]) -> Etcd {
     let (certificate, key) = (path("server.pem"), path("server.key"));
     let files = ["--cert-file", &certificate, "--key-file", &key];
     let etcd = Etcd::encrypted(&[&files, flags].concat());
-    until("it answers", TIMEOUT, || {
+    until("it answers", || {
         EtcdCluster::connect(
             etcd.endpoints(),
             patient().tls(tls_with_client_certificate()),
@@ -261,7 +257,7 @@ fn mutual_tls_admits_only_clients_with_a_certificate() {
     let is_named = |options: Options, endpoint: String, expected| {
         // The time has to last for several attempts, which a busy machine may not manage at first.
         let mut timeout = Duration::from_millis(500);
-        until("the cause is named", 2 * TIMEOUT, || {
+        until_within("the cause is named", 2 * TIMEOUT, || {
             timeout *= 2;
             let error = connect_error(options.clone().timeout(timeout), vec![endpoint.clone()]);
             matches!(error, Error::Insecure { reason, .. } if reason == expected)
@@ -269,9 +265,9 @@ fn mutual_tls_admits_only_clients_with_a_certificate() {
     };
     let (tls, endpoint) = (patient().tls(tls_with_ca()), etcd.endpoints().remove(0));
     is_named(tls.clone(), endpoint.clone(), TlsFault::ClientRefused);
-    let endpoint = endpoint.replace("https:", "http:");
+    let endpoint = format!("http://{}", etcd.host());
     is_named(patient(), endpoint, TlsFault::ClientPlain);
-    let endpoint = plain.endpoints()[0].replace("http:", "https:");
+    let endpoint = format!("https://{}", plain.host());
     is_named(tls, endpoint, TlsFault::ServerPlain);
 }
 
@@ -292,7 +288,7 @@ fn wrong_certificate_is_reported_immediately() {
     assert_eq!(fault(swapped), TlsFault::Unreadable);
     let swapped = tls_with_ca().identity(read("client.key"), read("client.pem"));
     assert_eq!(fault(swapped), TlsFault::Unreadable);
-    let plain = vec![etcd.endpoints()[0].replace("https:", "http:")];
+    let plain = vec![format!("http://{}", etcd.host())];
     let unused = Options::default().timeout(LONG_TIMEOUT).tls(tls_with_ca());
     assert_eq!(tls_fault(unused, plain), TlsFault::Unused);
 }
@@ -305,8 +301,7 @@ const ENDPOINT: &str = "DEEDBOOK_ENDPOINT";
 fn system_root_certificates_are_trusted() {
     let etcd = encrypted(&[]);
     let connects = |authorities| {
-        Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "access::system_roots_child_process", "--ignored"])
+        child_test("access::system_roots_child_process")
             .env("SSL_CERT_FILE", file(authorities))
             .env_remove("SSL_CERT_DIR")
             .env(ENDPOINT, &etcd.endpoints()[0])
@@ -322,16 +317,15 @@ fn system_root_certificates_are_trusted() {
 #[test]
 #[ignore = "a process that another test starts"]
 fn system_roots_child_process() {
-    if let Ok(endpoint) = std::env::var(ENDPOINT) {
-        EtcdCluster::connect([endpoint], patient()).unwrap();
-    }
+    let endpoint = required_env(ENDPOINT);
+    EtcdCluster::connect([endpoint], patient()).unwrap();
 }
 
 #[test]
 fn login_in_an_address_is_used_and_never_printed() {
     let etcd = Etcd::one();
     enable_auth(&etcd);
-    let host = etcd.endpoints()[0].replace("http://", "");
+    let host = etcd.host();
     for (password, is_right) in [("secre%74", true), ("secret@2", false)] {
         let address: Address = format!("etcd://root:{password}@{host}/a/").parse().unwrap();
         for connected in [
@@ -373,8 +367,8 @@ fn password_with_an_unescaped_separator_is_not_taken_for_a_host_or_prefix() {
 #[test]
 fn prefix_that_may_end_a_password_is_used_and_never_printed() {
     let etcd = Etcd::one();
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let running = etcd.endpoints()[0].replace("http://", "");
+    let silent = std::net::TcpListener::bind(loopback(0)).unwrap();
+    let running = etcd.host();
     let impatient = Options::default().timeout(std::time::Duration::from_millis(100));
     for (host, options) in [
         (silent.local_addr().unwrap().to_string(), impatient),

@@ -5,10 +5,10 @@
 #[path = "../../examples/tokio_axum.rs"]
 mod service;
 
-use crate::servers::{Etcd, free_port, pass, signal, until};
+use deedbook_test_support::etcd::Etcd;
+use deedbook_test_support::{Process, child_test, free_address, sleep, until};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command};
 use std::time::Duration;
 
 /// The example's environment variable. If it is set, this test program runs the example.
@@ -16,29 +16,13 @@ const ADDRESS: &str = "BROKER";
 
 const NAMES: [&str; 6] = ["apples", "pears", "plums", "figs", "limes", "dates"];
 
-/// A process of the example. Dropping it ends the process.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-fn start(etcd: &Etcd) -> (Running, String) {
-    let address = format!("127.0.0.1:{}", free_port());
-    let process = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--exact",
-            "axum_example::service_stays_available_when_a_process_leaves",
-            "--nocapture",
-        ])
+fn start(etcd: &Etcd) -> (Process, String) {
+    let address = free_address();
+    let mut command = child_test("axum_example::service_stays_available_when_a_process_leaves");
+    command
         .env("ETCD", &etcd.endpoints()[0])
-        .env(ADDRESS, &address)
-        .spawn();
-    (Running(process.unwrap()), address)
+        .env(ADDRESS, &address);
+    (Process::spawn(&mut command), address)
 }
 
 /// Sends one request, and returns the response with its headers.
@@ -70,7 +54,7 @@ fn count(first_address: &str, name: &str) -> (u64, String) {
         } else {
             // The broker that it was sent to may have left.
             address = first_address.to_owned();
-            pass(Duration::from_millis(10));
+            sleep(Duration::from_millis(10));
         }
     }
 }
@@ -85,19 +69,19 @@ fn service_stays_available_when_a_process_leaves() {
     let (mut second, at_second) = start(&etcd);
     for name in NAMES {
         // The leader may move the bundle between two requests.
-        until("both lead to one counter", Duration::from_secs(30), || {
+        until("both lead to one counter", || {
             let (counted, owner) = count(&at_first, name);
             count(&at_second, name) == (counted + 1, owner)
         });
     }
-    signal(first.0.id(), "TERM");
+    first.signal("TERM");
     for name in NAMES.repeat(10) {
         count(&at_second, name);
     }
-    assert!(first.0.wait().unwrap().success());
+    assert!(first.wait().unwrap().success());
     for name in NAMES {
         assert_eq!(count(&at_second, name).1, at_second, "{name}");
     }
-    signal(second.0.id(), "TERM");
-    assert!(second.0.wait().unwrap().success());
+    second.signal("TERM");
+    assert!(second.wait().unwrap().success());
 }

@@ -1,20 +1,19 @@
 //! Balancing by count on a real server: by the leader, and by the command.
 
-use crate::servers::{Etcd, patient, until};
 use deedbook::balance::{ByCount, Switch};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::Constraints;
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{TIMEOUT, until};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Counts the acquisitions of all brokers. A sick broker refuses to prepare, and a slow one leaves
 /// that to the test.
@@ -36,9 +35,7 @@ impl Hooks {
     }
 
     fn until_preparing(&self, count: usize) {
-        until("prepares begin", TIMEOUT, || {
-            self.preparing.lock().len() >= count
-        });
+        until("prepares begin", || self.preparing.lock().len() >= count);
     }
 
     fn finish_newest_prepare(&self) {
@@ -82,7 +79,7 @@ fn start(etcd: &Etcd, name: &str, hooks: &Hooks, balancer: Option<ByCount>) -> C
 }
 
 fn run(etcd: &Etcd, args: &[&str]) -> Value {
-    let server = etcd.endpoints().remove(0).replace("http://", "etcd://");
+    let server = format!("etcd://{}", etcd.host());
     let address = format!("{server}/count/");
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let command = ["deedbook", "--json", "cluster", &address];
@@ -109,7 +106,7 @@ fn full_and_empty(etcd: &Etcd, parts: u32, hooks: &Hooks) -> (Channel, Channel) 
     let a = start(etcd, "a:1", &Hooks::default(), None);
     fill(&a, parts);
     let b = start(etcd, "b:1", hooks, None);
-    until("a can offer bundles to b", TIMEOUT, || {
+    until("a can offer bundles to b", || {
         a.status().rules_version == 2 && a.members().sessions().len() == 2
     });
     (a, b)
@@ -137,13 +134,13 @@ fn scaling_from_three_to_five_brokers_takes_48_moves() {
         old.iter()
             .all(|broker| broker.members().sessions().len() == count)
     };
-    until("they know each other", TIMEOUT, || all_list(3));
+    until("they know each other", || all_list(3));
     fill(&old[2], 120);
     let began = BootClock.now();
     let new = ["d:1", "e:1"].map(join);
-    until("they know the new ones", TIMEOUT, || all_list(5));
+    until("they know the new ones", || all_list(5));
     assert!(switch(Switch::On));
-    until("each has 24", TIMEOUT, || {
+    until("each has 24", || {
         old.iter()
             .chain(&new)
             .all(|broker| broker.owned().len() == 24)
@@ -169,14 +166,14 @@ fn balance_command_evens_counts_and_lists_avoided_brokers() {
         (&"count".into(), 8)
     );
     run(&["balance", "now"]);
-    until("a avoids c", TIMEOUT, || !a.status().avoided.is_empty());
+    until("a avoids c", || !a.status().avoided.is_empty());
     assert_eq!(run(&["status"])["problems"][0]["rule"], "avoided");
     let plan = run(&["plan"]);
     let mut brokers = plan["brokers"].as_array().unwrap().iter();
     let verdict = brokers.find(|verdict| verdict["broker"] == "c:1").unwrap();
     assert_eq!(verdict["stopped"]["rule"], "avoided");
     run(&["balance", "now"]);
-    until("the others are even", TIMEOUT, || b.owned().len() == 6);
+    until("the others are even", || b.owned().len() == 6);
 
     // The log still has the failures, but they belong to the previous session.
     c.close(TIMEOUT).wait().unwrap();
@@ -217,7 +214,7 @@ fn balance_command_counts_moves_in_flight_and_refills_promptly() {
         }
         assert_eq!(command.join().unwrap(), ["b:1 has it"; 4]);
     });
-    until("both are even", TIMEOUT, || b.owned().len() == 6);
+    until("both are even", || b.owned().len() == 6);
     assert_eq!(hooks.preparing_max.load(Ordering::SeqCst), 4);
 }
 
@@ -233,7 +230,7 @@ fn drain_command_is_refused_if_constraints_forbid_it() {
 
     a.constrain(Constraints::default());
     assert_eq!(run(&etcd, &["drain", "a:1"])["empty"], true);
-    until("b serves both", TIMEOUT, || b.owned().len() == 2);
+    until("b serves both", || b.owned().len() == 2);
 }
 
 #[test]

@@ -1,12 +1,13 @@
 //! The command `deedbook` with logs on etcd: it reads them beside running brokers, copies them
 //! between engines, and plays scenarios on them.
 
-use crate::servers::{Etcd, patient};
 use deedbook::channel::Channel;
 use deedbook::ids::{BundleId, Cuts, Epoch, KeyRange};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Traffic};
 use deedbook::protocol::signals::is_balancing_off;
 use deedbook_cli::Status;
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::until;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,14 +37,13 @@ fn run_ok(args: &[&str]) -> Value {
 /// Waits until a broker has read the leader's first entry. A broker campaigns only once it is ready,
 /// so until then the cluster may have no leader, and a later broker may win the election.
 pub(crate) fn wait_for_leader(broker: &Channel) {
-    crate::servers::until("a leader has started", Duration::from_secs(60), || {
+    until("a leader has started", || {
         broker.read(|table| table.facts().epoch != Epoch::default())
     });
 }
 
 fn address(etcd: &Etcd, prefix: &str) -> String {
-    let server = etcd.endpoints().remove(0);
-    format!("{}/{prefix}/", server.replace("http://", "etcd://"))
+    format!("etcd://{}/{prefix}/", etcd.host())
 }
 
 #[test]
@@ -297,7 +297,7 @@ fn balancing_switch_applies_to_all_brokers() {
         let status = run_ok(&["cluster", &address]);
         assert_eq!(status["balancing"], switch == "on");
         assert_eq!(status["bundles"], 0, "the signal counts as no bundle");
-        crate::servers::until("the broker knows it", Duration::from_secs(60), || {
+        until("the broker knows it", || {
             a.read(is_balancing_off) == (switch == "off")
         });
     }
@@ -315,7 +315,7 @@ fn balance_command_uses_reported_load() {
         let (plan, _) = run(&["plan", &address, "--strategy", "avg"]);
         plan["brokers"][0]["bundles"] == 8 && plan["brokers"][1]["bundles"] == 0
     };
-    crate::servers::until("the loads are there", Duration::from_secs(60), has_reported);
+    until("the loads are there", has_reported);
 
     let planned = run_ok(&["cluster", &address, "plan", "--strategy", "avg"]);
     let planned = planned["moves"].as_array().unwrap().len();

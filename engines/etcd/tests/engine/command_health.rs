@@ -1,19 +1,18 @@
 //! `deedbook cluster` never reports keys as served while a hook prevents that.
 
-use crate::servers::{Etcd, Running, patient, until};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::{BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, OwnershipHandler};
 use deedbook_cli::Status;
 use deedbook_etcd::EtcdCluster;
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{Process, TIMEOUT, child_test, required_env, until};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::mpsc::{self, Receiver, Sender};
-use std::time::Duration;
-use std::{env, thread};
+use std::thread;
 
-const TIMEOUT: Duration = Duration::from_secs(60);
 const BUNDLE: &str = "t/n/0x00000000_0xffffffff";
 
 /// Fails every `acquire`, or leaves it to the test.
@@ -51,7 +50,7 @@ impl World {
     }
 
     fn run(&self, args: &[&str]) -> (String, Status) {
-        let address = self.0.endpoints()[0].replace("http://", "etcd://");
+        let address = format!("etcd://{}", self.0.host());
         let (mut out, mut err) = (Vec::new(), Vec::new());
         let command = ["deedbook", "cluster", &address];
         let status = deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
@@ -73,7 +72,7 @@ fn hanging_acquire_is_reported_as_owned_but_not_served() {
         "{output}"
     );
     let acquire = acquires.recv_timeout(TIMEOUT).unwrap();
-    until("it is reported", TIMEOUT, || {
+    until("it is reported", || {
         world.status()["problems"][0]["rule"] == "unserved"
     });
     assert_eq!(world.status()["brokers"][0]["unserved"], 1);
@@ -89,7 +88,7 @@ fn hanging_acquire_is_reported_as_owned_but_not_served() {
     assert_eq!(again("1s").1, Status::False);
 
     acquire.done();
-    until("it is served", TIMEOUT, || {
+    until("it is served", || {
         world.run(&[]).0.starts_with("All is well")
     });
     assert!(world.run(&["who", BUNDLE]).0.starts_with("a:1 serves"));
@@ -105,7 +104,7 @@ fn failing_hook_is_reported_with_its_broker_and_error() {
         status == Status::False && output.starts_with("NOT DONE"),
         "{output}"
     );
-    until("the bundle is reported", TIMEOUT, || {
+    until("the bundle is reported", || {
         let unserved = world.status()["unserved"][0].take();
         unserved["error_broker"] == "broken:1" && unserved["error"] == "disk full\nAll is well"
     });
@@ -122,10 +121,10 @@ fn failing_hook_is_reported_with_its_broker_and_error() {
     // A healthy broker takes the bundle over, and the broken one is still named.
     let (_healthy, acquires) = world.slow("a:1");
     acquires.recv_timeout(TIMEOUT).unwrap().done();
-    until("it is served", TIMEOUT, || {
+    until("it is served", || {
         world.run(&["who", BUNDLE]).0.starts_with("a:1 serves")
     });
-    until("the failed hook is listed", TIMEOUT, || {
+    until("the failed hook is listed", || {
         let failed = world.status()["failed_hooks"][0].take();
         failed["broker"] == "broken:1" && failed["hook"] == "acquire"
     });
@@ -153,7 +152,7 @@ fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
     let _destination = world.join("b:1", PrintingHandler);
     drop(source.transfer(&bundle, &"b:1".parse().unwrap()));
     let _stuck = releases.recv_timeout(TIMEOUT).unwrap();
-    until("it is reported", TIMEOUT, || {
+    until("it is reported", || {
         let unserved = world.status()["unserved"][0].clone();
         unserved["broker"] == "a:1" && unserved["hook"] == "release"
     });
@@ -196,18 +195,15 @@ impl OwnershipHandler for PrintingHandler {
 #[test]
 #[ignore = "a process that another test starts"]
 fn broker() {
-    let (Ok(name), Ok(etcd)) = (env::var("BROKER"), env::var("ETCD")) else {
-        return;
-    };
+    let name = required_env("BROKER");
+    let etcd = required_env("ETCD");
     let cluster = EtcdCluster::connect([etcd], patient()).unwrap();
     let builder = Channel::join(cluster, name.parse().unwrap());
     let broker = match name.as_str() {
         "broken:1" => builder.handler(ManualAcquire(None)).start().unwrap(),
         _ => builder.handler(PrintingHandler).start().unwrap(),
     };
-    until("all have joined", TIMEOUT, || {
-        broker.members().sessions().len() == 3
-    });
+    until("all have joined", || broker.members().sessions().len() == 3);
     if name == "a:1" {
         assert!(broker.wait_ready(TIMEOUT));
         let (namespace, cuts) = ("t/n".parse().unwrap(), Cuts::even(KeyRange::FULL, 24));
@@ -233,17 +229,9 @@ fn cluster_serves_all_keys_although_one_broker_opens_none() {
     let world = World(Etcd::one());
     let (sender, lines) = mpsc::channel();
     let _processes = ["a:1", "b:1", "broken:1"].map(|name| {
-        let mut process = Command::new(env::current_exe().unwrap())
-            .args([
-                "--exact",
-                "command_health::broker",
-                "--ignored",
-                "--nocapture",
-            ])
-            .envs([("BROKER", name), ("ETCD", &world.0.endpoints()[0])])
-            .stdout(Stdio::piped())
-            .spawn()
-            .unwrap();
+        let mut command = child_test("command_health::broker");
+        command.envs([("BROKER", name), ("ETCD", &world.0.endpoints()[0])]);
+        let mut process = Process::spawn(command.stdout(Stdio::piped()));
         let (output, sender) = (
             BufReader::new(process.stdout.take().unwrap()),
             sender.clone(),
@@ -253,7 +241,7 @@ fn cluster_serves_all_keys_although_one_broker_opens_none() {
                 .lines()
                 .try_for_each(|line| sender.send(line.ok()?).ok())
         });
-        Running(process)
+        process
     });
     let (mut served, mut began) = (BTreeSet::new(), BootClock.now());
     while served.len() < 24 {
@@ -266,7 +254,7 @@ fn cluster_serves_all_keys_although_one_broker_opens_none() {
         "all keys are served after {:?}",
         BootClock.now().since(began)
     );
-    until("status names the broker and its error", TIMEOUT, || {
+    until("status names the broker and its error", || {
         let (output, _) = world.run(&[]);
         let names = |line: &str| line.contains("hook of broken:1") && line.contains("disk full");
         output.lines().any(names) && !output.contains("not served")

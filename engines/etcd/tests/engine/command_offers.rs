@@ -1,16 +1,14 @@
 //! The command `deedbook` beside brokers that prepare handovers and merge.
 
-use crate::servers::{Etcd, patient, until};
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, Origin, OwnershipHandler,
 };
 use deedbook_cli::Status;
 use deedbook_etcd::Options;
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{TIMEOUT, until};
 use serde_json::Value;
 use std::sync::mpsc::{self, Sender};
-use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A key in each of three quarters.
 const KEYS: [&str; 3] = ["t/n/0x1", "t/n/0x40000001", "t/n/0x80000001"];
@@ -74,7 +72,7 @@ fn start(etcd: &Etcd, rules: u32) -> (Channel, String) {
     assert!(a.wait_ready(TIMEOUT));
     let created = a.create_namespace(&"t/n".parse().unwrap(), Cuts::even(KeyRange::FULL, 4));
     created.wait_result().unwrap();
-    let address = etcd.endpoints()[0].replace("http://", "etcd://") + "/live/";
+    let address = format!("etcd://{}/live/", etcd.host());
     run(
         &[&["cluster", &address, "transfer", "--to", "a:1"][..], &KEYS].concat(),
         Status::Good,
@@ -130,7 +128,7 @@ fn offer_is_shown_and_copied_until_its_preparation_fails() {
             )
         });
         let preparation = preparations.recv_timeout(TIMEOUT).unwrap();
-        until("the guest announces its rules too", TIMEOUT, || {
+        until("the guest announces its rules too", || {
             let members = a.members();
             members
                 .sessions()
@@ -145,7 +143,8 @@ fn offer_is_shown_and_copied_until_its_preparation_fails() {
         assert!(dump.to_string().contains("is offered to b:1"), "{dump}");
 
         let folder = tempfile::tempdir().unwrap();
-        let (files, back) = (folder.path().join("copy"), address.replace("live", "back"));
+        let files = folder.path().join("copy");
+        let back = format!("etcd://{}/back/", etcd.host());
         run(
             &["log", "copy", &address, files.to_str().unwrap()],
             Status::Good,

@@ -1,17 +1,15 @@
 //! The cost of idle connections and stalled readers.
 
-use crate::servers::line::Proxies;
-use crate::servers::{Etcd, pass, patient, until};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Cuts, KeyRange, Position};
 use deedbook::log::{Append, EventLog, Guard, Tail, TailItem};
 use deedbook::state::{Body, Entry};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_test_support::etcd::{Etcd, endpoint, patient};
+use deedbook_test_support::{Proxy, TIMEOUT, sleep, until};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-
-const LIMIT: Duration = Duration::from_secs(60);
 
 /// The server must answer progress requests for a watch without events. Otherwise the reader
 /// considers the server dead, and opens a watch at another one every 2 s.
@@ -20,14 +18,14 @@ fn idle_reader_keeps_its_watch() {
     let etcd = Etcd::one();
     let cluster = etcd.connect(Options::default());
     let mut tail = cluster.log().tail(Position::ZERO).unwrap();
-    let item = tail.next(LIMIT).unwrap();
+    let item = tail.next(TIMEOUT).unwrap();
     assert!(matches!(item, Some(TailItem::CaughtUp { .. })), "{item:?}");
     let watches = || etcd.metric("grpc_server_started_total{grpc_method=\"Watch\"");
-    until("it watches", LIMIT, || watches() > 0.0);
+    until("it watches", || watches() > 0.0);
     // A busy server may be late once; one that does not answer is late every time.
-    until("a watch lasts, and the reader knows it", LIMIT, || {
+    until("a watch lasts, and the reader knows it", || {
         let (before, seen_at) = (watches(), tail.live_at());
-        pass(Duration::from_secs(5));
+        sleep(Duration::from_secs(5));
         watches() == before && tail.live_at() > seen_at
     });
 }
@@ -36,15 +34,15 @@ fn idle_reader_keeps_its_watch() {
 #[test]
 fn idle_connection_sends_nothing() {
     let etcd = Etcd::one();
-    let lines = Proxies::default();
-    let endpoint = lines.start_proxy(&etcd.endpoints()[0]);
+    let proxy = Proxy::start(etcd.port(0));
+    let endpoint = endpoint(proxy.port());
     let cluster = EtcdCluster::connect([endpoint], Options::default()).unwrap();
     // Acknowledgements may still follow the last answer. Pings would come every 6 s.
-    pass(Duration::from_secs(1));
-    until("the connection is silent", LIMIT, || {
-        let before = lines.request_bytes();
-        pass(Duration::from_secs(7));
-        lines.request_bytes() == before
+    sleep(Duration::from_secs(1));
+    until("the connection is silent", || {
+        let before = proxy.request_bytes();
+        sleep(Duration::from_secs(7));
+        proxy.request_bytes() == before
     });
     drop(cluster);
 }
@@ -73,7 +71,7 @@ fn append(log: &Arc<dyn EventLog>, counter: u64) -> Position {
 }
 
 fn read(tail: &mut dyn Tail, count: usize) -> Vec<Position> {
-    let items = std::iter::from_fn(|| tail.next(LIMIT).unwrap());
+    let items = std::iter::from_fn(|| tail.next(TIMEOUT).unwrap());
     let payloads = items.filter_map(|item| match item {
         TailItem::Payload { position, .. } => Some(position),
         TailItem::CaughtUp { .. } => None,
@@ -90,15 +88,15 @@ fn stalled_reader_buffers_few_bytes() {
     let connect = || etcd.connect(patient()).log();
     let (writer, follower, newcomer) = (connect(), connect(), connect());
     let mut following = follower.tail(Position::ZERO).unwrap();
-    let item = following.next(LIMIT).unwrap();
+    let item = following.next(TIMEOUT).unwrap();
     assert!(matches!(item, Some(TailItem::CaughtUp { .. })), "{item:?}");
 
     let sent = || etcd.metric("etcd_network_client_grpc_sent_bytes_total ") / f64::from(1 << 20);
     // A reader fills at least half of its queue of 16 MiB, and then stops fetching.
     let fetched_since = |before: f64| {
         let (mut last, mut since) = (before, BootClock.now());
-        until("the reader stops fetching", LIMIT, || {
-            pass(Duration::from_millis(250));
+        until("the reader stops fetching", || {
+            sleep(Duration::from_millis(250));
             let total = sent();
             if total - last > 0.1 {
                 (last, since) = (total, BootClock.now());

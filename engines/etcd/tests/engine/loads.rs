@@ -1,17 +1,16 @@
 //! Load reports across connections, as between machines, and the balancer that uses them.
 
-use crate::servers::{Etcd, patient, until};
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule};
 use deedbook::channel::Channel;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace};
 use deedbook::planner::avg::{AvgShedder, Config};
 use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport, Resource, Traffic};
 use deedbook_etcd::EtcdCluster;
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{TIMEOUT, until};
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
-
-const LIMIT: Duration = Duration::from_secs(60);
 
 fn broker(name: &str) -> BrokerId {
     name.parse().unwrap()
@@ -66,14 +65,14 @@ fn newest_report_is_visible_to_all_until_it_expires() {
     local.loads().publish(&broker("a:1"), large.clone());
     local.loads().publish(&broker("a:10"), small.clone());
     let both = BTreeMap::from([(broker("a:1"), large), (broker("a:10"), small.clone())]);
-    until("both are there", LIMIT, || reports(&remote) == both);
+    until("both are there", || reports(&remote) == both);
     local.loads().publish(&broker("a:1"), small.clone());
     let newest = |name| reports(&remote).get(&broker(name)) == Some(&small);
-    until("the newest one is there", LIMIT, || newest("a:1"));
+    until("the newest one is there", || newest("a:1"));
     let brief = etcd.connect(patient().load_ttl(Duration::from_secs(2)));
     brief.loads().publish(&broker("a:1"), small.clone());
     let other = BTreeMap::from([(broker("a:10"), small)]);
-    until("the old one is gone", LIMIT, || reports(&remote) == other);
+    until("the old one is gone", || reports(&remote) == other);
 }
 
 #[test]
@@ -84,7 +83,7 @@ fn reports_carry_metrics_and_labels() {
         .label("zone", "west")
         .amounts("sessions", bundles(2).into_iter().zip([7.0, 3.0]));
     local.loads().publish_report(&broker("a:1"), report.clone());
-    until("it is there", LIMIT, || !reports(&remote).is_empty());
+    until("it is there", || !reports(&remote).is_empty());
     assert_eq!(*remote.loads().profiles()[&broker("a:1")], report.profile);
 }
 
@@ -104,7 +103,7 @@ fn leader_balances_brokers_on_other_connections() {
             .balance(LeaderBalancer::new(balancer, schedule))
             .start()
             .unwrap();
-        assert!(channel.wait_ready(LIMIT));
+        assert!(channel.wait_ready(TIMEOUT));
         channel
     };
     let a = start("a:1");
@@ -117,9 +116,7 @@ fn leader_balances_brokers_on_other_connections() {
     let b = start("b:1");
     a.report_load(load(90.0, &all, || 500.0));
     b.report_load(load(5.0, &[], || 0.0));
-    until("b has a part", LIMIT, || !b.owned().is_empty());
-    until("a knows it", LIMIT, || {
-        a.owned().len() + b.owned().len() == 8
-    });
+    until("b has a part", || !b.owned().is_empty());
+    until("a knows it", || a.owned().len() + b.owned().len() == 8);
     assert!(!a.owned().is_empty(), "not everything moves");
 }

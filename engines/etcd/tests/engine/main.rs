@@ -17,6 +17,4 @@ mod registry;
 mod restore_backup;
 mod rooms_example;
 mod runtimes;
-#[path = "../servers/mod.rs"]
-mod servers;
 mod services;

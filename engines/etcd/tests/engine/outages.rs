@@ -1,36 +1,11 @@
 //! Brokers while etcd servers are down or cut off.
 
-use crate::servers::{Etcd, pass, patient};
 use deedbook::channel::Channel;
 use deedbook_etcd::{Error, EtcdCluster, Options};
-use std::io::{self, ErrorKind};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use deedbook_test_support::etcd::{Etcd, endpoint, patient};
+use deedbook_test_support::{Proxy, TIMEOUT, sleep};
+use std::io::ErrorKind;
 use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-/// A load balancer: new connections go to the server `target`, and old ones stay where they are.
-fn start_load_balancer(etcd: &Etcd, target: &Arc<AtomicUsize>) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoint = format!("http://{}", listener.local_addr().unwrap());
-    let (servers, target) = (etcd.endpoints(), Arc::clone(target));
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let server = &servers[target.load(Ordering::Relaxed)];
-            let Ok(server) = TcpStream::connect(server.trim_start_matches("http://")) else {
-                continue;
-            };
-            let back = (server.try_clone().unwrap(), client.try_clone().unwrap());
-            for (mut from, mut to) in [(client, server), back] {
-                thread::spawn(move || io::copy(&mut from, &mut to));
-            }
-        }
-    });
-    endpoint
-}
 
 #[test]
 fn broker_behind_a_load_balancer_keeps_its_session_when_its_server_is_cut_off() {
@@ -44,11 +19,11 @@ fn keeps_its_session() -> bool {
     let etcd = Etcd::start(3, &[]);
     let healthy = etcd.leader();
     let cut_off = (healthy + 1) % 3;
-    let target = Arc::new(AtomicUsize::new(cut_off));
+    let load_balancer = Proxy::start(etcd.port(cut_off));
     let options = Options::default()
         .session_ttl(ttl)
         .wait_for_servers(TIMEOUT);
-    let cluster = EtcdCluster::connect([start_load_balancer(&etcd, &target)], options).unwrap();
+    let cluster = EtcdCluster::connect([endpoint(load_balancer.port())], options).unwrap();
     let name = "a:1".parse().unwrap();
     let broker = Channel::join(cluster, "a:1".parse().unwrap())
         .start()
@@ -58,9 +33,9 @@ fn keeps_its_session() -> bool {
     let session = || direct.registry().members().unwrap().session_of(&name);
     let before = session();
 
-    target.store(healthy, Ordering::Relaxed);
+    load_balancer.redirect(etcd.port(healthy));
     etcd.signal(cut_off, "STOP");
-    pass(ttl + Duration::from_secs(1));
+    sleep(ttl + Duration::from_secs(1));
     let created = broker.create_namespace(&"a/b".parse().unwrap(), None);
     created.wait_result().is_ok() && before.is_some() && session() == before
 }

@@ -1,8 +1,9 @@
 //! The application chooses the cryptography provider of rustls, for both engines.
 
-use crate::servers::{Etcd, patient};
 use deedbook_etcd::{EtcdCluster, Tls};
 use deedbook_postgres::PostgresCluster;
+use deedbook_test_support::child_test;
+use deedbook_test_support::etcd::{Etcd, patient};
 use rustls::crypto::{CryptoProvider, KeyProvider};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::sign::SigningKey;
@@ -30,8 +31,7 @@ fn engines_use_the_installed_provider() {
 
     // A provider is installed for good, so the test repeats itself in a process of its own.
     if std::env::var_os("INSTALL_PROVIDER").is_none() {
-        let mut test = Command::new(std::env::current_exe().unwrap());
-        test.arg("engines_use_the_installed_provider");
+        let mut test = child_test("provider::engines_use_the_installed_provider");
         let output = test.env("INSTALL_PROVIDER", "1").output().unwrap();
         let report = String::from_utf8_lossy(&output.stdout);
         assert!(report.contains("1 passed"), "{report}");
@@ -46,7 +46,7 @@ fn engines_use_the_installed_provider() {
     let files = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/tls");
     // The key is loaded before the first byte is sent, so any listener will do.
     let server = Etcd::one();
-    let host = server.endpoints()[0].replace("http://", "");
+    let host = server.host();
 
     let url = format!("postgres://app@{host}?sslcert={files}/client.pem&sslkey={files}/client.key");
     let refused = PostgresCluster::connect(&url, Default::default()).wait_result();

@@ -3,10 +3,12 @@
 //! Only addresses and directories are replaced. Lines that start with `cargo` install the command
 //! or start example brokers; this program stands in for both.
 
-use crate::servers::{Running, free_port, pass, scratch, signal, until};
 use deedbook::ids::{Cuts, KeyRange};
 use deedbook::{Channel, Route};
 use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_test_support::{
+    LOOPBACK, Process, TIMEOUT, free_port, required_env, scratch, sleep, until,
+};
 use serde_json::Value;
 use std::env;
 use std::fs::{self, File};
@@ -15,8 +17,6 @@ use std::path::Path;
 use std::process::{self, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Stands for `deedbook`: it runs [`as_the_command`], with its output on descriptor 3.
 const COMMAND: &str = r#"
@@ -27,11 +27,10 @@ exec "$TESTS" --exact recipes::as_the_command --ignored --nocapture 3>&1 >/dev/n
 #[test]
 #[ignore = "the recipes run this as the command"]
 fn as_the_command() {
-    if let Ok(arguments) = env::var("DEEDBOOK_ARGUMENTS") {
-        let mut out = File::options().append(true).open("/dev/fd/3").unwrap();
-        let arguments = ["deedbook"].into_iter().chain(arguments.lines());
-        process::exit(deedbook_cli::run(arguments, &mut out, &mut io::stderr()) as i32);
-    }
+    let arguments = required_env("DEEDBOOK_ARGUMENTS");
+    let mut out = File::options().append(true).open("/dev/fd/3").unwrap();
+    let arguments = ["deedbook"].into_iter().chain(arguments.lines());
+    process::exit(deedbook_cli::run(arguments, &mut out, &mut io::stderr()) as i32);
 }
 
 fn page(name: &str) -> String {
@@ -52,7 +51,7 @@ fn recipes(name: &str) -> Vec<String> {
 
 /// Three machines, as ports on this one.
 struct Machines {
-    servers: Vec<Running>,
+    servers: Vec<Process>,
     folder: TempDir,
     /// The client and peer port of each.
     ports: [[u16; 2]; 3],
@@ -78,8 +77,8 @@ impl Machines {
                 .replace("/var/lib/etcd/deedbook", &format!("m{number}"));
             let mut shell = machines.shell(&format!("exec {own}"));
             shell.env("ETCD_QUOTA_BACKEND_BYTES", "4000000");
-            let server = shell.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-            machines.servers.push(Running(server.unwrap()));
+            shell.stdout(Stdio::null()).stderr(Stdio::null());
+            machines.servers.push(Process::spawn(&mut shell));
         }
         machines
     }
@@ -95,11 +94,11 @@ impl Machines {
         for (number, ports) in (1..).zip(self.ports) {
             for (usual, port) in [2379, 2380].into_iter().zip(ports) {
                 let documented = format!("10.0.0.{number}:{usual}");
-                recipe = recipe.replace(&documented, &format!("127.0.0.1:{port}"));
+                recipe = recipe.replace(&documented, &format!("{LOOPBACK}:{port}"));
             }
         }
         assert!(!recipe.contains("10.0.0."), "{recipe}");
-        let first = format!("127.0.0.1:{}", self.ports[0][0]);
+        let first = format!("{LOOPBACK}:{}", self.ports[0][0]);
         let mut shell = Command::new("sh");
         shell.args(["-ec", &recipe]).current_dir(self.folder.path());
         shell.env_clear().env("PATH", env::var_os("PATH").unwrap());
@@ -121,7 +120,7 @@ impl Machines {
     /// Runs a recipe until it succeeds: on a busy machine a health check fails now and then.
     fn run(&self, recipe: &str) -> String {
         let mut printed = Vec::new();
-        until(recipe, TIMEOUT, || {
+        until(recipe, || {
             let output = self
                 .shell(recipe)
                 .stderr(Stdio::inherit())
@@ -130,7 +129,7 @@ impl Machines {
             printed = output.stdout;
             if !output.status.success() {
                 eprintln!("{recipe}{}", String::from_utf8_lossy(&printed));
-                pass(Duration::from_secs(1));
+                sleep(Duration::from_secs(1));
             }
             output.status.success()
         });
@@ -141,7 +140,7 @@ impl Machines {
     fn brokers(&self, prefix: &str) -> [Channel; 2] {
         let endpoints = self
             .ports
-            .map(|[port, _]| format!("http://127.0.0.1:{port}"));
+            .map(|[port, _]| format!("http://{LOOPBACK}:{port}"));
         let brokers = ["broker-1:8080", "broker-3:8080"].map(|name| {
             let options = Options::default().prefix(prefix).wait_for_servers(TIMEOUT);
             let options = options.session_ttl(10 * TIMEOUT);
@@ -171,16 +170,14 @@ impl Machines {
     fn fill_and_free_space(&self, recipe: &str) {
         let fill = "head -c 400000 /dev/zero | tr '\\0' x | etcdctl put filler";
         let is_full = || self.run("etcdctl alarm list").contains("NOSPACE");
-        until("etcd is full", TIMEOUT, || {
-            !self.succeeds(fill) && is_full()
-        });
+        until("etcd is full", || !self.succeeds(fill) && is_full());
         let (look, free) = recipe.split_at(recipe.find("etcdctl compact").unwrap());
         let printed = self.run(look);
         let revision = printed.split_whitespace().last().unwrap();
         let (compact, defragment) = free.split_once('\n').unwrap();
         self.run(&compact.replace("REVISION", revision));
         // `--physical` waits for one server, so another may be defragmented too early.
-        until("there is room", TIMEOUT, || {
+        until("there is room", || {
             self.run(defragment);
             self.succeeds(fill) && !is_full()
         });
@@ -190,16 +187,16 @@ impl Machines {
     fn watch(&self, recipe: &str) {
         let (before, top) = recipe.trim_end().rsplit_once('\n').unwrap();
         let mut shell = self.shell(&format!("{before}\nexec {top}"));
-        let mut top = Running(shell.stdout(Stdio::piped()).spawn().unwrap());
-        let mut lines = BufReader::new(top.0.stdout.take().unwrap()).lines();
+        let mut top = Process::spawn(shell.stdout(Stdio::piped()));
+        let mut lines = BufReader::new(top.stdout.take().unwrap()).lines();
         assert!(lines.any(|line| line.unwrap().contains(": 2 brokers, 2 bundles")));
     }
 
     /// `top --json` reports the loss of the quorum, and continues when it is back.
     fn top_survives_an_outage(&self) {
         let mut shell = self.shell("exec deedbook cluster $ADDRESS top --json");
-        let mut top = Running(shell.stdout(Stdio::piped()).spawn().unwrap());
-        let lines = BufReader::new(top.0.stdout.take().unwrap()).lines();
+        let mut top = Process::spawn(shell.stdout(Stdio::piped()));
+        let lines = BufReader::new(top.stdout.take().unwrap()).lines();
         let mut is_down = lines.map(|line| {
             let status: Value = serde_json::from_str(&line.unwrap()).unwrap();
             status["problems"][0]["rule"] == "unreachable"
@@ -208,7 +205,7 @@ impl Machines {
         for (name, expected) in [("STOP", true), ("CONT", false)] {
             self.servers[1..]
                 .iter()
-                .for_each(|server| signal(server.0.id(), name));
+                .for_each(|server| server.signal(name));
             assert!(is_down.any(|is_down| is_down == expected), "after {name}");
         }
     }

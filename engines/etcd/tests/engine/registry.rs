@@ -1,13 +1,12 @@
 //! What the registry on etcd records about sessions: their protocol versions, and how they ended.
 
-use crate::servers::{Etcd, patient, until};
 use deedbook::ids::{Holder, Position};
 use deedbook::log::{Member, Payload, SessionEnd, TailItem};
 use deedbook::registry::{Registration, Registry};
 use deedbook_etcd::Options;
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{TIMEOUT, until};
 use std::time::Duration;
-
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn options_with_ttl(seconds: u64) -> Options {
     patient().session_ttl(Duration::from_secs(seconds))
@@ -78,7 +77,7 @@ fn expiry_reaches_the_log_without_a_listing() {
         session: dead.session,
     });
     let mut tail = survivor.log().tail(Position::ZERO).unwrap();
-    until("the log tells of the end", TIMEOUT, || {
+    until("the log tells of the end", || {
         let item = tail.next(TIMEOUT).unwrap();
         matches!(item, Some(TailItem::Payload { payload, .. }) if payload == left)
     });
@@ -90,7 +89,7 @@ fn expiry_reaches_the_log_without_a_listing() {
 fn unobserved_expiry_is_recorded_when_the_broker_returns() {
     let etcd = Etcd::one();
     let dead = register(&*etcd.connect(options_with_ttl(2)).registry(), "a:1", 2);
-    until("the lease is gone", TIMEOUT, || {
+    until("the lease is gone", || {
         etcd.operate(0, |mut client| async move {
             Ok(client.leases().await?.leases().is_empty())
         })
@@ -121,7 +120,7 @@ fn replaced_session_counts_as_expired_after_its_lease() {
     let replaced = register(&*etcd.connect(options_with_ttl(2)).registry(), "a:1", 2);
     let registry = etcd.connect(options_with_ttl(3600)).registry();
     register(&*registry, "a:1", 2);
-    until("the old lease runs out", TIMEOUT, || {
+    until("the old lease runs out", || {
         let members = registry.members().unwrap();
         let has_expired = members.end_of(&replaced) == SessionEnd::Expired;
         assert_eq!(members.next_expiry().is_none(), has_expired);

@@ -1,12 +1,12 @@
 //! A restored backup is another history, which readers detect before they stop. An older state at a
 //! single lagging server is not.
 
-use crate::servers::line::Proxies;
-use crate::servers::{Etcd, patient};
 use deedbook::ids::Position;
 use deedbook::log::{Append, EventLog, Guard, ReadError, TailItem};
 use deedbook::testing::conformance::entry;
 use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_test_support::Proxy;
+use deedbook_test_support::etcd::{Etcd, endpoint, patient};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,11 +58,8 @@ fn reader_ignores_a_lagging_server() {
     let log = etcd.connect(patient()).log();
     append(&log, 1);
     let lagging = Etcd::behind(&etcd.copy_state());
-    let lines = Proxies::default();
-    let endpoints = [
-        lines.start_proxy(&etcd.endpoints()[0]),
-        lagging.endpoints().remove(0),
-    ];
+    let proxy = Proxy::start(etcd.port(0));
+    let endpoints = [endpoint(proxy.port()), lagging.endpoints().remove(0)];
     let reading = EtcdCluster::connect(endpoints, Options::default()).unwrap();
     let mut expected = append(&log, 2);
     let mut tail = reading.log().tail(expected).unwrap();
@@ -78,7 +75,7 @@ fn reader_ignores_a_lagging_server() {
             }
         }
         // The reader goes to the other server.
-        lines.break_all();
+        proxy.disconnect_all();
         expected = append(&log, counter);
     }
 }

@@ -5,41 +5,39 @@ mod gateway;
 #[path = "../../examples/rooms.rs"]
 mod service;
 
-use crate::servers::{Etcd, free_port, patient, signal, until};
 use deedbook::ids::key_of;
 use deedbook::{Channel, Namespace};
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{
+    Process, TIMEOUT, child_test, eventually, free_address, required_env, until_within,
+};
 use std::io::{self, BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::Stdio;
 
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// With `LISTEN` set, this test program is the example.
+/// Runs one of the two examples.
 #[test]
 #[ignore = "started by the other test"]
-fn be_the_service() {
-    match std::env::var("NAME").as_deref() {
-        _ if std::env::var_os("LISTEN").is_none() => {}
-        Ok("gateway") => gateway::main().unwrap(),
+fn service_process() {
+    match required_env("NAME").as_str() {
+        "gateway" => gateway::main().unwrap(),
         _ => service::main().unwrap(),
     }
 }
 
 struct Pod {
-    process: Child,
+    process: Process,
     address: String,
 }
 
 impl Pod {
     fn start(etcd: &Etcd, name: &str, address: String) -> Self {
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", "rooms_example::be_the_service", "--ignored"]);
+        let mut command = child_test("rooms_example::service_process");
         command
             .env("ETCD", &etcd.endpoints()[0])
             .env("SESSION_SECONDS", "3");
         command.env("NAME", name).env("LISTEN", &address);
-        let process = command.stdout(Stdio::null()).spawn().unwrap();
+        let process = Process::spawn(command.stdout(Stdio::null()));
         Self { process, address }
     }
 
@@ -47,32 +45,20 @@ impl Pod {
     fn enter(&self, room: &str) -> BufReader<TcpStream> {
         let attempt = || -> io::Result<_> {
             let mut client = BufReader::new(TcpStream::connect(&self.address)?);
-            client.get_ref().set_read_timeout(Some(PATIENCE))?;
+            client.get_ref().set_read_timeout(Some(TIMEOUT))?;
             write!(client.get_mut(), "{room}\nhello\n")?;
             let mut answer = String::new();
             client.read_line(&mut answer)?;
             Ok(answer.ends_with(" hello\n").then_some(client))
         };
-        let mut entered = None;
-        until("the room answers", PATIENCE, || {
-            entered = attempt().ok().flatten();
-            entered.is_some()
-        });
-        entered.unwrap()
-    }
-}
-
-impl Drop for Pod {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        eventually("the room answers", || attempt().ok().flatten())
     }
 }
 
 #[test]
 fn forwarded_clients_are_served_again_after_the_owner_hangs() {
     let (etcd, names) = (Etcd::one(), ["pod-1", "pod-2", "gateway"]);
-    let pods = names.map(|name| Pod::start(&etcd, name, format!("127.0.0.1:{}", free_port())));
+    let pods = names.map(|name| Pod::start(&etcd, name, free_address()));
     let _direct = pods.each_ref().map(|pod| pod.enter("lobby"));
     let mut second_copy = Pod::start(&etcd, "pod-1", pods[0].address.clone());
     assert!(!second_copy.process.wait().unwrap().success());
@@ -83,7 +69,7 @@ fn forwarded_clients_are_served_again_after_the_owner_hangs() {
         Namespace::new("game/rooms").unwrap(),
     );
     let owner = operator
-        .find_owner(&rooms, key_of("lobby"), PATIENCE)
+        .find_owner(&rooms, key_of("lobby"), TIMEOUT)
         .wait_result()
         .unwrap();
     let owner = pods
@@ -93,8 +79,8 @@ fn forwarded_clients_are_served_again_after_the_owner_hangs() {
     // One client comes through the gateway, and one through the other server.
     let entries = Vec::from_iter(pods.iter().filter(|pod| pod.address != owner.address));
     let mut clients = Vec::from_iter(entries.iter().map(|pod| pod.enter("lobby")));
-    signal(owner.process.id(), "STOP");
-    let outage = until("the clients are served again", PATIENCE, || {
+    owner.process.signal("STOP");
+    let outage = until_within("the clients are served again", TIMEOUT, || {
         for (client, entry) in clients.iter_mut().zip(&entries) {
             let closed = client.read_line(&mut String::new());
             assert_eq!(closed.unwrap(), 0, "the forwarder closes the connection");

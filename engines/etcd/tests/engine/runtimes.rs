@@ -1,15 +1,12 @@
 //! A broker whose etcd connection shares a single-threaded runtime with its embedder.
 
-use crate::servers::{Etcd, free_port};
 use deedbook::planner::{LeastLoaded, UsageConfig};
 use deedbook::{BrokerLoad, Channel, Follower, HookError, Route, Strategy, Topic};
 use deedbook_etcd::{Address, Error, EtcdCluster, Options};
+use deedbook_test_support::etcd::Etcd;
+use deedbook_test_support::{TIMEOUT, free_address};
 use std::sync::mpsc;
-use std::time::Duration;
 use tokio::runtime::{Builder, Handle};
-
-/// Far more than the test takes; reaching it is a failure.
-const LIMIT: Duration = Duration::from_secs(60);
 
 async fn serve(address: Address) -> Result<(), HookError> {
     let cluster = address.connect_on(Handle::current(), Options::default());
@@ -25,9 +22,9 @@ async fn serve(address: Address) -> Result<(), HookError> {
     // Fails in the second run unless each has the prefix of its address.
     let created = broker.create_namespace(topic.namespace(), None);
     created.result().await?;
-    let route = broker.route_within(&topic, LIMIT).await;
+    let route = broker.route_within(&topic, TIMEOUT).await;
     assert!(matches!(route, Route::Here(_)), "{route:?}");
-    broker.close(LIMIT).await?;
+    broker.close(TIMEOUT).await?;
     // Their threads wait for tasks that cannot run before they are dropped.
     drop(Channel::join(cluster.clone(), "b:1".parse()?).start()?);
     drop(Follower::open(&cluster.into())?);
@@ -37,7 +34,7 @@ async fn serve(address: Address) -> Result<(), HookError> {
 #[test]
 fn no_call_blocks_the_runtime_thread() {
     let etcd = Etcd::one();
-    let server = etcd.endpoints()[0].replace("http:", "etcd:");
+    let server = format!("etcd://{}", etcd.host());
     for (kind, mut runtime) in [
         ("current-thread", Builder::new_current_thread()),
         ("multi-thread", Builder::new_multi_thread()),
@@ -47,7 +44,7 @@ fn no_call_blocks_the_runtime_thread() {
         let (sender, ended) = mpsc::channel();
         let task = runtime.spawn(serve(address));
         std::thread::spawn(move || sender.send(runtime.block_on(task)));
-        ended.recv_timeout(LIMIT).expect(kind).unwrap().unwrap();
+        ended.recv_timeout(TIMEOUT).expect(kind).unwrap().unwrap();
     }
 }
 
@@ -55,7 +52,7 @@ fn no_call_blocks_the_runtime_thread() {
 fn stopped_runtime_is_reported_as_an_error() {
     let runtime = || Builder::new_current_thread().build().unwrap();
     let ended = runtime().handle().clone();
-    let endpoint = format!("http://127.0.0.1:{}", free_port());
+    let endpoint = format!("http://{}", free_address());
     let connecting = EtcdCluster::connect_on(ended, [endpoint], Options::default());
     let error = runtime().block_on(connecting.result()).unwrap_err();
     assert!(matches!(error, Error::RuntimeEnded(_)), "{error}");

@@ -1,19 +1,18 @@
 //! Jobs and `balance_by` on a real server, and what the command shows of them.
 
 use crate::command::wait_for_leader;
-use crate::servers::{Etcd, patient, until};
 use deedbook::balance::{self, Balancer, ByCount, LeaderBalancer, Schedule, Switch};
 use deedbook::channel::{Builder, Ignore};
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::{Channel, Cuts, KeyRange, Namespace, Served};
+use deedbook_test_support::etcd::{Etcd, patient};
+use deedbook_test_support::{TIMEOUT, until};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Runtime;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The workers that run a task for each partition.
 type Tasks = Arc<Mutex<BTreeMap<u32, Vec<&'static str>>>>;
@@ -36,13 +35,13 @@ fn join(etcd: &Etcd, name: &str) -> Builder {
 
 fn start(builder: Builder) -> Channel {
     let broker = builder.start().unwrap();
-    assert!(broker.wait_ready(PATIENCE));
+    assert!(broker.wait_ready(TIMEOUT));
     wait_for_leader(&broker);
     broker
 }
 
 fn run(etcd: &Etcd, args: &[&str]) -> String {
-    let address = etcd.endpoints()[0].replace("http://", "etcd://");
+    let address = format!("etcd://{}", etcd.host());
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let command = ["deedbook", "cluster", &address];
     deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
@@ -81,7 +80,7 @@ fn jobs_run_once_through_a_rescale_and_a_full_restart_beside_another_service() {
         start(builder.run("shop/outbox", partitions, runtime.handle().clone(), task))
     };
     let settle = |expected: &[&str]| {
-        until("the partitions run", PATIENCE, || {
+        until("the partitions run", || {
             tasks.lock().values().flatten().eq(expected)
         });
     };
@@ -89,7 +88,7 @@ fn jobs_run_once_through_a_rescale_and_a_full_restart_beside_another_service() {
     let old = worker("old", 2);
     settle(&["old"; 2]);
     let game = start(join(&etcd, "game").handler(Ignore));
-    until("the leader's strategy is known", PATIENCE, || {
+    until("the leader's strategy is known", || {
         json(&etcd, &["plan"])["brokers"][1] != Value::Null
     });
     // By count alone, the empty game server would get a partition.
@@ -104,13 +103,13 @@ fn jobs_run_once_through_a_rescale_and_a_full_restart_beside_another_service() {
     assert!(old.switch_balancing(Switch::Off));
     let new = worker("new", 4);
     settle(&["old", "old", "new", "new"]);
-    old.close(PATIENCE).wait().unwrap();
+    old.close(TIMEOUT).wait().unwrap();
     settle(&["new"; 4]);
-    new.close(PATIENCE).wait().unwrap();
-    until("status reports the job", PATIENCE, || {
+    new.close(TIMEOUT).wait().unwrap();
+    until("status reports the job", || {
         run(&etcd, &[]).contains("shop/outbox")
     });
-    game.close(PATIENCE).wait().unwrap();
+    game.close(TIMEOUT).wait().unwrap();
     let _next = worker("next", 4);
     settle(&["next"; 4]);
     assert!(!*has_overlapped.lock());
@@ -145,9 +144,7 @@ fn status_shows_the_measured_number_and_plan_uses_the_settings_of_the_leader() {
         let status = json(&etcd, &[]);
         [0, 1, 2].map(|row| status["brokers"][row]["load"]["metrics"]["load"].as_f64())
     };
-    until("all report", PATIENCE, || {
-        loads() == [40.0, 0.0, 0.0].map(Some)
-    });
+    until("all report", || loads() == [40.0, 0.0, 0.0].map(Some));
     let status = run(&etcd, &[]);
     let rows = Vec::from_iter(
         status
@@ -157,7 +154,7 @@ fn status_shows_the_measured_number_and_plan_uses_the_settings_of_the_leader() {
     assert!(rows.contains(&vec!["a", "leads", "40", "40"]), "{status}");
     assert_nothing_is_invented(&status);
 
-    until("the plan waits for 3 hits", PATIENCE, || {
+    until("the plan waits for 3 hits", || {
         json(&etcd, &["plan"])["rounds"] == 3
     });
     assert_eq!(json(&etcd, &["plan", "--high-hits", "1"])["rounds"], 1);
@@ -179,13 +176,13 @@ fn status_shows_the_measured_number_and_plan_uses_the_settings_of_the_leader() {
     let mut constraints = deedbook::planner::Constraints::default();
     constraints.excluded_namespaces.insert(rooms);
     a.constrain(constraints);
-    until("the plan obeys the leader", PATIENCE, || {
+    until("the plan obeys the leader", || {
         run(&etcd, &["plan"]).starts_with("Nothing moves")
     });
     a.constrain(Default::default());
 
     a.switch_balancing(Switch::On);
-    until("the leader sheds by the number", PATIENCE, || {
+    until("the leader sheds by the number", || {
         loads()[0].is_some_and(|connections| connections <= 27.0)
     });
 }

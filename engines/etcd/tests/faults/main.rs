@@ -19,10 +19,8 @@ mod kv;
 #[path = "../../examples/remote/mod.rs"]
 mod remote;
 mod served;
-#[path = "../servers/mod.rs"]
-mod servers;
 mod victim;
-mod world;
+mod workload;
 
 use deedbook::channel::Channel;
 use deedbook::clock::{BootClock, Clock};
@@ -31,68 +29,69 @@ use deedbook::ids::{BrokerId, Position};
 use deedbook::log::{Append, AppendError, AppendRefused, Guard, Payload, TailItem};
 use deedbook::testing::conformance::{entry, entry_of};
 use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_test_support::etcd::{Etcd, endpoint, patient};
+use deedbook_test_support::{Proxy, sleep, until_within};
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType, CompactionOptions, GetOptions};
 use served::MonitoredStorage;
-use servers::line::Proxies;
-use servers::{Etcd, pass, patient, until};
 use std::time::Duration;
-use victim::Victim;
-use world::{TIMEOUT, World, options, session_seconds};
+use workload::{TIMEOUT, Workload, options, session_seconds, three_server_cluster};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
-fn three_servers() -> World {
-    World::start(Etcd::start(3, &[]), 3, 3)
+fn three_servers() -> Workload {
+    Workload::start(three_server_cluster(), 3, 3)
 }
 
 #[test]
 fn cluster_survives_killing_the_leading_server() {
-    let world = three_servers();
-    world.under_load(6, || {
-        let leader = world.etcd.leader();
-        world.etcd.kill(leader);
-        world.advance(100);
-        world.etcd.run(leader);
+    let workload = three_servers();
+    workload.under_load(6, || {
+        let leader = workload.cluster.server.leader();
+        workload.cluster.server.kill(leader);
+        workload.advance(100);
+        workload.cluster.server.run(leader);
     });
-    world.recovery_time(&ALL);
-    world.check("leading server killed", None);
+    workload.recovery_time(&ALL);
+    workload.check("leading server killed", None);
 }
 
 #[test]
 fn cluster_survives_killing_a_following_server() {
-    let world = three_servers();
-    world.under_load(4, || {
-        let follower = (world.etcd.leader() + 1) % 3;
-        world.etcd.kill(follower);
-        world.advance(100);
-        world.etcd.run(follower);
+    let workload = three_servers();
+    workload.under_load(4, || {
+        let follower = (workload.cluster.server.leader() + 1) % 3;
+        workload.cluster.server.kill(follower);
+        workload.advance(100);
+        workload.cluster.server.run(follower);
     });
-    world.recovery_time(&ALL);
-    world.check("following server killed", None);
+    workload.recovery_time(&ALL);
+    workload.check("following server killed", None);
 }
 
 #[test]
 fn cluster_survives_killing_all_servers() {
-    let world = three_servers();
-    world.under_load(7, || {
-        ALL.iter().for_each(|&server| world.etcd.kill(server));
-        ALL.iter().for_each(|&server| world.etcd.run(server));
+    let workload = three_servers();
+    workload.under_load(7, || {
+        ALL.iter()
+            .for_each(|&server| workload.cluster.server.kill(server));
+        ALL.iter()
+            .for_each(|&server| workload.cluster.server.run(server));
     });
-    world.recovery_time(&ALL);
-    world.check("all servers killed at once", None);
+    workload.recovery_time(&ALL);
+    workload.check("all servers killed at once", None);
 }
 
 #[test]
 fn cluster_survives_suspending_the_leading_server() {
-    let world = three_servers();
-    world.under_load(10, || {
-        let leader = world.etcd.leader();
-        world.etcd.signal(leader, "STOP");
-        pass(Duration::from_secs(8));
-        world.etcd.signal(leader, "CONT");
+    let workload = three_servers();
+    workload.under_load(10, || {
+        let leader = workload.cluster.server.leader();
+        workload.cluster.server.signal(leader, "STOP");
+        sleep(Duration::from_secs(8));
+        workload.cluster.server.signal(leader, "CONT");
     });
-    world.recovery_time(&ALL);
-    world.check("leading server stands still for 8 s", None);
+    workload.recovery_time(&ALL);
+    workload.check("leading server paused for 8 s", None);
 }
 
 /// One server after another is suspended for much longer than the session TTL. Two of three are
@@ -103,8 +102,8 @@ fn cluster_survives_suspending_the_leading_server() {
 #[test]
 #[ignore = "a drill of two minutes"]
 fn sessions_survive_suspending_each_server_in_turn() {
-    let world = three_servers();
-    let registry = world.etcd.connect(options()).registry();
+    let workload = three_servers();
+    let registry = workload.cluster.server.connect(options()).registry();
     let sessions = || {
         let members = registry.members().unwrap();
         let names = kv::names(3).unwrap().into_iter();
@@ -114,16 +113,16 @@ fn sessions_survive_suspending_each_server_in_turn() {
     };
     let before = sessions();
     for server in ALL {
-        world.under_load(33, || {
-            world.etcd.signal(server, "STOP");
-            pass(Duration::from_secs(30));
+        workload.under_load(33, || {
+            workload.cluster.server.signal(server, "STOP");
+            sleep(Duration::from_secs(30));
             assert_eq!(sessions(), before);
-            world.etcd.signal(server, "CONT");
+            workload.cluster.server.signal(server, "CONT");
         });
     }
-    world.recovery_time(&ALL);
+    workload.recovery_time(&ALL);
     let after = sessions();
-    world.check("each server stands still for 30 s", None);
+    workload.check("each server paused for 30 s", None);
     assert_eq!(after, before, "sessions have ended as a server woke up");
 }
 
@@ -161,7 +160,7 @@ fn keeps_its_session_at_a_suspended_server() -> bool {
     // The server stays suspended for longer than the session, with a request in each second.
     (0..=TTL_SECONDS).all(|number| {
         let due = stopped.after(Duration::from_secs(number + 1));
-        pass(due.since(BootClock.now()));
+        sleep(due.since(BootClock.now()));
         let namespace = format!("acme/orders-{number}").parse().unwrap();
         let created = channel.create_namespace(&namespace, None).wait().unwrap();
         created.is_ok() && before.is_some() && session() == before
@@ -171,10 +170,10 @@ fn keeps_its_session_at_a_suspended_server() -> bool {
 /// Another user of the same etcd repeatedly compacts all of its history.
 #[test]
 fn cluster_survives_compaction_by_another_user() {
-    let world = three_servers();
-    world.under_load(6, || {
+    let workload = three_servers();
+    workload.under_load(6, || {
         let mut left = 20;
-        until("it has compacted 20 times", TIMEOUT, || {
+        until_within("it has compacted 20 times", TIMEOUT, || {
             // A request fails if the servers elect a leader meanwhile.
             let compact = async |mut client: etcd_client::Client| {
                 let now = client.put("foreign", "", None).await?;
@@ -183,17 +182,17 @@ fn cluster_survives_compaction_by_another_user() {
                 client.compact(now, Some(physical)).await
             };
             let attempt = async |client| Ok(compact(client).await.is_ok());
-            left -= u32::from(world.etcd.operate(0, attempt));
-            world.advance(5);
+            left -= u32::from(workload.cluster.server.operate(0, attempt));
+            workload.advance(5);
             left == 0
         });
         // Clients that were connected elsewhere look again and find everything.
-        let leader = world.etcd.leader();
-        world.etcd.kill(leader);
-        world.etcd.run(leader);
+        let leader = workload.cluster.server.leader();
+        workload.cluster.server.kill(leader);
+        workload.cluster.server.run(leader);
     });
-    world.recovery_time(&ALL);
-    world.check("all of etcd's history compacted, 20 times", None);
+    workload.recovery_time(&ALL);
+    workload.check("all of etcd's history compacted, 20 times", None);
 }
 
 /// At its quota etcd refuses all writes. The engine reports that, and continues once there is
@@ -242,41 +241,41 @@ fn cluster_recovers_from_a_full_quota() {
 
 #[test]
 fn killed_broker_loses_its_bundles() {
-    let world = World::start(Etcd::start(3, &[]), 2, 3);
-    let storage = remote::serve(world.storage.clone()).unwrap();
-    let victim = Victim::serve(&world.etcd.endpoints(), storage, 3, 2);
-    let recovery_time = world.under_load(session_seconds() + 1, || {
-        let since = world.silence_owner(2, || victim.stop(), || victim.wake());
-        victim.kill();
-        world.recovery_time(&[0, 1]);
+    let workload = Workload::start(three_server_cluster(), 2, 3);
+    let storage = remote::serve(workload.storage.clone()).unwrap();
+    let victim = victim::serve(&workload.cluster, storage, 3, 2);
+    let recovery_time = workload.under_load(session_seconds() + 1, || {
+        let since = workload.silence_owner(2, || victim.signal("STOP"), || victim.signal("CONT"));
+        victim.end("KILL");
+        workload.recovery_time(&[0, 1]);
         BootClock.now().since(since)
     });
-    world.check("broker killed", Some(recovery_time));
+    workload.check("broker killed", Some(recovery_time));
 }
 
 /// A broker is suspended for longer than its session. When it wakes up it believes that it still
 /// owns what others serve.
 #[test]
 fn resumed_broker_is_fenced() {
-    let world = World::start(Etcd::start(3, &[]), 2, 3);
-    let storage = remote::serve(world.storage.clone()).unwrap();
-    let zombie = Victim::serve(&world.etcd.endpoints(), storage, 3, 2);
-    let cluster = world.etcd.connect(patient());
+    let workload = Workload::start(three_server_cluster(), 2, 3);
+    let storage = remote::serve(workload.storage.clone()).unwrap();
+    let zombie = victim::serve(&workload.cluster, storage, 3, 2);
+    let cluster = workload.cluster.server.connect(patient());
     let name = kv::names(3).unwrap().remove(2);
     let session = || cluster.registry().members().unwrap().session_of(&name);
     let mut former = None;
-    until("it has a session", TIMEOUT, || {
+    until_within("it has a session", TIMEOUT, || {
         former = session();
         former.is_some()
     });
     let former = former.unwrap();
-    let recovery_time = world.under_load(2, || {
-        let since = world.silence_owner(2, || zombie.stop(), || zombie.wake());
-        world.recovery_time(&[0, 1]);
+    let recovery_time = workload.under_load(2, || {
+        let since = workload.silence_owner(2, || zombie.signal("STOP"), || zombie.signal("CONT"));
+        workload.recovery_time(&[0, 1]);
         BootClock.now().since(since)
     });
-    world.under_load(6, || {
-        zombie.wake();
+    workload.under_load(6, || {
+        zombie.signal("CONT");
         let late = Append {
             entry: entry_of(deedbook::ids::Holder::new(name.clone(), former), 1 << 40),
             guard: Guard::Session(former),
@@ -284,47 +283,48 @@ fn resumed_broker_is_fenced() {
         let refused = cluster.log().append(late).wait().unwrap();
         assert_eq!(refused, Err(AppendError::Refused(AppendRefused::Fenced)));
         let back = || session().is_some_and(|session| session > former);
-        until("it registers anew", TIMEOUT, back);
+        until_within("it registers anew", TIMEOUT, back);
     });
-    world.recovery_time(&ALL);
-    zombie.kill();
-    world.recovery_time(&[0, 1]);
-    world.check("broker stands still, and wakes up", Some(recovery_time));
+    workload.recovery_time(&ALL);
+    zombie.end("KILL");
+    workload.recovery_time(&[0, 1]);
+    workload.check("broker paused and resumed", Some(recovery_time));
 }
 
 /// The leader dies after giving away one of the bundles of a broker that died before.
 #[test]
 fn takeover_completes_after_the_leader_is_killed() {
-    let etcd = Etcd::start(3, &[]);
+    let processes = three_server_cluster();
     let shared = MonitoredStorage::new();
     let storage = remote::serve(shared.clone()).unwrap();
-    let leader = Victim::serve(&etcd.endpoints(), storage, 4, 3);
-    let other = Victim::serve(&etcd.endpoints(), storage, 4, 2);
-    let world = World::beside(etcd, shared, 2, 4);
-    world.under_load(3, || {});
-    let log = world.etcd.connect(patient()).log();
-    let end = world.nodes[0].channel.status().next;
+    let leader = victim::serve(&processes, storage, 4, 3);
+    let other = victim::serve(&processes, storage, 4, 2);
+    let workload = Workload::beside(processes, shared, 2, 4);
+    workload.under_load(3, || {});
+    let log = workload.cluster.server.connect(patient()).log();
+    let end = workload.nodes[0].channel.status().next;
     let mut tail = log.tail(end).unwrap();
-    world.silence_owner(2, || other.stop(), || other.wake());
-    other.kill();
+    workload.silence_owner(2, || other.signal("STOP"), || other.signal("CONT"));
+    other.end("KILL");
     let mut is_override = || {
         let item = tail.next(Duration::from_millis(10)).unwrap();
         matches!(item, Some(TailItem::Payload { payload: Payload::Entry(entry), .. })
             if entry.epoch.is_some() && !entry.changes().is_empty())
     };
     // The writers are fast, so look at many entries at a time.
-    until("the leader takes over", TIMEOUT, || {
+    until_within("the leader takes over", TIMEOUT, || {
         (0..100).any(|_| is_override())
     });
-    leader.kill();
-    let recovery_time = world.recovery_time(&[0, 1]);
-    world.check("leader killed while it takes over", Some(recovery_time));
+    leader.end("KILL");
+    let recovery_time = workload.recovery_time(&[0, 1]);
+    workload.check("leader killed while it takes over", Some(recovery_time));
 }
 
 /// A half-written snapshot does not count, and the next one removes its blocks.
 #[test]
 fn snapshot_of_a_killed_leader_is_discarded() {
-    let etcd = Etcd::start(3, &[]);
+    let processes = three_server_cluster();
+    let etcd = &processes.server;
     let cluster = etcd.connect(patient());
     let blocks = |etcd: &Etcd| {
         etcd.operate(0, |mut client| async move {
@@ -332,22 +332,22 @@ fn snapshot_of_a_killed_leader_is_discarded() {
             Ok(client.get("deedbook/block/", Some(count)).await?.count())
         })
     };
-    Victim::write_half_a_snapshot(&etcd.endpoints()).kill();
-    assert!(blocks(&etcd) >= 10);
+    victim::write_half_a_snapshot(&processes).end("KILL");
+    assert!(blocks(etcd) >= 10);
     assert!(cluster.log().snapshot().unwrap().is_none());
 
-    let world = World::start(etcd, 3, 3);
+    let workload = Workload::start(processes, 3, 3);
     let leads = || {
-        world
+        workload
             .nodes
             .iter()
             .find_map(|node| node.channel.status().epoch)
     };
     let epoch = || leads().is_some();
-    let waited = until("another one leads", TIMEOUT, epoch);
-    world.under_load(3, || {
+    let waited = until_within("another one leads", TIMEOUT, epoch);
+    workload.under_load(3, || {
         // On a busy machine the leader may change meanwhile.
-        until("a snapshot is published", TIMEOUT, || {
+        until_within("a snapshot is published", TIMEOUT, || {
             let attempt =
                 |epoch| Attempt::new(cluster.log(), epoch, End::CaughtUp, Config::default());
             let report = leads().and_then(|epoch| attempt(epoch).run().ok());
@@ -356,40 +356,43 @@ fn snapshot_of_a_killed_leader_is_discarded() {
     });
     let mut newest = cluster.log().snapshot().unwrap().unwrap();
     let own = std::iter::from_fn(|| newest.next_block().unwrap()).count();
-    let all = usize::try_from(blocks(&world.etcd)).unwrap();
+    let all = usize::try_from(blocks(&workload.cluster.server)).unwrap();
     assert_eq!(all, own, "those of the dead leader are gone");
-    world.recovery_time(&ALL);
-    world.check("leader killed while it writes a snapshot", Some(waited));
+    workload.recovery_time(&ALL);
+    workload.check("leader killed while it writes a snapshot", Some(waited));
 }
 
 #[test]
 fn disconnected_broker_loses_its_bundles() {
-    let etcd = Etcd::start(3, &[]);
-    let lines = Proxies::default();
-    let laid = etcd.endpoints();
-    let laid = laid.iter().map(|endpoint| lines.start_proxy(endpoint));
+    let processes = three_server_cluster();
+    let etcd = &processes.server;
+    let proxies = ALL.map(|server| Proxy::start(etcd.port(server)));
+    let endpoints = proxies.iter().map(|proxy| endpoint(proxy.port()));
+    let hold = |holds| proxies.iter().for_each(|proxy| proxy.hold(holds));
     let clusters = vec![
         etcd.connect(options()),
         etcd.connect(options()),
-        EtcdCluster::connect(laid, options()).unwrap(),
+        EtcdCluster::connect(endpoints, options()).unwrap(),
     ];
     let watched = etcd.connect(options());
-    let world = World::with(etcd, &watched, clusters, 3, MonitoredStorage::new());
-    let recovery_time = world.under_load(14, || {
-        let since = world.silence_owner(2, || lines.hold(true), || lines.hold(false));
+    let workload = Workload::with(processes, &watched, clusters, 3, MonitoredStorage::new());
+    let recovery_time = workload.under_load(14, || {
+        let since = workload.silence_owner(2, || hold(true), || hold(false));
         let names = kv::names(3).unwrap();
         let lost = || {
-            world.nodes[0].channel.read(|table| {
+            workload.nodes[0].channel.read(|table| {
                 let held = table.holders().any(|holder| holder.broker == names[2]);
                 table.row_count() > 0 && !held
             })
         };
-        until("others own what it had", TIMEOUT, lost);
+        until_within("others own what it had", TIMEOUT, lost);
         let recovery_time = BootClock.now().since(since);
-        assert!(world.nodes[2].channel.owned().is_empty() || !world.nodes[2].channel.is_ready());
-        lines.hold(false);
+        assert!(
+            workload.nodes[2].channel.owned().is_empty() || !workload.nodes[2].channel.is_ready()
+        );
+        hold(false);
         recovery_time
     });
-    world.recovery_time(&ALL);
-    world.check("line of a broker cut", Some(recovery_time));
+    workload.recovery_time(&ALL);
+    workload.check("broker partitioned", Some(recovery_time));
 }

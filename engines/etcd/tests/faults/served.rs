@@ -1,11 +1,11 @@
 //! Measures which keys no broker serves, and for how long.
 
 use crate::kv::{Fenced, Fences, Node, Shared, Storage};
-use crate::servers::pass;
-use crate::world::is_for_figures;
+use crate::workload::is_for_figures;
 use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::{Fence, KeyRange, Namespace};
 use deedbook::protocol::Mine;
+use deedbook_test_support::sleep;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -98,7 +98,7 @@ pub(crate) fn probe(nodes: &[Node], storage: &dyn Shared, is_stopped: &AtomicBoo
                 }
             }
         }
-        pass(Duration::from_millis(if is_for_figures() { 5 } else { 25 }));
+        sleep(Duration::from_millis(if is_for_figures() { 5 } else { 25 }));
     }
 }
 

@@ -1,7 +1,7 @@
 //! A broker that counts requests in a storage that checks fences and is slow to open a bundle.
 //!
 //! It uses only what release 0.1.0 has, so that `scripts/upgrade` can build it with that release.
-//! It answers like `examples/tokio_axum.rs`, and drains itself for `GET /drain`.
+//! It answers like `examples/tokio_axum.rs`, and drains itself for `POST /drain`.
 
 use crate::kv::Shared;
 use crate::remote::Remote;
@@ -17,6 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{env, thread};
 use tokio::signal::unix::{SignalKind, signal};
+
+pub(crate) const NAMESPACE: &str = "shop/counts";
 
 /// The count of each key of a bundle.
 type Counts = BTreeMap<u32, u64>;
@@ -80,7 +82,8 @@ pub(crate) fn run(join: impl FnOnce(EtcdCluster, BrokerId, Bundles) -> Builder) 
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     let runtime = runtime.enable_io().build().unwrap();
     let mut terminated = runtime.block_on(async { signal(SignalKind::terminate()).unwrap() });
-    let options = Options::default().session_ttl(millis("SESSION_MS"));
+    let ttl = Duration::from_secs(setting("SESSION_SECONDS").parse().unwrap());
+    let options = Options::default().session_ttl(ttl);
     let cluster = EtcdCluster::connect([setting("ETCD")], options).unwrap();
     let bundles = Bundles {
         storage: Arc::new(Remote::connect(setting("STORAGE").parse().unwrap()).unwrap()),
@@ -121,7 +124,7 @@ impl Server {
     fn serve(&self, mut connection: &TcpStream) -> io::Result<()> {
         connection.set_nodelay(true)?;
         for line in BufReader::new(connection).lines() {
-            if let ["GET", path, _] = line?.split(' ').collect::<Vec<_>>()[..] {
+            if let ["POST", path, _] = line?.split(' ').collect::<Vec<_>>()[..] {
                 let (head, body) = self.answer(path);
                 let length = body.len();
                 let answer = format!("HTTP/1.1 {head}\r\ncontent-length: {length}\r\n\r\n{body}");
@@ -152,7 +155,7 @@ impl Server {
 
 /// The topic of a request.
 pub(crate) fn topic(path: &str) -> Topic {
-    format!("persistent://shop/counts{path}").parse().unwrap()
+    format!("persistent://{NAMESPACE}{path}").parse().unwrap()
 }
 
 fn setting(name: &str) -> String {

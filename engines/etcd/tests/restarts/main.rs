@@ -4,7 +4,6 @@
 #![cfg(test)]
 
 mod broker;
-mod clients;
 #[allow(dead_code, reason = "fences are always checked here")]
 #[path = "../../../../examples/kv/storage.rs"]
 mod kv;
@@ -12,9 +11,7 @@ mod pauses;
 mod process;
 #[path = "../../examples/remote/mod.rs"]
 mod remote;
-#[path = "../servers/mod.rs"]
-mod servers;
 #[path = "../../examples/tokio_axum.rs"]
 mod service;
 mod supervisor;
-mod world;
+mod topics;

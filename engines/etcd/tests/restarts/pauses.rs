@@ -1,10 +1,10 @@
 //! Measures for how long topics are not served. Each test prints rows of a table.
 
-use crate::clients::Client;
 use crate::process::Program::{self, Axum, Current, Released};
-use crate::process::{Settings, TIMEOUT};
-use crate::servers::{pass, until};
-use crate::world::{BROKERS, TOPICS, World};
+use crate::process::Settings;
+use crate::topics::{TOPICS, Topics};
+use deedbook_test_support::cluster::BROKERS;
+use deedbook_test_support::{TIMEOUT, required_env, sleep, until_within};
 use std::time::Duration;
 
 /// How often a broker is killed for one row.
@@ -19,34 +19,36 @@ struct Pauses {
 }
 
 impl Pauses {
-    fn begin(world: &World) {
-        world.wait_served();
-        world.clients.iter().for_each(Client::reset_pause);
+    fn begin(topics: &Topics) {
+        topics.wait_served();
+        for counter in &topics.service.counters {
+            counter.take_longest_pause();
+        }
     }
 
-    fn end(&mut self, world: &World, affected: &[usize]) {
-        world.wait_served();
-        for (topic, client) in world.clients.iter().enumerate() {
+    fn end(&mut self, topics: &Topics, affected: &[usize]) {
+        topics.wait_served();
+        for (topic, counter) in topics.service.counters.iter().enumerate() {
             let pauses = if affected.contains(&topic) {
                 &mut self.affected
             } else {
                 &mut self.others
             };
-            pauses.push(client.seen().pause);
+            pauses.push(counter.take_longest_pause());
         }
     }
 
     /// Measures an event that affects the topics of one broker.
     fn measure_broker_event(
         &mut self,
-        world: &mut World,
+        topics: &mut Topics,
         index: usize,
-        event: impl FnOnce(&mut World),
+        event: impl FnOnce(&mut Topics),
     ) {
-        Self::begin(world);
-        let affected = world.topics_of(index);
-        event(world);
-        self.end(world, &affected);
+        Self::begin(topics);
+        let affected = topics.service.counters_of(index);
+        event(topics);
+        self.end(topics, &affected);
     }
 
     fn print(self, program: Program, event: &str) {
@@ -61,14 +63,14 @@ impl Pauses {
 }
 
 /// Transfers each topic twice, one at a time.
-fn transfer_all(world: &World) -> Pauses {
+fn transfer_all(topics: &Topics) -> Pauses {
     let mut pauses = Pauses::default();
-    world.operate(|operator| {
+    topics.operate(|operator| {
         for round in 1..=2 {
             for topic in 0..TOPICS {
-                Pauses::begin(world);
-                world.transfer(operator, topic, (topic + round) % BROKERS);
-                pauses.end(world, &[topic]);
+                Pauses::begin(topics);
+                topics.transfer(operator, topic, (topic + round) % BROKERS);
+                pauses.end(topics, &[topic]);
             }
         }
     });
@@ -76,38 +78,39 @@ fn transfer_all(world: &World) -> Pauses {
 }
 
 fn transfer(program: Program) {
-    let world = World::start(Settings::for_program(program));
-    let pauses = transfer_all(&world);
-    world.check();
+    let topics = Topics::start(Settings::for_program(program));
+    let pauses = transfer_all(&topics);
+    topics.check();
     pauses.print(program, "planned transfer");
 }
 
 fn rolling_restart(program: Program) {
     let balances = program == Current;
-    let mut world = World::start(Settings {
+    let mut topics = Topics::start(Settings {
         balances,
         ..Settings::for_program(program)
     });
     let (mut restarts, mut shares_after) = (Pauses::default(), Vec::new());
     for _ in 0..2 {
         for index in 0..BROKERS {
-            restarts.measure_broker_event(&mut world, index, |world| {
+            restarts.measure_broker_event(&mut topics, index, |topics| {
                 if program != Axum {
-                    world.drain(index);
+                    topics.drain(index);
                 }
-                assert!(world.processes[index].terminate().success());
+                assert!(topics.service.end(index, "TERM").success());
             });
-            world.start_again(index);
+            topics.start_broker(index);
         }
         if balances {
-            shares_after.push(until("all have their share", TIMEOUT, || {
-                (0..BROKERS).all(|index| world.topics_of(index).len() == TOPICS / BROKERS)
+            shares_after.push(until_within("all have their share", 2 * TIMEOUT, || {
+                (0..BROKERS)
+                    .all(|index| topics.service.counters_of(index).len() == TOPICS / BROKERS)
             }));
         } else {
-            world.spread();
+            topics.spread();
         }
     }
-    world.check();
+    topics.check();
     restarts.print(program, "rolling restart");
     if balances {
         println!("{program:?} | all have their share again after | {shares_after:.1?}");
@@ -125,26 +128,26 @@ enum Victim {
 /// Only the first kill can end a session early. The brake makes the others wait for the lease.
 fn kill(program: Program, seconds: u64, victim: Victim) {
     let session = Duration::from_secs(seconds);
-    let mut world = World::start(Settings {
+    let mut topics = Topics::start(Settings {
         session,
         predecessor_is_gone: victim == Victim::Restarted,
         ..Settings::for_program(program)
     });
     let mut pauses = Pauses::default();
     for round in 0..KILLS {
-        world.spread();
+        topics.spread();
         // Kills fall on different moments between two renewals, a third of a session apart.
-        pass(session / 3 * round / KILLS);
-        let index = (world.leader() + usize::from(victim != Victim::Leader)) % BROKERS;
-        pauses.measure_broker_event(&mut world, index, |world| {
-            world.processes[index].kill();
+        sleep(session / 3 * round / KILLS);
+        let index = (topics.service.leader() + usize::from(victim != Victim::Leader)) % BROKERS;
+        pauses.measure_broker_event(&mut topics, index, |topics| {
+            topics.service.end(index, "KILL");
             if victim != Victim::Restarted {
-                world.wait_served();
+                topics.wait_served();
             }
-            world.start_again(index);
+            topics.start_broker(index);
         });
     }
-    world.check();
+    topics.check();
     pauses.print(
         program,
         &format!("kill -9, {victim:?}, sessions of {seconds} s"),
@@ -153,61 +156,67 @@ fn kill(program: Program, seconds: u64, victim: Victim) {
 
 /// Upgrades one broker after the other. `leader` leads while the last old broker is a member.
 fn upgrade(leader: Program) {
-    let old_version = std::env::var("RELEASED_PROTOCOL").expect("run this by scripts/upgrade");
+    let old_version = required_env("RELEASED_PROTOCOL");
     let old_version: u32 = old_version.parse().unwrap();
-    let (mut world, mut pauses) = (
-        World::start(Settings::for_program(Released)),
-        Pauses::default(),
-    );
-    let first = (world.leader() + 1) % BROKERS;
+    let mut topics = Topics::start(Settings::for_program(Released));
+    let mut pauses = Pauses::default();
+    let first = (topics.service.leader() + 1) % BROKERS;
     for index in (first..first + BROKERS).map(|index| index % BROKERS) {
-        world.settings.program = Current;
-        pauses.measure_broker_event(&mut world, index, |world| {
-            world.drain(index);
-            assert_eq!(world.rules(), old_version, "an old broker is a member");
-            assert!(world.processes[index].terminate().success());
+        topics.settings.program = Current;
+        pauses.measure_broker_event(&mut topics, index, |topics| {
+            topics.drain(index);
+            assert_eq!(
+                topics.protocol_version(),
+                old_version,
+                "an old broker is a member"
+            );
+            assert!(topics.service.end(index, "TERM").success());
         });
-        world.start_again(index);
+        topics.start_broker(index);
         if index == first && leader == Current {
             // The old brokers restart, one at a time, until the new one is elected.
-            world.settings.program = Released;
-            until("the new broker leads", TIMEOUT, || {
-                let leader = world.leader();
+            topics.settings.program = Released;
+            until_within("the new broker leads", 2 * TIMEOUT, || {
+                let leader = topics.service.leader();
                 if leader != first {
-                    assert!(world.processes[leader].terminate().success());
-                    world.start_again(leader);
+                    assert!(topics.service.end(leader, "TERM").success());
+                    topics.start_broker(leader);
                 }
                 leader == first
             });
         }
-        world.spread();
+        topics.spread();
     }
-    until("the rules are raised", TIMEOUT, || world.rules() == 2);
-    let afterwards = transfer_all(&world);
-    world.check();
+    until_within("the rules are raised", 2 * TIMEOUT, || {
+        topics.protocol_version() == 2
+    });
+    let afterwards = transfer_all(&topics);
+    topics.check();
     pauses.print(leader, "leads a rolling upgrade");
     afterwards.print(Current, "planned transfer after the upgrade");
 }
 
 /// A new broker ends the session of a killed one, and the old leader reassigns its bundles.
 fn crash_during_upgrade() {
-    let mut world = World::start(Settings::for_program(Released));
-    let leader = world.leader();
+    let mut topics = Topics::start(Settings::for_program(Released));
+    let leader = topics.service.leader();
     let [neighbour, victim] = [1, 2].map(|step| (leader + step) % BROKERS);
     // These sessions outlast the test, so only the witness can end one.
-    world.settings = Settings {
+    topics.settings = Settings {
         session: Duration::from_secs(3600),
         ..Settings::for_program(Current)
     };
     for index in [neighbour, victim] {
-        assert!(world.processes[index].terminate().success());
-        world.start_again(index);
+        assert!(topics.service.end(index, "TERM").success());
+        topics.start_broker(index);
     }
-    world.spread();
+    topics.spread();
     let mut pauses = Pauses::default();
-    pauses.measure_broker_event(&mut world, victim, |world| world.processes[victim].kill());
-    assert_eq!(world.leader(), leader);
-    world.check();
+    pauses.measure_broker_event(&mut topics, victim, |topics| {
+        topics.service.end(victim, "KILL");
+    });
+    assert_eq!(topics.service.leader(), leader);
+    topics.check();
     pauses.print(Released, "leads while a new broker is killed");
 }
 

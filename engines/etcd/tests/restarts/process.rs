@@ -1,16 +1,12 @@
 //! Broker processes. Those of today's library run this test program again.
 
 use crate::broker::{self, Bundles};
-use crate::servers::{signal, until};
 use deedbook::balance::ByCount;
 use deedbook::{BrokerId, BundleId, Channel, Completion, Fence, Origin, OwnershipHandler};
-use std::env;
-use std::net::TcpStream;
-use std::process::{Child, Command, ExitStatus, Stdio};
+use deedbook_test_support::{child_test, required_env};
+use std::net::SocketAddr;
+use std::process::Command;
 use std::time::Duration;
-
-/// After this time a test gives up waiting.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Which broker a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,63 +43,21 @@ impl Settings {
             predecessor_is_gone: false,
         }
     }
-}
 
-/// A running broker. Dropping it ends the process.
-pub(crate) struct Process(Child);
-
-impl Process {
-    /// Starts a broker, and waits until it listens.
-    pub(crate) fn start(name: &BrokerId, settings: Settings, etcd: &str, storage: &str) -> Self {
-        let mut command = if settings.program == Program::Released {
-            Command::new(env::var_os("RELEASED_BROKER").expect("run this by scripts/upgrade"))
-        } else {
-            let mut command = Command::new(env::current_exe().unwrap());
-            command.args(["--exact", "process::broker", "--ignored", "--nocapture"]);
-            command
+    pub(crate) fn command(self, storage: SocketAddr) -> Command {
+        let mut command = match self.program {
+            Program::Released => Command::new(required_env("RELEASED_BROKER")),
+            Program::Current => child_test("process::broker"),
+            Program::Axum => child_test("process::axum_example"),
         };
         command
-            .envs([
-                ("BROKER", name.as_str()),
-                ("ETCD", etcd),
-                ("STORAGE", storage),
-            ])
-            .env("SESSION_MS", settings.session.as_millis().to_string())
-            .env("OPEN_MS", settings.open.as_millis().to_string())
-            .env("CLOSE_MS", settings.close.as_millis().to_string())
-            .env("AXUM", (settings.program == Program::Axum).to_string())
-            .env("BALANCES", settings.balances.to_string())
-            .env(
-                "PREDECESSOR_IS_GONE",
-                settings.predecessor_is_gone.to_string(),
-            );
-        let mut process = Self(command.stdout(Stdio::null()).spawn().unwrap());
-        until("the broker listens", TIMEOUT, || {
-            assert_eq!(process.0.try_wait().unwrap(), None, "{name} has ended");
-            TcpStream::connect(name.as_str()).is_ok()
-        });
-        process
-    }
-
-    /// Sends SIGTERM, and waits for the end.
-    pub(crate) fn terminate(&mut self) -> ExitStatus {
-        signal(self.0.id(), "TERM");
-        until("the broker ends", TIMEOUT, || {
-            self.0.try_wait().unwrap().is_some()
-        });
-        self.0.wait().unwrap()
-    }
-
-    pub(crate) fn kill(&mut self) {
-        // It may have ended already.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
+            .env("STORAGE", storage.to_string())
+            .env("SESSION_SECONDS", self.session.as_secs().to_string())
+            .env("OPEN_MS", self.open.as_millis().to_string())
+            .env("CLOSE_MS", self.close.as_millis().to_string())
+            .env("BALANCES", self.balances.to_string())
+            .env("PREDECESSOR_IS_GONE", self.predecessor_is_gone.to_string());
+        command
     }
 }
 
@@ -134,14 +88,14 @@ impl OwnershipHandler for Preparing {
 
 #[test]
 #[ignore = "a process that other tests start"]
+fn axum_example() {
+    crate::service::main().unwrap();
+}
+
+#[test]
+#[ignore = "a process that other tests start"]
 fn broker() {
-    let is_on = |name| env::var(name).is_ok_and(|value| value == "true");
-    if env::var_os("BROKER").is_none() {
-        return;
-    }
-    if is_on("AXUM") {
-        return crate::service::main().unwrap();
-    }
+    let is_on = |name| required_env(name) == "true";
     broker::run(|cluster, name, bundles| {
         let mut builder = Channel::join(cluster, name).handler(Preparing(bundles));
         if is_on("BALANCES") {

@@ -1,7 +1,7 @@
 //! What docs/deploying.md tells a supervisor: signals, timeouts and exit statuses.
 
 use crate::process::{Program, Settings};
-use crate::world::World;
+use crate::topics::Topics;
 use std::time::Duration;
 
 /// Longer than any test waits.
@@ -19,53 +19,53 @@ fn settings() -> Settings {
 
 #[test]
 fn terminated_leader_hands_over_and_exits() {
-    let mut world = World::start(settings());
-    let leader = world.leader();
-    assert_eq!(world.processes[leader].terminate().code(), Some(0));
-    let members = world.cluster.registry().members().unwrap();
-    assert_eq!(members.session_of(&world.names[leader]), None);
-    world.check();
+    let mut topics = Topics::start(settings());
+    let leader = topics.service.leader();
+    assert_eq!(topics.service.end(leader, "TERM").code(), Some(0));
+    let members = topics.service.cluster.members();
+    assert_eq!(members.session_of(&topics.service.names[leader]), None);
+    topics.check();
 }
 
 #[test]
 fn broker_exits_although_no_other_is_ready() {
-    let mut world = World::start(Settings {
+    let mut topics = Topics::start(Settings {
         // The unprepared handovers get the last 4 s before the reserve.
         close: Duration::from_secs(18),
         ..settings()
     });
     for index in [1, 2] {
-        world.processes[index].terminate();
+        topics.service.end(index, "TERM");
     }
-    world.wait_served();
-    world.settings.open = HOUR;
-    world.start_again(1);
-    world.start_again(2);
+    topics.wait_served();
+    topics.settings.open = HOUR;
+    topics.start_broker(1);
+    topics.start_broker(2);
     // It hands over unprepared, and reports that no successor has opened the bundles.
-    assert_eq!(world.processes[0].terminate().code(), Some(1));
+    assert_eq!(topics.service.end(0, "TERM").code(), Some(1));
 }
 
 #[test]
 fn broker_out_of_time_reports_it_and_others_take_over() {
-    let mut world = World::start(Settings {
+    let mut topics = Topics::start(Settings {
         close: Duration::ZERO,
         ..settings()
     });
-    assert_eq!(world.processes[1].terminate().code(), Some(1));
-    world.check();
+    assert_eq!(topics.service.end(1, "TERM").code(), Some(1));
+    topics.check();
 }
 
 #[test]
 fn successor_reclaims_the_bundles_of_a_killed_process() {
-    let mut world = World::start(Settings {
+    let mut topics = Topics::start(Settings {
         predecessor_is_gone: true,
         ..settings()
     });
-    let leader = world.leader();
-    let topics = world.topics_of(leader);
-    world.processes[leader].kill();
-    world.start_again(leader);
-    world.wait_served();
-    assert_eq!(world.topics_of(leader), topics);
-    world.check();
+    let leader = topics.service.leader();
+    let owned = topics.service.counters_of(leader);
+    topics.service.end(leader, "KILL");
+    topics.start_broker(leader);
+    topics.wait_served();
+    assert_eq!(topics.service.counters_of(leader), owned);
+    topics.check();
 }

@@ -1,11 +1,12 @@
 //! Addresses, passwords, names, load reports, and the creation of the schema.
 
 use crate::faults::append;
-use crate::server::{PASSWORD, PATIENCE, Postgres, connect, eventually, options, until};
 use deedbook::planner::LoadReport;
 use deedbook::testing::conformance::broker;
 use deedbook::{BrokerId, BundleId};
 use deedbook_postgres::{Address, Error, PostgresCluster};
+use deedbook_test_support::postgres::{PASSWORD, Postgres, connect, options};
+use deedbook_test_support::{TIMEOUT, eventually, until};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::thread;
@@ -56,7 +57,7 @@ fn invalid_addresses_are_explained_without_their_password() {
 #[test]
 fn wrong_password_is_reported_and_never_printed() {
     let server = Postgres::start();
-    let message = refusal(&server.url().replace(PASSWORD, "hunter2"));
+    let message = refusal(&server.url_as("app", "hunter2"));
     assert!(
         message.contains("password authentication failed"),
         "{message}"
@@ -156,10 +157,7 @@ fn printed_schema_works_for_a_role_with_only_row_privileges() {
         "create role worker login password '{PASSWORD}'; grant usage on schema deedbook to worker;
          grant select, insert, update, delete on all tables in schema deedbook to worker"
     ));
-    let cluster = connect(
-        &server.url().replace("app:", "worker:"),
-        options().existing(),
-    );
+    let cluster = connect(&server.url_as("worker", PASSWORD), options().existing());
     cluster.registry().register(&broker(1)).unwrap();
     append(&cluster, 1).unwrap();
 }
@@ -167,7 +165,7 @@ fn printed_schema_works_for_a_role_with_only_row_privileges() {
 #[test]
 fn new_connection_uses_the_current_password_from_a_callback_or_file() {
     let server = Postgres::start();
-    let (file, url) = (server.path("pgpass"), server.url().replace(PASSWORD, ""));
+    let (file, url) = (server.path("pgpass"), server.url_as("app", ""));
     assert!(refusal(&format!("{url}?passfile={}", file.display())).contains("PGPASSWORD"));
     let secret = Arc::new(Mutex::new(String::new()));
     let rotate = |password: &str| {
@@ -201,8 +199,8 @@ fn connect_waits_for_the_server_but_fails_on_a_wrong_password() {
     assert!(refusal(&server.url()).contains("refused"));
     server.run();
     waiting.wait_result().unwrap();
-    let wrong = server.url().replace(PASSWORD, "wrong");
-    let refused = PostgresCluster::connect(&wrong, patient).wait_for(PATIENCE);
+    let wrong = server.url_as("app", "wrong");
+    let refused = PostgresCluster::connect(&wrong, patient).wait_for(TIMEOUT);
     assert!(matches!(refused, Some(Ok(Err(Error::Refused { .. })))));
 }
 

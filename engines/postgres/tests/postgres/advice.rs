@@ -2,12 +2,13 @@
 
 use crate::brokers::LONG;
 use crate::command::{run, succeeds};
-use crate::server::{PATIENCE, Postgres, eventually, options, output, until};
 use deedbook::balance::{Balancer, LeaderBalancer, Schedule};
 use deedbook::channel::{AsyncHandler, Builder, Ignore};
 use deedbook::planner::{Constraints, LoadReport, Mode, Resource};
 use deedbook::{BundleId, Channel, Fence, HookError, KeyRange, Strategy};
 use deedbook_cli::Status;
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{TIMEOUT, eventually, output, until};
 use serde_json::Value;
 use std::future::pending;
 use std::process::Command;
@@ -81,7 +82,7 @@ impl Shop {
 
 fn start<T>(builder: Builder<T>) -> Channel<T> {
     let broker = builder.start().unwrap();
-    assert!(broker.wait_ready(PATIENCE));
+    assert!(broker.wait_ready(TIMEOUT));
     broker
 }
 
@@ -103,7 +104,7 @@ fn removed_namespace_job_and_partitions_are_deleted() {
     assert!(text.contains("still served by old"), "{text}");
 
     let new = start(shop.worker("new", &[("shop/outbox", 2)]));
-    old.close(PATIENCE).wait().unwrap();
+    old.close(TIMEOUT).wait().unwrap();
     let deleted = shop.follow("no_eligible_broker", "delete shop/legacy`");
     assert_eq!(deleted, "Deleted 3 partitions of shop/legacy.\n");
     shop.follow("no_eligible_broker", "carts");

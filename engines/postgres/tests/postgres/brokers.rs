@@ -1,10 +1,11 @@
 //! Brokers in this process, each with its own connections, and a witness of who serves.
 
-use crate::server::{PATIENCE, connect, eventually, options, pass, until};
 use deedbook::testing::conformance::broker;
 use deedbook::{
     BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, OwnershipHandler, Route,
 };
+use deedbook_test_support::postgres::{connect, options};
+use deedbook_test_support::{TIMEOUT, eventually, sleep, until};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -77,7 +78,7 @@ impl Brokers {
         let witness = thread::spawn(move || {
             while stopped.try_recv() == Err(TryRecvError::Empty) {
                 keys.iter().for_each(|key| assert_one_owner(&watched, key));
-                pass(Duration::from_millis(5));
+                sleep(Duration::from_millis(5));
             }
         });
         let brokers = Self {
@@ -96,7 +97,7 @@ impl Brokers {
             let first = &self.channels[0];
             let owner = |bundle: &BundleId| {
                 let (namespace, key) = (bundle.namespace(), bundle.range().lower());
-                let _ = first.route_key_within(namespace, key, PATIENCE / 60).wait();
+                let _ = first.route_key_within(namespace, key, TIMEOUT / 60).wait();
                 self.channels
                     .iter()
                     .find_map(|channel| serves(channel, bundle))

@@ -2,10 +2,11 @@
 //!
 //! `cargo test -p deedbook-postgres certificates -- --nocapture` prints the table.
 
-use crate::server::{Postgres, options, output};
 use crate::tls::serve;
 use Verdict::{BothAccept, BothRefuse, OnlyPsqlAccepts};
 use deedbook_postgres::PostgresCluster;
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{LOOPBACK, output};
 use std::fs;
 use std::process::Command;
 
@@ -154,8 +155,8 @@ impl Comparison {
     /// Connects with both clients, with `sslmode=verify-full` unless `parameters` overrides it.
     fn connect(&mut self, what: &str, parameters: &str, expected: Verdict) {
         let url = format!(
-            "{}?hostaddr=127.0.0.1&sslmode=verify-full&sslrootcert={}{parameters}",
-            self.server.url().replace("127.0.0.1", HOST),
+            "{}&sslmode=verify-full&sslrootcert={}{parameters}",
+            self.server.url_with_host_name(HOST),
             self.server.path("trusted").display()
         );
         let mut psql = self.server.command("psql");
@@ -341,8 +342,12 @@ fn names_are_judged_as_by_psql() {
         "&host=db.shop.test.",
         BothRefuse,
     );
-    both.present(&[AUTHORITY, leaf(&["subjectAltName=IP:127.0.0.1"])]);
-    both.connect("IP address as host", "&host=127.0.0.1", BothAccept);
+    both.present(&[AUTHORITY, leaf(&[&format!("subjectAltName=IP:{LOOPBACK}")])]);
+    both.connect(
+        "IP address as host",
+        &format!("&host={LOOPBACK}"),
+        BothAccept,
+    );
     both.connect("hostaddr without host", "&host=", BothRefuse);
     both.connect(
         "hostaddr without host, verify-ca",

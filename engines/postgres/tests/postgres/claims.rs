@@ -1,9 +1,10 @@
 //! Concurrent claims share commits, and each keeps its own result.
 
-use crate::server::{Postgres, options, until};
 use crate::upgrade::{VERSION_2, create_empty};
 use deedbook::{BundleId, Cuts, Fence, KeyRange};
 use deedbook_postgres::{Error, FencedStore, Options};
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::until;
 use tokio::runtime::Builder;
 
 fn bundles(namespace: &str, count: u32) -> Vec<BundleId> {

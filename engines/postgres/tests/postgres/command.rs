@@ -2,12 +2,12 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::faults::append;
-use crate::server::{PASSWORD, Postgres, Process, connect, free_port, options, until};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
+use deedbook_test_support::postgres::{PASSWORD, Postgres, connect, options};
+use deedbook_test_support::{LOOPBACK, Process, child_test, free_address, required_env, until};
 use serde_json::Value;
 use std::fs::File;
-use std::process::Command;
 use std::time::Duration;
 
 /// Runs the command. Returns its status and all that it prints, which never has the password.
@@ -60,7 +60,7 @@ fn pasted_addresses_work_and_never_show_their_password() {
         format!("\"{url}\""),
         format!("psql '{url}?sslmode=disable'"),
         format!("DATABASE_URL={url}?pgbouncer=true"),
-        format!("hostaddr=127.0.0.1 port={port} user=app password={PASSWORD} dbname=postgres"),
+        format!("hostaddr={LOOPBACK} port={port} user=app password={PASSWORD} dbname=postgres"),
     ] {
         let (_, text) = run(&["--json", "cluster", &address]);
         assert!(
@@ -75,10 +75,9 @@ fn pasted_addresses_work_and_never_show_their_password() {
 #[test]
 #[ignore = "started by the other tests"]
 fn command_process() {
-    if let Ok(arguments) = std::env::var("ARGUMENTS") {
-        let arguments = ["deedbook"].into_iter().chain(arguments.split(' '));
-        deedbook_cli::run(arguments, &mut std::io::stdout(), &mut std::io::stdout());
-    }
+    let arguments = required_env("ARGUMENTS");
+    let arguments = ["deedbook"].into_iter().chain(arguments.split(' '));
+    deedbook_cli::run(arguments, &mut std::io::stdout(), &mut std::io::stdout());
 }
 
 #[test]
@@ -86,26 +85,15 @@ fn watch_uses_psql_settings_and_survives_a_restart() {
     let server = Postgres::start();
     let registry = server.connect(options()).registry();
     server.write(".pgpass", format!("*:*:*:app:{PASSWORD}\n").as_bytes());
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args([
-        "--exact",
-        "command::command_process",
-        "--ignored",
-        "--nocapture",
-    ]);
+    let mut command = child_test("command::command_process");
     command.env_clear().env("HOME", server.path(""));
     command.env(
         "ARGUMENTS",
-        format!("cluster postgres://127.0.0.1:{} watch", server.port),
+        format!("cluster postgres://{LOOPBACK}:{} watch", server.port),
     );
     command.env("PGUSER", "app").env("PGDATABASE", "postgres");
     let printed = server.path("printed");
-    let _watch = Process(
-        command
-            .stdout(File::create(&printed).unwrap())
-            .spawn()
-            .unwrap(),
-    );
+    let _watch = Process::spawn(command.stdout(File::create(&printed).unwrap()));
     let shows = |text: &str| std::fs::read_to_string(&printed).unwrap().contains(text);
     let joins = |number| {
         until("it shows a new broker", || {
@@ -173,7 +161,7 @@ fn mistyped_address_is_an_error_that_does_not_show_its_password() {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("log").display().to_string();
     succeeds(&["log", "generate", &files, "--changes", "10"]);
-    let server = format!("127.0.0.1:{}", free_port());
+    let server = free_address();
     for address in [
         format!("postgres:/app:{PASSWORD}@{server}/db"),
         format!("postgres//app:{PASSWORD}@{server}/db"),
@@ -186,8 +174,8 @@ fn mistyped_address_is_an_error_that_does_not_show_its_password() {
         format!("Host={server};Username=app;Password={PASSWORD}"),
         format!("PGPASSWORD={PASSWORD} psql -h {server}"),
         format!("password = {PASSWORD}"),
-        format!("PGPASSWORD={PASSWORD}== host=127.0.0.1"),
-        "psql -h 127.0.0.1 -U app".to_owned(),
+        format!("PGPASSWORD={PASSWORD}== host={LOOPBACK}"),
+        format!("psql -h {LOOPBACK} -U app"),
     ] {
         let flag = format!("--above={address}");
         for arguments in [
@@ -221,7 +209,7 @@ fn unknown_scheme_is_an_error_and_creates_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let files = directory.path().join("log").display().to_string();
     succeeds(&["log", "generate", &files, "--changes", "10"]);
-    let url = format!("mysql://app:{PASSWORD}@127.0.0.1/db");
+    let url = format!("mysql://app:{PASSWORD}@{LOOPBACK}/db");
     for arguments in [
         &["log", "copy", &files, &url][..],
         &["log", "copy", &url, &files],

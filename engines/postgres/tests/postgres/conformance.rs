@@ -1,7 +1,8 @@
 //! The guarantees of every engine, directly and through PgBouncer in transaction mode.
 
-use crate::server::{Postgres, Process, connect, options, pass};
 use deedbook::testing::conformance::Subject;
+use deedbook_test_support::postgres::{Postgres, connect, options};
+use deedbook_test_support::{Process, sleep};
 use std::time::Duration;
 
 fn subject(server: Postgres, pooler: Option<Process>, url: String, ttl_seconds: u64) -> Subject {
@@ -9,13 +10,13 @@ fn subject(server: Postgres, pooler: Option<Process>, url: String, ttl_seconds: 
         &url,
         options().session_ttl(Duration::from_secs(ttl_seconds)),
     );
-    Subject::new(cluster.log(), cluster.registry(), pass)
+    Subject::new(cluster.log(), cluster.registry(), sleep)
         .with_connections(move || connect(&url, options()).log())
         .with_outages(move |time| {
             // The pooler lives as long as the server.
             let _ = &pooler;
             server.stop();
-            pass(time);
+            sleep(time);
             server.run();
         })
 }

@@ -1,9 +1,10 @@
 //! An owner's cache stays true: after a commit with an unknown outcome, and after lost commits.
 
 use crate::fencing::serve;
-use crate::server::{Postgres, eventually, options, until};
 use deedbook::{Fence, Served};
 use deedbook_postgres::{Error, FencedStore, Options};
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{eventually, until};
 use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;

@@ -3,12 +3,13 @@
 use crate::brokers::LONG;
 use crate::data::Owner;
 use crate::faults::append;
-use crate::server::{PATIENCE, Postgres, eventually, options, until};
 use crate::tls::{self_sign, serve};
 use deedbook::compactor::Policy;
 use deedbook::testing::conformance::broker;
 use deedbook::{Channel, Fence, Namespace};
 use deedbook_postgres::{FencedStore, PostgresCluster};
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{TIMEOUT, eventually, until};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
@@ -32,7 +33,7 @@ fn heartbeats_continue_while_another_registry_call_waits() {
     with_short_limit("one call waits through a heartbeat", |limit| {
         let cluster = server.connect(options().session_ttl(limit * 4));
         let channel = Channel::join(cluster, broker(1)).start().unwrap();
-        assert!(channel.wait_ready(PATIENCE));
+        assert!(channel.wait_ready(TIMEOUT));
         let _lock = server.hold(
             "select deedbook.register('dead:1', 2, 1, false); commit;
              begin; select from deedbook.head for update",
@@ -242,7 +243,7 @@ fn engine_with_its_own_address_works_while_the_pooler_is_exhausted() {
             .result()
             .await
             .unwrap();
-        let route = channel.route_key_within(&namespace, 0, PATIENCE).await;
+        let route = channel.route_key_within(&namespace, 0, TIMEOUT).await;
         assert!(matches!(route, deedbook::Route::Here(_)));
     });
 }

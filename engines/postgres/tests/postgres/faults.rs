@@ -1,9 +1,6 @@
 //! Faults that lose no commit: errors are clear, and brokers recover without a restart.
 
 use crate::brokers::{Brokers, LONG};
-use crate::server::{
-    PASSWORD, PATIENCE, Postgres, connect, eventually, free_port, options, pass, until, url,
-};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Holder, Position};
 use deedbook::log::{
@@ -11,11 +8,9 @@ use deedbook::log::{
 };
 use deedbook::testing::conformance::{broker, entry};
 use deedbook_postgres::PostgresCluster;
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::thread;
+use deedbook_test_support::postgres::{Postgres, connect, options, url, url_as};
+use deedbook_test_support::{Proxy, TIMEOUT, eventually, free_port, loopback, sleep, until};
+use std::net::TcpListener;
 use std::time::Duration;
 
 pub(crate) fn append(cluster: &PostgresCluster, counter: u64) -> AppendResult {
@@ -96,52 +91,27 @@ fn read_only_or_full_server_is_reported_and_survived() {
     brokers.finish();
 }
 
-/// Forwards connections to a server, but only `budget` bytes from the clients. Returns its port.
-fn throttle(server: u16, budget: Arc<AtomicUsize>) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    thread::spawn(move || {
-        for mut client in listener.incoming().flatten() {
-            let mut server = TcpStream::connect(("127.0.0.1", server)).unwrap();
-            let (mut from, mut to) = (server.try_clone().unwrap(), client.try_clone().unwrap());
-            thread::spawn(move || std::io::copy(&mut from, &mut to));
-            let budget = Arc::clone(&budget);
-            thread::spawn(move || {
-                let mut buffer = [0; 4096];
-                while let Ok(count @ 1..) = client.read(&mut buffer) {
-                    let passed = count.min(budget.load(SeqCst));
-                    // First, because the test reads the budget as soon as it has the answer.
-                    budget.fetch_sub(passed, SeqCst);
-                    server.write_all(&buffer[..passed]).unwrap();
-                    until("the client resumes", || {
-                        passed == count || budget.load(SeqCst) > 0
-                    });
-                    server.write_all(&buffer[passed..count]).unwrap();
-                }
-            });
-        }
-    });
-    port
-}
-
 #[test]
 fn client_paused_during_a_call_does_not_block_others() {
     let server = Postgres::start();
-    let budget = Arc::new(AtomicUsize::new(usize::MAX));
-    let url = url(&[throttle(server.port, Arc::clone(&budget))]);
-    let (paused, other) = (connect(&url, options()), server.connect(options()));
+    let proxy = Proxy::start(server.port);
+    let paused = connect(&url(&[proxy.port()]), options());
+    let other = server.connect(options());
     append(&paused, 1).unwrap();
-    let before = budget.load(SeqCst);
+    let before = proxy.request_bytes();
     append(&paused, 2).unwrap();
-    let call = before - budget.load(SeqCst);
+    let call = proxy.request_bytes() - before;
     // All but the last bytes of the call arrive.
     for (counter, held_back) in [(3, 1), (4, 5), (5, call / 2)] {
-        budget.store(call - held_back, SeqCst);
+        let paused_at = proxy.request_bytes() + call - held_back;
+        proxy.hold_requests_after(call - held_back);
         let (entry, guard) = (entry(9, counter), Guard::None);
         let pending = paused.log().append(Append { entry, guard });
-        until("the client is paused", || budget.load(SeqCst) == 0);
+        until("the client is paused", || {
+            proxy.request_bytes() >= paused_at
+        });
         let first = append(&other, 100 + counter).unwrap().position;
-        budget.store(usize::MAX, SeqCst);
+        proxy.hold(false);
         assert!(pending.wait().unwrap().unwrap().position > first);
     }
 }
@@ -150,7 +120,7 @@ fn client_paused_during_a_call_does_not_block_others() {
 fn unresponsive_host_does_not_hide_other_hosts() {
     let server = Postgres::start();
     // The kernel accepts its connections, and nothing ever answers.
-    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let silent = TcpListener::bind(loopback(0)).unwrap();
     let hosts = url(&[silent.local_addr().unwrap().port(), server.port]);
     append(&connect(&hosts, options()), 1).unwrap();
 
@@ -160,7 +130,8 @@ fn unresponsive_host_does_not_hide_other_hosts() {
         server.port,
         free_port(),
     ];
-    let (wrong, mut timeout) = (url(&ports).replace(PASSWORD, "wrong"), PATIENCE / 120);
+    let wrong = url_as("app", "wrong", &ports);
+    let mut timeout = TIMEOUT / 120;
     until("the cause is named", || {
         timeout *= 2;
         let refused = PostgresCluster::connect(&wrong, options().timeout(timeout)).wait_result();
@@ -203,7 +174,7 @@ fn readers_stop_at_damage_and_at_another_log() {
     let mut tail = cluster.log().tail(position.next()).unwrap();
     server.admin("drop schema deedbook cascade");
     let other = server.connect(options()).log().id();
-    let found = eventually("the reader stops", || match tail.next(PATIENCE) {
+    let found = eventually("the reader stops", || match tail.next(TIMEOUT) {
         Err(ReadError::WrongLog { found, .. }) => Some(found),
         _ => None,
     });
@@ -237,7 +208,7 @@ fn idle_broker_sends_at_most_nine_queries_a_second() {
     let queries = || server.log().matches("statement:").count();
     let rate_within = |window| {
         let (began, before) = (BootClock.now(), queries());
-        pass(window);
+        sleep(window);
         let each = (queries() - before) as f64 / 3.0;
         Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 9.0)
     };

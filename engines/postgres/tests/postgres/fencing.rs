@@ -1,10 +1,11 @@
 //! The SQL functions `claim` and `guard`, the wrapper around them, and designs that do not work.
 
-use crate::server::{PASSWORD, PATIENCE, Postgres, eventually, options, until};
 use deedbook::testing::conformance::{FencedStorage, check_storage};
 use deedbook::{BundleId, Channel, Cluster, Cuts, Fence, KeyRange, Namespace, Route, Served};
 use deedbook_postgres::tokio_postgres::SimpleQueryMessage;
 use deedbook_postgres::{Connection, Error, FencedStore};
+use deedbook_test_support::postgres::{PASSWORD, Postgres, options};
+use deedbook_test_support::{TIMEOUT, eventually, until};
 use std::error::Error as StdError;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -193,12 +194,12 @@ fn snapshot_from_before_the_claim_does_not_pass_the_guard() {
 pub(crate) fn serve(namespace: &str) -> (Channel, Served) {
     let broker = Channel::join(Cluster::memory(), "a:1".parse().unwrap());
     let (broker, namespace) = (broker.start().unwrap(), namespace.parse().unwrap());
-    assert!(broker.wait_ready(PATIENCE));
+    assert!(broker.wait_ready(TIMEOUT));
     broker
         .ensure_namespace(&namespace, None)
         .wait_result()
         .unwrap();
-    match broker.route_key_within(&namespace, 0, PATIENCE).wait() {
+    match broker.route_key_within(&namespace, 0, TIMEOUT).wait() {
         Route::Here(served) => (broker, served),
         other => panic!("{other:?}"),
     }
@@ -384,7 +385,7 @@ fn claim_terminates_a_paused_owner_after_set_role() {
         "create role member login password '{PASSWORD}' in role app;
          alter role member set role app"
     ));
-    let design = Design::documented(&server, &server.url().replace("app:", "member:"));
+    let design = Design::documented(&server, &server.url_as("member", PASSWORD));
     let (paused, successor) = (design.connection(), design.connection());
     let claim = |fence| format!("select deedbook.claim('a/b', 0, 9, {fence}, '0')");
     design.run(&paused, &claim(1)).unwrap();

@@ -4,9 +4,10 @@ use crate::brokers::{Brokers, LONG};
 use crate::data::Owner;
 use crate::faults::append;
 use crate::fencing::serve;
-use crate::server::{Postgres, options, pass, until};
 use deedbook::testing::conformance::broker;
 use deedbook_postgres::FencedStore;
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{sleep, until};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -104,7 +105,7 @@ fn idle_broker_and_its_store_keep_at_most_two_connections() {
     drop([(); 5].map(|()| runtime.block_on(store.connection()).unwrap()));
     assert!(server.connections("true") > 2);
     until("the others are closed", || {
-        pass(Duration::from_millis(250));
+        sleep(Duration::from_millis(250));
         server.connections("true") <= 2
     });
     assert!(channel.is_ready());

@@ -1,9 +1,10 @@
 //! The prepared guard is as strict as the function, and is used only where it is safe.
 
 use crate::data::Owner;
-use crate::server::{Postgres, options, until};
 use crate::upgrade::VERSION_2;
 use deedbook_postgres::Error;
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::until;
 
 /// Fails unless this many statements are prepared on the connection.
 fn expect_prepared(count: u32) -> String {

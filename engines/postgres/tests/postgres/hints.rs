@@ -3,14 +3,14 @@
 use crate::brokers::LONG;
 use crate::data::Owner;
 use crate::faults::append;
-use crate::server::{PATIENCE, Postgres, connect, options, until, url};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{Position, SessionToken};
 use deedbook::log::TailItem;
 use deedbook::testing::conformance::broker;
 use deedbook_postgres::PostgresCluster;
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use deedbook_test_support::postgres::{Postgres, connect, options, url};
+use deedbook_test_support::{Proxy, TIMEOUT, until};
+use std::ops::ControlFlow;
 use std::thread;
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn idle_broker_reads_a_write_before_its_next_poll_is_due_also_after_a_reconnect(
             }
             let polled_at = tail.live_at();
             append(&writer, counters.next().unwrap()).is_ok()
-                && matches!(tail.next(PATIENCE), Ok(Some(TailItem::Payload { .. })))
+                && matches!(tail.next(TIMEOUT), Ok(Some(TailItem::Payload { .. })))
                 && tail.live_at().since(polled_at) < IDLE_INTERVAL
         });
         server.drop_connections();
@@ -108,42 +108,26 @@ fn role_that_may_not_run_code_blocks_or_read_settings_renews_its_session() {
     }
 }
 
-/// A proxy that answers `LISTEN` with an error, or by closing the connection. Returns its port.
-fn proxy_without_listen(server: u16, disconnects: bool) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let forward_requests = move |mut client: &TcpStream, mut server: &TcpStream| {
-        let mut buffer = [0; 8192];
-        while let Ok(count @ 1..) = client.read(&mut buffer) {
-            match buffer[..count]
-                .windows(7)
-                .position(|word| word == b"listen ")
-            {
-                Some(_) if disconnects => break,
-                Some(start) => buffer[start] = b'x',
-                None => {}
-            }
-            let _ = server.write_all(&buffer[..count]);
+/// A proxy that answers `LISTEN` with an error, or by closing the connection.
+fn proxy_without_listen(server: &Postgres, disconnects: bool) -> Proxy {
+    let proxy = Proxy::start(server.port);
+    proxy.filter_requests(move |request| {
+        match request.windows(7).position(|word| word == b"listen ") {
+            Some(_) if disconnects => return ControlFlow::Break(()),
+            Some(start) => request[start] = b'x',
+            None => {}
         }
-        let _ = client.shutdown(Shutdown::Both);
-    };
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let server = TcpStream::connect(("127.0.0.1", server)).unwrap();
-            let mut answers = server.try_clone().unwrap();
-            let mut receiver = client.try_clone().unwrap();
-            thread::spawn(move || std::io::copy(&mut answers, &mut receiver));
-            thread::spawn(move || forward_requests(&client, &server));
-        }
+        ControlFlow::Continue(())
     });
-    port
+    proxy
 }
 
 #[test]
 fn proxy_that_refuses_listen_fails_no_heartbeat() {
     let server = Postgres::start();
     for disconnects in [false, true] {
-        let url = url(&[proxy_without_listen(server.port, disconnects)]);
+        let proxy = proxy_without_listen(&server, disconnects);
+        let url = url(&[proxy.port()]);
         let (cluster, session) = member(&url, 1);
         assert_eq!(cluster.registry().renew(session), Ok(()));
     }

@@ -1,12 +1,13 @@
 //! What the command says about a running cluster whose load is uneven.
 
 use crate::command::{run, succeeds};
-use crate::server::{PATIENCE, Postgres, eventually, options, until};
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule};
 use deedbook::channel::Ignore;
 use deedbook::planner::{LoadReport, Mode};
 use deedbook::{Channel, Cuts, KeyRange, Strategy};
 use deedbook_cli::Status;
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{TIMEOUT, eventually, until};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ fn start(server: &Postgres, name: &str, strategy: Strategy) -> Channel {
         .balance_by(|_| 1.0)
         .start()
         .unwrap();
-    assert!(broker.wait_ready(PATIENCE));
+    assert!(broker.wait_ready(TIMEOUT));
     broker
 }
 

@@ -2,10 +2,11 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::command::{run, succeeds};
-use crate::server::{PASSWORD, Postgres, free_port, options, until, url};
 use deedbook::registry::{GuestRegistry, Registration, Registry};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
+use deedbook_test_support::postgres::{PASSWORD, Postgres, options, url};
+use deedbook_test_support::{free_port, until};
 use serde_json::{Deserializer, Value};
 use std::time::Duration;
 
@@ -25,7 +26,7 @@ fn monitor(server: &Postgres) -> String {
         "create role monitor login password '{PASSWORD}'; grant usage on schema deedbook to monitor;
          grant select on all tables in schema deedbook to monitor"
     ));
-    server.url().replace("app:", "monitor:")
+    server.url_as("monitor", PASSWORD)
 }
 
 fn inspect(url: &str, bundle: &str) {

@@ -3,13 +3,12 @@
 #[path = "../../examples/outbox.rs"]
 mod worker;
 
-use crate::counter::World;
-use crate::server::{Postgres, Process, free_port, options, pass, until};
+use crate::counter::{Counters, Program};
 use deedbook::{Channel, Cluster};
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{Process, child_test, sleep, until};
 use sqlx::{PgPool, query, query_scalar};
-use std::env;
-use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
@@ -19,29 +18,20 @@ const SESSION_SECONDS: u64 = 3;
 const PRODUCE: &str = "insert into outbox (part) select generate_series(0, $1 - 1)";
 const LAST_ID: &str = "select last_value from outbox_id_seq";
 
-/// With `WORKER` set, this test program is the example.
 #[test]
 #[ignore = "started by the other tests"]
 fn worker_process() {
-    if env::var_os("WORKER").is_some() {
-        worker::main().unwrap();
-    }
+    worker::main().unwrap();
 }
 
 fn start_worker(server: &Postgres, name: &str, partitions: u32) -> Process {
-    let mut command = Command::new(env::current_exe().unwrap());
-    command.args([
-        "--exact",
-        "outbox::worker_process",
-        "--ignored",
-        "--nocapture",
-    ]);
+    let mut command = child_test("outbox::worker_process");
     command
         .env("DATABASE_URL", server.url())
         .env("WORKER", name);
     command.env("PARTITIONS", partitions.to_string());
     command.env("SESSION_SECONDS", SESSION_SECONDS.to_string());
-    Process(command.stdout(Stdio::null()).spawn().unwrap())
+    Process::spawn(command.stdout(Stdio::null()))
 }
 
 /// Adds an event to each partition five times a second, and checks their delivery.
@@ -175,35 +165,24 @@ fn outbox_events_are_delivered_exactly_once_through_deploys_and_faults() {
     shop.check_delivered_exactly_once();
 }
 
-/// `EARLIER_COUNTER` is a build of the example `counter`, as in `upgrade.rs`. Its leader knows
-/// nothing of jobs, and of the namespaces that a member serves.
+/// A leader of 0.2.0 knows nothing of jobs, or of the namespaces that a member serves.
 #[test]
-#[ignore = "needs a program of an earlier release"]
+#[ignore = "needs an earlier release; scripts/upgrade runs it"]
 fn worker_runs_with_brokers_of_an_earlier_release() {
-    let Some(program) = env::var_os("EARLIER_COUNTER") else {
-        return;
-    };
-    let (server, address) = (Postgres::start(), format!("127.0.0.1:{}", free_port()));
-    // The earlier release creates its own schema.
-    let mut command = Command::new(&program);
-    command.env("DATABASE_URL", server.url());
-    let first = Process(command.env("BROKER", &address).spawn().unwrap());
-    until("it listens", || TcpStream::connect(&address).is_ok());
-    first.end("TERM");
-    let mut world = World::of_program(server, SESSION_SECONDS, Some(program.into()));
-    let _worker = start_worker(&world.server, "worker", 32);
+    let mut counters = Counters::start(Postgres::start(), SESSION_SECONDS, Program::Released);
+    let _worker = start_worker(counters.server(), "worker", 32);
     until("the worker runs", || {
-        partitions_of(&world.operator, "worker") > 0
+        partitions_of(&counters.operator, "worker") > 0
     });
-    let shop = Producer::start(&world.server);
+    let shop = Producer::start(counters.server());
     let rounds = Duration::from_secs(10);
-    shop.survive("under an earlier leader", || pass(rounds));
-    world.progress();
-    let owner = world.owner();
+    shop.survive("under an earlier leader", || sleep(rounds));
+    counters.progress();
+    let owner = counters.owner();
     shop.survive("kill -9 of an earlier broker", || {
-        world.end(owner, "KILL");
-        world.progress();
-        pass(rounds);
+        counters.service.end(owner, "KILL");
+        counters.progress();
+        sleep(rounds);
     });
     shop.check_delivered_exactly_once();
 }

@@ -1,14 +1,15 @@
 //! A reader takes the entries of its own process from memory, unless that would skip a record.
 
 use crate::faults::append;
-use crate::server::{PATIENCE, Postgres, options, until};
 use deedbook::ids::Position;
 use deedbook::log::{Tail, TailItem};
+use deedbook_test_support::postgres::{Postgres, options};
+use deedbook_test_support::{TIMEOUT, until};
 use std::time::Duration;
 
 /// The positions of the records up to the next `CaughtUp`.
 fn read_to_end(tail: &mut dyn Tail) -> Vec<Position> {
-    let next = || match tail.next(PATIENCE).unwrap().unwrap() {
+    let next = || match tail.next(TIMEOUT).unwrap().unwrap() {
         TailItem::Payload { position, .. } => Some(position),
         _ => None,
     };

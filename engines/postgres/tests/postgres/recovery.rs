@@ -2,15 +2,14 @@
 //! brokers rejoin by themselves.
 
 use crate::brokers::{Brokers, LONG};
-use crate::server::{
-    PATIENCE, Postgres, connect, eventually, free_port, options, pass, until, url,
-};
 use deedbook::ids::Position;
 use deedbook::log::ReadError;
 use deedbook::state::View;
 use deedbook::testing::conformance::broker;
 use deedbook::{Fence, Follower};
 use deedbook_postgres::{Error, PostgresCluster};
+use deedbook_test_support::postgres::{Postgres, connect, options, url};
+use deedbook_test_support::{TIMEOUT, eventually, free_port, sleep, until};
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ fn survives(brokers: Brokers, url: &str, lose: impl FnOnce()) {
         let created = brokers.channels[0].ensure_namespace(&namespace, None);
         let read = created
             .wait_result()
-            .map(|done| follower.wait_for(done.position, PATIENCE));
+            .map(|done| follower.wait_for(done.position, TIMEOUT));
         read == Ok(true)
     });
     let lost: Fence = brokers.rotate().into_iter().max().unwrap();
@@ -92,7 +91,7 @@ fn brokers_survive_the_restore_of_a_cold_copy() {
         server.stop();
         server.restore_files();
         // As the documentation demands for this kind of restore.
-        pass(TTL);
+        sleep(TTL);
         server.run();
     });
 }
@@ -112,7 +111,7 @@ fn registration_waits_for_old_leases_after_data_loss() {
     };
     is_refused();
     // Its own TTL is not enough.
-    pass(Duration::from_millis(1_100));
+    sleep(Duration::from_millis(1_100));
     is_refused();
     assert!(!short.registry().members().unwrap().is_alive(session));
 }

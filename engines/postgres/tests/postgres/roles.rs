@@ -2,9 +2,10 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::data::Owner;
-use crate::server::{PASSWORD, Postgres, connect, options, until};
 use crate::upgrade::{VERSION_1, VERSION_2, VERSION_3, create_empty, version};
 use deedbook::testing::conformance::broker;
+use deedbook_test_support::postgres::{PASSWORD, Postgres, connect, options};
+use deedbook_test_support::until;
 
 const GUARD: &str = "set role writer; select deedbook.guard('c/d', 0, 9, 1)";
 
@@ -27,7 +28,7 @@ fn documented_grants() -> [&'static str; 2] {
 }
 
 fn url_of(server: &Postgres, role: &str) -> String {
-    server.url().replace("app:", &format!("{role}:"))
+    server.url_as(role, PASSWORD)
 }
 
 fn error_of(server: &Postgres, sql: &str) -> String {

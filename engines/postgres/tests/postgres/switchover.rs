@@ -2,55 +2,19 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::data::Owner;
-use crate::server::{Postgres, options, until, url};
-use std::io::{Read, Write};
-use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::thread;
+use deedbook_test_support::postgres::{Postgres, options, url};
+use deedbook_test_support::{Proxy, until};
 use std::time::Duration;
-
-/// Forwards connections to a server until `is_silent` is set. From then on it keeps them open and
-/// answers nothing, like a machine that has vanished. Returns its port.
-pub(crate) fn relay(server: u16, is_silent: &Arc<AtomicBool>) -> u16 {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let (port, is_silent) = (listener.local_addr().unwrap().port(), Arc::clone(is_silent));
-    let forward = |mut from: TcpStream, mut to: TcpStream, is_silent: Arc<AtomicBool>| {
-        let mut buffer = [0; 8192];
-        let _ = to.set_nodelay(true);
-        while let Ok(count @ 1..) = from.read(&mut buffer) {
-            if !is_silent.load(SeqCst) {
-                let _ = to.write_all(&buffer[..count]);
-            }
-        }
-        if !is_silent.load(SeqCst) {
-            let _ = to.shutdown(Shutdown::Both);
-        }
-    };
-    thread::spawn(move || {
-        for mut client in listener.incoming().flatten() {
-            if is_silent.load(SeqCst) {
-                thread::spawn(move || std::io::copy(&mut client, &mut std::io::sink()));
-            } else if let Ok(server) = TcpStream::connect(("127.0.0.1", server)) {
-                let back = (server.try_clone().unwrap(), client.try_clone().unwrap());
-                for (from, to) in [back, (client, server)] {
-                    let is_silent = Arc::clone(&is_silent);
-                    thread::spawn(move || forward(from, to, is_silent));
-                }
-            }
-        }
-    });
-    port
-}
 
 #[test]
 fn lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_stuck_calls() {
-    let (primary, is_silent) = (Postgres::start(), Arc::default());
+    let primary = Postgres::start();
+    let proxy = Proxy::start(primary.port);
     primary.script("create table data (value int)");
     primary.connect(options());
     primary.admin("select deedbook.declare_lossless()");
     let standby = primary.synchronous_standby();
-    let url = url(&[relay(primary.port, &is_silent), standby.port]);
+    let url = url(&[proxy.port(), standby.port]);
     let brokers = Brokers::start(&url, LONG);
     let sessions = || {
         Vec::from_iter(
@@ -69,7 +33,7 @@ fn lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_st
         .block_on(owner.store.begin(&owner.served))
         .unwrap();
 
-    is_silent.store(true, SeqCst);
+    proxy.hold(true);
     let stuck = owner
         .runtime
         .spawn(async move { stuck.batch_execute("select").await });

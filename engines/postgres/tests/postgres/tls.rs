@@ -2,8 +2,9 @@
 
 use crate::access::refusal;
 use crate::faults::append;
-use crate::server::{Postgres, connect, options, output, until};
 use deedbook_postgres::PostgresCluster;
+use deedbook_test_support::postgres::{Postgres, connect, options};
+use deedbook_test_support::{LOOPBACK, output, until};
 use std::process::Command;
 
 #[test]
@@ -45,8 +46,8 @@ fn tls_verification_follows_sslmode() {
 
     // The same server under a name that is not in its certificate.
     let renamed = |mode| {
-        let url = url(&format!("hostaddr=127.0.0.1&sslmode={mode}&{trusted}"));
-        url.replace("@127.0.0.1", "@other.invalid")
+        let url = server.url_with_host_name("other.invalid");
+        format!("{url}&sslmode={mode}&{trusted}")
     };
     connect(&renamed("verify-ca"), options());
     assert!(refusal(&renamed("verify-full")).contains("not valid for name"));
@@ -103,12 +104,9 @@ pub(crate) fn serve(server: &Postgres, file: &str, settings: &str) {
 }
 
 fn url(server: &Postgres, host: &str, mode: &str, authority: &str) -> String {
-    let (url, authority) = (server.url(), server.path(authority));
-    let url = url.replace("@127.0.0.1", &format!("@{host}"));
-    format!(
-        "{url}?hostaddr=127.0.0.1&sslmode={mode}&sslrootcert={}",
-        authority.display()
-    )
+    let url = server.url_with_host_name(host);
+    let authority = server.path(authority);
+    format!("{url}&sslmode={mode}&sslrootcert={}", authority.display())
 }
 
 fn is_encrypted(server: &Postgres, url: &str) -> bool {
@@ -177,13 +175,13 @@ fn prefer_and_allow_follow_the_servers_rules_and_a_client_certificate_logs_in() 
     self_sign(&server, "root", "authority");
     sign(&server, "client", "app", 2);
     let rule = |rule: &str| {
-        let rules = format!("host all admin 127.0.0.1/32 trust\n{rule}\n");
+        let rules = format!("host all admin {LOOPBACK}/32 trust\n{rule}\n");
         server.write("data/pg_hba.conf", rules.as_bytes());
         serve(&server, "root", "ssl_ca_file = 'server.crt'");
     };
-    rule("hostnossl all app 127.0.0.1/32 scram-sha-256");
+    rule(&format!("hostnossl all app {LOOPBACK}/32 scram-sha-256"));
     assert!(!is_encrypted(&server, &server.url()));
-    rule("hostssl all app 127.0.0.1/32 cert");
+    rule(&format!("hostssl all app {LOOPBACK}/32 cert"));
     let [certificate, key] = ["client.crt", "client.key"].map(|name| server.path(name));
     let identity = format!("sslcert={}&sslkey={}", certificate.display(), key.display());
     assert!(is_encrypted(

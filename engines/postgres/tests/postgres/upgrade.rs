@@ -1,15 +1,16 @@
 //! Schemas of earlier releases: their dumps open, and they are upgraded under running brokers.
 
 use crate::brokers::{Brokers, LONG};
-use crate::counter::World;
+use crate::counter::{Counters, Program};
 use crate::data::abandon;
 use crate::faults::append;
 use crate::fencing::serve;
-use crate::server::{PASSWORD, Postgres, options, pass, until};
 use deedbook::table::{Reader, ReaderEvent};
 use deedbook::testing::conformance::broker;
 use deedbook::{BundleId, Fence};
 use deedbook_postgres::{Address, Error, FencedStore, Options};
+use deedbook_test_support::postgres::{PASSWORD, Postgres, options};
+use deedbook_test_support::{sleep, until};
 use std::time::Duration;
 
 pub(crate) const VERSION_1: &str = include_str!("../golden/v1.sql");
@@ -105,7 +106,7 @@ fn upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
          select deedbook.claim('a/b', 0, 9, 1)"
     ));
     // They may not upgrade the schema, so they use it as it is.
-    let brokers = Brokers::start(&server.url().replace("app:", "worker:"), LONG);
+    let brokers = Brokers::start(&server.url_as("worker", PASSWORD), LONG);
     assert_eq!(version(&server), "2");
     let sessions = || {
         Vec::from_iter(
@@ -133,41 +134,35 @@ fn upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
     brokers.finish();
 }
 
-/// Build the example `counter` of an earlier release, and name it in `EARLIER_COUNTER`.
 #[test]
-#[ignore = "needs a program of an earlier release"]
+#[ignore = "needs an earlier release; scripts/upgrade runs it"]
 fn upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
-    let Some(program) = std::env::var_os("EARLIER_COUNTER") else {
-        return println!("EARLIER_COUNTER is not set");
-    };
     for dump in [VERSION_1, VERSION_2, VERSION_3] {
         let server = Postgres::start();
         create_empty(&server, dump);
-        let mut world = World::of_program(server, 10, Some(program.clone().into()));
-        let before = world.operator.members().sessions().clone();
-        world.server.connect(options());
-        assert_eq!(version(&world.server), "4");
-        pass(Duration::from_secs(12));
-        world.progress();
-        assert_eq!(*world.operator.members().sessions(), before);
+        let mut counters = Counters::start(server, 10, Program::Released);
+        let before = counters.operator.members().sessions().clone();
+        counters.server().connect(options());
+        assert_eq!(version(counters.server()), "4");
+        sleep(Duration::from_secs(12));
+        counters.progress();
+        assert_eq!(*counters.operator.members().sessions(), before);
         // An earlier broker restarts, a rolling deploy replaces all, and a rollback undoes that.
-        let owner = world.owner();
-        let earlier = world.program.clone();
-        let deploy = ["KILL", "TERM", "KILL"].map(|signal| (signal, None));
-        let rollback = ["TERM"; 3].map(|signal| (signal, earlier.clone()));
-        let steps = [("KILL", earlier)]
+        let owner = counters.owner();
+        let deploy = ["KILL", "TERM", "KILL"].map(|signal| (signal, Program::Current));
+        let rollback = ["TERM"; 3].map(|signal| (signal, Program::Released));
+        let steps = [("KILL", Program::Released)]
             .into_iter()
             .chain(deploy)
             .chain(rollback);
         for (step, (signal, program)) in steps.enumerate() {
             let index = (owner + step) % 3;
-            world.program = program;
-            world.end(index, signal);
-            world.progress();
-            world.run(index);
+            counters.service.end(index, signal);
+            counters.progress();
+            program.start(&mut counters.service, index);
         }
-        world.progress();
-        assert_eq!(world.violations(), [""; 0]);
+        counters.progress();
+        assert_eq!(counters.violations(), [""; 0]);
     }
 }
 

@@ -1,17 +1,18 @@
 //! Four worker processes with two jobs go through a rolling deploy, a restart of the database, and
 //! a release whose tasks always fail.
 
-use crate::server::{PATIENCE, Postgres, Process, until};
 use deedbook::balance::ByCount;
 use deedbook::protocol::Config;
 use deedbook::{HookError, Served};
 use deedbook_postgres::{FencedStore, Options};
+use deedbook_test_support::postgres::Postgres;
+use deedbook_test_support::{Process, TIMEOUT, child_test, required_env, until};
 use sqlx::{PgPool, query, query_scalar};
 use std::collections::{BTreeMap, BTreeSet};
 use std::env;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -53,9 +54,7 @@ async fn work(pool: PgPool, served: Served) -> Result<(), HookError> {
 #[tokio::test]
 #[ignore = "started by the other test"]
 async fn worker_process() -> Result<(), HookError> {
-    let Ok(name) = env::var("WORKER") else {
-        return Ok(());
-    };
+    let name = required_env("WORKER");
     let mut terminated = signal(SignalKind::terminate())?;
     let url = env::var("DATABASE_URL")?;
     let pool = sqlx::pool::PoolOptions::new().max_connections(2);
@@ -77,7 +76,7 @@ async fn worker_process() -> Result<(), HookError> {
     }
     let worker = builder.config(config).balance(by_count).start()?;
     terminated.recv().await;
-    worker.close(PATIENCE).await?;
+    worker.close(TIMEOUT).await?;
     Ok(())
 }
 
@@ -94,20 +93,14 @@ struct Fleet {
 
 impl Fleet {
     fn start(&mut self, name: &str) {
-        let mut command = Command::new(env::current_exe().unwrap());
+        let mut command = child_test("workers::worker_process");
         command
-            .args([
-                "--exact",
-                "workers::worker_process",
-                "--ignored",
-                "--nocapture",
-            ])
             .env("DATABASE_URL", self.server.url())
             .env("EFFECTS", self.server.path("effects"))
             .env("FAILED", self.server.path("failed"))
             .env("WORKER", name)
             .stdout(Stdio::null());
-        let process = Process(command.spawn().unwrap());
+        let process = Process::spawn(&mut command);
         self.workers.insert(name.to_owned(), process);
     }
 

@@ -1,0 +1,132 @@
+//! The life of one broker: it joins the cluster, serves HTTP, and hands its topics over at the end.
+
+use super::http::{self, App};
+use super::settings::Settings;
+use super::store::Store;
+use super::topics::Hooks;
+use super::{Error, speedup};
+use deedbook::pending::Pending;
+use deedbook::planner::LoadReport;
+use deedbook::receive::MemoryLimit;
+use deedbook::{Channel, Cluster, Cuts, KeyRange};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+
+const NAMESPACE: &str = "demo/topics";
+
+/// Topics are hashed into this many bundles. A bundle is the unit that moves between brokers, so
+/// there should be many more bundles than brokers.
+const BUNDLES: u32 = 64;
+
+/// The queues of all consumers shrink when they approach this many bytes together.
+const CONSUMER_MEMORY: u64 = 64 * 1024 * 1024;
+
+// The supervisor must wait longer than these two together before it kills the process.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A running broker.
+pub(super) struct Broker {
+    app: Arc<App>,
+    server: JoinHandle<io::Result<()>>,
+}
+
+impl Broker {
+    /// Joins the cluster, and returns once the broker accepts messages.
+    pub(super) async fn start(
+        cluster: Cluster,
+        store: Arc<Store>,
+        listener: TcpListener,
+        settings: &Settings,
+    ) -> Result<Self, Error> {
+        let address = advertised_address(&listener, settings)?;
+        let name = match &settings.name {
+            Some(name) => name.clone(),
+            None => address.parse()?,
+        };
+        let mut builder = Channel::join(cluster, name)
+            .address(&address)
+            .serves([NAMESPACE.parse()?])
+            .async_handler(Hooks { store }, Handle::current())
+            .balance_by_traffic();
+        if let Some(factor) = settings.speedup {
+            builder = builder.balance(speedup::balancer(factor)?);
+        }
+        let channel = builder.start()?;
+        channel.report(capacity(settings));
+
+        let app = Arc::new(App {
+            channel,
+            namespace: NAMESPACE.parse()?,
+            consumer_memory: MemoryLimit::new(CONSUMER_MEMORY),
+            wants_clients: AtomicBool::new(false),
+        });
+
+        // The server runs for as long as the channel does. So it answers probes while the broker
+        // joins, and redirects clients to the new owners while the broker leaves.
+        let closed = app.channel.closed();
+        let server = axum::serve(listener, http::router(app.clone()));
+        let server = server.with_graceful_shutdown(async {
+            let _ = closed.await;
+        });
+        let server = tokio::spawn(server.into_future());
+
+        // The first broker creates the namespace. Each bundle gets an owner at its first request.
+        app.channel.ready().await?;
+        let cuts = Cuts::even(KeyRange::FULL, BUNDLES);
+        let created = app.channel.ensure_namespace(&app.namespace, cuts);
+        created.result().await?;
+
+        app.wants_clients.store(true, Ordering::Relaxed);
+        println!("ready at http://{address}");
+        Ok(Self { app, server })
+    }
+
+    /// Completes when the broker has left the cluster.
+    pub(super) fn ended(&self) -> Pending<()> {
+        self.app.channel.closed()
+    }
+
+    /// Hands all bundles over to the other brokers, and finishes the requests in flight.
+    pub(super) async fn stop(self) -> Result<(), Error> {
+        self.app.wants_clients.store(false, Ordering::Relaxed);
+        let report = self.app.channel.close(HANDOVER_TIMEOUT).await?;
+
+        // A client that has stopped reading must not keep the process alive.
+        let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, self.server).await;
+
+        match report.left.len() {
+            0 => Ok(()),
+            count => Err(format!("{count} of the bundles could not be handed over").into()),
+        }
+    }
+}
+
+fn advertised_address(listener: &TcpListener, settings: &Settings) -> Result<String, Error> {
+    let local = listener.local_addr()?;
+    match &settings.advertise {
+        Some(address) => Ok(address.clone()),
+        None if local.ip().is_unspecified() => {
+            let advice = "listen on one IP address, or set --advertise";
+            Err(format!("clients cannot be redirected to {local}; {advice}").into())
+        }
+        None => Ok(local.to_string()),
+    }
+}
+
+/// Says what counts as full load, if that is not the whole CPU quota. deedbook measures the rest.
+fn capacity(settings: &Settings) -> LoadReport {
+    let mut report = LoadReport::new();
+    if let Some(millicores) = settings.cpu_millicores {
+        report = report.limit("cpu", f64::from(millicores) / 1000.0);
+    }
+    if let Some(rate) = settings.messages_per_second {
+        report = report.limit("load", f64::from(rate));
+    }
+    report
+}

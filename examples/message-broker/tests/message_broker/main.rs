@@ -1,0 +1,11 @@
+//! The message broker, as real processes with real clients.
+#![cfg(test)]
+
+mod clients;
+mod command;
+mod curl;
+mod process;
+mod recipes;
+mod replay;
+mod trace;
+mod tutorial;

@@ -1,0 +1,327 @@
+//! Clusters of etcd servers on free loopback ports, in temporary directories.
+
+use crate::cluster::Engine;
+use crate::{LOOPBACK, Process, TIMEOUT, eventually, free_port, loopback, scratch, until};
+use deedbook::Cluster;
+use deedbook_etcd::{EtcdCluster, Options};
+use etcd_client::{Client, DeleteOptions, GetOptions};
+use parking_lot::Mutex;
+use std::fs::File;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use tempfile::TempDir;
+
+/// An etcd cluster of one or more servers. Dropping it ends them.
+pub struct Etcd {
+    /// The scheme of the client endpoints.
+    scheme: &'static str,
+    folder: TempDir,
+    peers: Vec<u16>,
+    clients: Vec<u16>,
+    arguments: Vec<String>,
+    /// Guards the running servers. Held only while one is started or ended.
+    running: Mutex<Vec<Option<Process>>>,
+}
+
+/// Options whose timeouts a busy machine does not reach, and a session that outlasts the test.
+pub fn patient() -> Options {
+    let options = Options::default().session_ttl(Duration::from_secs(3_600));
+    options.timeout(TIMEOUT).attempt_timeout(TIMEOUT / 4)
+}
+
+/// The endpoint of a server or proxy without TLS.
+pub fn endpoint(port: u16) -> String {
+    format!("http://{}", loopback(port))
+}
+
+impl Etcd {
+    pub fn one() -> Self {
+        Self::start(1, &[])
+    }
+
+    /// A single server whose commits wait for a disk, for measurements.
+    pub fn durable() -> Self {
+        let mut etcd = Self::prepare(1, "http", &[]);
+        etcd.folder = tempfile::tempdir().unwrap();
+        etcd.run(0);
+        etcd.wait_ready();
+        etcd
+    }
+
+    pub fn start(count: usize, arguments: &[&str]) -> Self {
+        let etcd = Self::begin(count, "http", arguments);
+        etcd.wait_ready();
+        etcd
+    }
+
+    /// A single server with TLS for clients. The caller waits for it.
+    pub fn encrypted(arguments: &[&str]) -> Self {
+        Self::begin(1, "https", arguments)
+    }
+
+    fn begin(count: usize, scheme: &'static str, arguments: &[&str]) -> Self {
+        let etcd = Self::prepare(count, scheme, arguments);
+        (0..count).for_each(|index| etcd.run(index));
+        etcd
+    }
+
+    fn prepare(count: usize, scheme: &'static str, arguments: &[&str]) -> Self {
+        let ports: Vec<_> = (0..2 * count).map(|_| free_port()).collect();
+        let (peers, clients) = ports.split_at(count);
+        Self {
+            scheme,
+            folder: scratch::directory(),
+            peers: peers.to_vec(),
+            clients: clients.to_vec(),
+            arguments: arguments.iter().map(|&argument| argument.into()).collect(),
+            running: Mutex::new((0..count).map(|_| None).collect()),
+        }
+    }
+
+    /// A server of the same cluster that starts from a copied state.
+    pub fn behind(backup: &Path) -> Self {
+        let etcd = Self::prepare(1, "http", &[]);
+        copy_folder(backup, &etcd.folder.path().join("n0"));
+        etcd.run(0);
+        etcd.wait_ready();
+        etcd
+    }
+
+    /// Starts a server, for the first time or again.
+    pub fn run(&self, index: usize) {
+        let client = &self.endpoints()[index];
+        let peer = endpoint(self.peers[index]);
+        let all = self.peers.iter().enumerate();
+        let all: Vec<_> = all
+            .map(|(i, &port)| format!("n{i}={}", endpoint(port)))
+            .collect();
+        let log = self.folder.path().join(format!("n{index}.log"));
+        let log = File::options().create(true).append(true).open(log);
+        let program = std::env::var_os("ETCD_SERVER").unwrap_or("etcd".into());
+        let mut command = Command::new(program);
+        command
+            .arg("--name")
+            .arg(format!("n{index}"))
+            .arg("--data-dir")
+            .arg(self.folder.path().join(format!("n{index}")))
+            .args([
+                "--listen-client-urls",
+                client,
+                "--advertise-client-urls",
+                client,
+            ])
+            .args([
+                "--listen-peer-urls",
+                &peer,
+                "--initial-advertise-peer-urls",
+                &peer,
+            ])
+            .args(["--initial-cluster", &all.join(",")])
+            .args([
+                "--initial-cluster-token",
+                "own",
+                "--initial-cluster-state",
+                "new",
+            ])
+            // Passwords are checked quickly.
+            .args(["--bcrypt-cost", "4"])
+            .args(&self.arguments)
+            .stdout(Stdio::null())
+            .stderr(log.unwrap());
+        self.running.lock()[index] = Some(Process::spawn(&mut command));
+    }
+
+    fn wait_ready(&self) {
+        let options = || {
+            Options::default()
+                .prefix("ready/")
+                .timeout(Duration::from_secs(5))
+        };
+        for endpoint in self.endpoints() {
+            until("etcd answers", || {
+                EtcdCluster::connect([&endpoint], options()).is_ok()
+            });
+        }
+    }
+
+    /// The version of the servers.
+    pub fn version(&self) -> String {
+        self.operate(0, |mut client| async move {
+            Ok(client.status().await?.version().to_owned())
+        })
+    }
+
+    /// The client port of a server.
+    pub fn port(&self, index: usize) -> u16 {
+        self.clients[index]
+    }
+
+    /// `HOST:PORT` of the first server.
+    pub fn host(&self) -> String {
+        loopback(self.port(0)).to_string()
+    }
+
+    pub fn endpoints(&self) -> Vec<String> {
+        let url = |port| format!("{}://{LOOPBACK}:{port}", self.scheme);
+        self.clients.iter().map(url).collect()
+    }
+
+    /// Kills a server, like a power failure.
+    pub fn kill(&self, index: usize) {
+        self.running.lock()[index] = None;
+    }
+
+    /// Suspends a server, or resumes it.
+    pub fn signal(&self, index: usize, name: &str) {
+        self.running.lock()[index].as_ref().unwrap().signal(name);
+    }
+
+    /// The server that leads the others.
+    pub fn leader(&self) -> usize {
+        let leads = |index: &usize| {
+            self.operate(*index, |mut client| async move {
+                let status = client.status().await?;
+                Ok(status.header().unwrap().member_id() == status.leader())
+            })
+        };
+        eventually("a server leads", || (0..self.clients.len()).find(leads))
+    }
+
+    /// Runs an administrative request at one server.
+    pub fn operate<T, F>(&self, index: usize, work: impl FnOnce(Client) -> F) -> T
+    where
+        F: Future<Output = Result<T, etcd_client::Error>>,
+    {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let endpoint = &self.endpoints()[index];
+        let done = async { work(Client::connect([endpoint], None).await?).await };
+        runtime.block_on(done).unwrap()
+    }
+
+    pub fn connect(&self, options: Options) -> EtcdCluster {
+        EtcdCluster::connect(self.endpoints(), options.wait_for_servers(TIMEOUT)).unwrap()
+    }
+
+    /// Writes this many keys without this library, for comparison.
+    pub fn put_plain_keys(&self, count: u64, at_once: usize) {
+        self.operate(0, |client| async move {
+            let share = count / at_once as u64;
+            let writers = (0..at_once).map(|writer| {
+                let mut kv = client.kv_client();
+                tokio::spawn(async move {
+                    for index in 0..share {
+                        let key = format!("plain/{writer}-{index}");
+                        kv.put(key, vec![7; 100], None).await?;
+                    }
+                    Ok::<(), etcd_client::Error>(())
+                })
+            });
+            for writer in writers.collect::<Vec<_>>() {
+                writer.await.unwrap()?;
+            }
+            Ok(())
+        });
+    }
+
+    /// The number of keys.
+    pub fn key_count(&self) -> i64 {
+        self.operate(0, |mut client| async move {
+            let all = GetOptions::new().with_all_keys().with_count_only();
+            Ok(client.get("", Some(all)).await?.count())
+        })
+    }
+
+    /// How much of the first server's file is in use.
+    pub fn file_mib(&self) -> f64 {
+        let bytes = self.operate(0, |mut client| async move {
+            Ok(client.status().await?.raft_used_db_size())
+        });
+        bytes as f64 / f64::from(1 << 20)
+    }
+
+    /// A metric of the first server, by the beginning of its line.
+    pub fn metric(&self, name: &str) -> f64 {
+        let mut stream = TcpStream::connect(loopback(self.port(0))).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+        let mut metrics = String::new();
+        stream.read_to_string(&mut metrics).unwrap();
+        let line = metrics.lines().find(|line| line.starts_with(name));
+        let (_, value) = line.unwrap().rsplit_once(' ').unwrap();
+        value.parse().unwrap()
+    }
+
+    /// How much data clients and the first server have exchanged.
+    pub fn traffic_mib(&self) -> f64 {
+        let bytes = ["received", "sent"]
+            .map(|way| self.metric(&format!("etcd_network_client_grpc_{way}_bytes_total ")));
+        bytes.iter().sum::<f64>() / f64::from(1 << 20)
+    }
+
+    /// Copies the state that the only server has on disk.
+    pub fn copy_state(&self) -> PathBuf {
+        self.kill(0);
+        let backup = self.folder.path().join("backup");
+        copy_folder(&self.folder.path().join("n0"), &backup);
+        self.run(0);
+        self.wait_ready();
+        backup
+    }
+
+    /// Restores that state.
+    pub fn restore_backup(&self, backup: &Path) {
+        self.kill(0);
+        let state = self.folder.path().join("n0");
+        std::fs::remove_dir_all(&state).unwrap();
+        copy_folder(backup, &state);
+        self.run(0);
+        self.wait_ready();
+    }
+}
+
+impl Engine for Etcd {
+    const ADDRESS_VARIABLE: &str = "ETCD";
+
+    fn start_server() -> Self {
+        Self::one()
+    }
+
+    fn address(&self) -> String {
+        self.endpoints().join(",")
+    }
+
+    fn connect_broker(address: &str, session_ttl: Duration) -> Cluster {
+        let options = patient().session_ttl(session_ttl).wait_for_servers(TIMEOUT);
+        EtcdCluster::connect(address.split(','), options)
+            .unwrap()
+            .into()
+    }
+
+    fn forget_ended_sessions(&self) {
+        self.operate(0, |mut client| async move {
+            let all = DeleteOptions::new().with_prefix();
+            client.delete("deedbook/ended/", Some(all)).await
+        });
+    }
+}
+
+fn copy_folder(from: &Path, to: &Path) {
+    std::fs::create_dir_all(to).unwrap();
+    for entry in std::fs::read_dir(from).unwrap() {
+        let entry = entry.unwrap();
+        let to = to.join(entry.file_name());
+        if entry.file_type().unwrap().is_dir() {
+            copy_folder(&entry.path(), &to);
+        } else {
+            std::fs::copy(entry.path(), to).unwrap();
+        }
+    }
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        (0..self.clients.len()).for_each(|index| self.kill(index));
+    }
+}
