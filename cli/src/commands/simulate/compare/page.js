@@ -1,9 +1,9 @@
-// Draws the plots from the data in the page; again whenever the width or the colours change.
+// Draws the plots from the data in the page, and redraws them whenever the width or the colours change.
 const data = JSON.parse(document.getElementById("data").textContent);
 const tip = document.getElementById("tip");
 const HEIGHT = 240;
 const MARGIN = { left: 30, right: 8, top: 20, bottom: 20 };
-// Numbers of events that are nearer to each other share a label.
+// Events that are closer together than this share a label.
 const LABEL = 14;
 
 const all = (key) => data.variants.flatMap((variant) => variant[key]).filter((value) => value !== null);
@@ -16,12 +16,12 @@ const time = (seconds) => {
   const minutes = Math.round(seconds / 60);
   return `${Math.floor(minutes / 60)}:${String(minutes % 60).padStart(2, "0")}`;
 };
-// So few lines that each can have a colour of its own, else all have the same.
+// Up to this many lines get distinct colours. With more, all have the same colour.
 const COLOURS = ["#2f6fde", "#d99a00", "#12a07c", "#c45fa0", "#3fb3e0", "#8a63d2", "#87942f", "#8b8f98"];
 const colour = (index, count) => (count <= COLOURS.length ? COLOURS[index] : "var(--accent)");
 // Up to this many strips have a label each.
 const NAMED = 12;
-// Minutes between two times on the axis: the least of these that leaves room.
+// Tick intervals of the time axis, in minutes. The smallest one that fits is used.
 const STEPS = [5, 10, 15, 30, 60, 120, 240, 360, 720, 1440, 10080];
 
 function show(text, event) {
@@ -35,7 +35,7 @@ function show(text, event) {
 }
 const hide = () => { tip.hidden = true; };
 
-// A path through all points that are known.
+// A path through all points that have a value.
 function path(at, values, x, y) {
   let known = false;
   return values.map((value, index) => {
@@ -97,7 +97,7 @@ function describe(mark) {
   return `Round ${mark.round}, ${time(mark.at)}: ${bundles} with ${mark.share} % of all traffic from ${mark.from} to ${mark.to}, because ${mark.because || "the strategy gives no reason"}.${wrong}`;
 }
 
-// What the line next to the pointer is.
+// Describes the line nearest to the pointer.
 function nearest(variant, svg, event) {
   const box = svg.getBoundingClientRect();
   const inside = (event.clientX - box.left - MARGIN.left) / (box.width - MARGIN.left - MARGIN.right);
@@ -135,7 +135,7 @@ function heat(variant, canvas, width) {
     if (count === null) return;
     const from = Math.round(MARGIN.left + (variant.at[index] / last) * room);
     const to = Math.round(MARGIN.left + ((variant.at[index + 1] ?? last) / last) * room);
-    // What is narrower than a pixel would darken its neighbour.
+    // A segment narrower than a pixel would darken its neighbour.
     if (to <= from) return;
     context.fillStyle = `rgba(${ink}, ${0.05 + (0.95 * count) / most})`;
     context.fillRect(from, broker * row + label, to - from, row - label - (row > 5 ? 1 : 0));
@@ -193,7 +193,7 @@ function draw() {
       if (text === null) hide();
       else show(text, event);
     };
-    // A finger taps, a mouse moves.
+    // Handles both touch and mouse input.
     for (const kind of ["pointerdown", "pointermove"]) svg.addEventListener(kind, tell);
     svg.addEventListener("pointerleave", hide);
     heat(variant, card.querySelector("canvas"), width);
