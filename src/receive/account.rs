@@ -2,6 +2,9 @@
 //!
 //! The account keeps a small reserve, so that most puts and takes do not touch the limit, which all
 //! queues share. All reserves together are a small part of the limit.
+//!
+//! Without reserves, all queues of a process would contend for one cache line. Reserves count as
+//! usage, so queues reach the thresholds slightly early.
 
 use super::limit::MemoryLimit;
 

@@ -4,6 +4,17 @@
 //! (`queued`), or returned by an item that left (`spent`) and not yet granted again. Their sum is
 //! the size. It can exceed the size for a while: after the size was halved, or after items came
 //! without a permit. Items that leave reduce the excess.
+//!
+//! As in an Apache Pulsar consumer, a queue starts small. It doubles when it has been full and is
+//! later found empty, because that shows that its size made the consumer wait.
+//!
+//! A producer needs a *permit* for each item, and gets permits back in batches. With a fast
+//! consumer, the producer can therefore run out of permits although the queue never holds many
+//! items. If only items counted, it would never grow.
+//!
+//! So a queue counts as full when its items, plus the permits that it has not granted again, add up
+//! to its size. Taking an item does not change that sum, so the consumer cannot race with the
+//! check.
 
 /// Where the producer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

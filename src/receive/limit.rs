@@ -1,4 +1,17 @@
 //! A memory limit that any number of queues and producers share.
+//!
+//! If a full limit refused items, busy queues could starve the others. So a permit always
+//! guarantees a slot, and the limit acts on the sizes of the queues instead. They stop growing at
+//! one threshold, and are halved at a higher one. The gap keeps usage that hovers around a
+//! threshold from halving them again and again.
+//!
+//! The queues that grew first could keep all the memory, and so could a queue whose items become
+//! much larger. So under pressure, queues above their fair share shrink too.
+//!
+//! The limit only counts the halvings, and each queue applies them when it is next used. That needs
+//! no list of queues and no callbacks.
+//!
+//! A strict limit would need permits in bytes, and a producer that knows the size of its next item.
 
 use super::memory_waiters::{MemoryWaiters, Ticket};
 use super::usage::{GROWTH_STOPS_PERCENT, Usage};

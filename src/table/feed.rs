@@ -1,4 +1,9 @@
 //! Reads a log for a table: snapshots where entries were trimmed, entries everywhere else.
+//!
+//! In a long replay, a second thread reads and decodes while the caller folds. The thread lives for
+//! only one call of `Feed::replay`, so nothing runs between the steps of a compaction, and
+//! simulations stay deterministic. A broker's compactor does not use it on a machine with two
+//! cores, where it would delay appends.
 
 use super::error::Error;
 use super::fold::{OnChange, ReplayState, Table, Tally};

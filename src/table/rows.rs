@@ -1,4 +1,16 @@
 //! The rows of a table: numbered slots, found by bundle or by key.
+//!
+//! A tree keyed by name would compare strings at every level, and each secondary index would repeat
+//! that for every change. So each row has a numbered *slot*, which a hash map finds, and the
+//! indexes hold slot numbers.
+//!
+//! A name caches its hash, which is keyed for each process so that clients cannot choose colliding
+//! names. Adjacent bundles hash to adjacent buckets, because bulk operations visit them in order.
+//! The log's dictionary does not use that hash, because it also holds the arbitrary bundles of
+//! rejected changes.
+//!
+//! The maps are unordered, so rows must be sorted wherever their order is visible, as in snapshots
+//! and listings.
 
 use super::slots::{SlotId, Slots};
 use crate::ids::{BundleId, IdMap, KeyRange, Namespace, RangeList, id_hash};

@@ -1,4 +1,8 @@
 //! Reads load reports from files and directories.
+//!
+//! A wrong guess would give a plausible but wrong result, so the command reports what it cannot
+//! interpret. For example, `"1,000"` may mean one or a thousand, and a subdirectory of reports may
+//! hold another region or another day.
 
 mod content;
 mod files;

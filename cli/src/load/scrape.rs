@@ -1,4 +1,8 @@
 //! Load from the `/metrics` text of Apache Pulsar brokers, or from Prometheus's `/federate`.
+//!
+//! Prometheus scrapes have their own line parser. `nom-openmetrics` rejects the blanks that brokers
+//! print, `prometheus-parse` splits label values at commas, `prometheus-scraper` needs a protobuf
+//! runtime, and `openmetrics-parser` is LGPL.
 
 use super::sample::{Sample, metric_name};
 use super::size::Size;

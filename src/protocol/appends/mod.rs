@@ -2,6 +2,29 @@
 //!
 //! A lane sends its next entry when an earlier one was read. So the log's own pace bounds what is
 //! in flight, and the slower the log is, the more changes share an entry.
+//!
+//! A drain or a takeover can change thousands of bundles. One entry for each would overload the
+//! log, and waiting to fill a batch would delay a single change. Lanes avoid both, and need no
+//! timer.
+//!
+//! Urgent changes must not wait behind others. So the leader's takeovers have their own lane, and
+//! so do the steps of bundles that are already unserved. Heartbeats bypass the lanes, and a change
+//! enters one only after its hook has finished.
+//!
+//! Brokers also limit how many prepared bundles are in flight between them. The rest are served
+//! until their turn, so the pause of one bundle does not grow with the size of a drain.
+//!
+//! # Rejected entries
+//!
+//! An entry is accepted or rejected as a whole, so one stale change fails all that share its entry.
+//! The author then validates each change against its table, and resends the valid ones. That takes
+//! one more round trip, however many were stale. A competing writer could invalidate every new
+//! attempt as well, so the lane uses smaller entries while that happens.
+//!
+//! A removed namespace leaves no version to compare with, so a delayed entry could bring it back.
+//! The removal of any row therefore invalidates all creations and deletions of namespaces that are
+//! in flight. Their author resends them if it has read every entry in between, and so knows that
+//! its own namespace was not removed.
 
 pub(super) mod lane;
 

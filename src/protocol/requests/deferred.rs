@@ -1,5 +1,9 @@
 //! Keys for which a client asked while this broker could not append. Their bundles are assigned as
 //! soon as it can.
+//!
+//! A lookup or a `place` fails while the broker has no valid lease, but it still shows that a free
+//! bundle is needed. The assignment is dropped if the row changes meanwhile. The keys are kept only
+//! in memory: if the process exits, the next lookup assigns the bundle.
 
 use crate::ids::{BrokerId, BundleId, Cuts, KeyRange, Namespace, Position};
 use crate::protocol::io::ask::Ask;

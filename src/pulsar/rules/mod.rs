@@ -4,6 +4,17 @@
 //! [`Rules::judge`] decides one record at a time. The rules by which this library validates its own
 //! log are in [`state::rules`](crate::state::rules). Pure: no I/O, no clock.
 
+// Pulsar's records have no author or session, and its log does not show how a namespace was
+// created. Its conflict rules have also changed over time. Translating each record into a native
+// entry would mean restating every rule set in terms that it was not written in, and the result
+// could not be compared with recordings of Pulsar.
+//
+// So the records have their own type, and each of Pulsar's rule sets is a table of transitions. An
+// import writes ordinary entries that lead to the same final state.
+//
+// This leaves two resolvers to maintain. The rule set `native` is also more lenient than a deedbook
+// broker, because it has to assume that each record came from the right session.
+
 mod record;
 mod tables;
 mod verdict;

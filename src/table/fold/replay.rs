@@ -1,4 +1,20 @@
 //! A faster fold for readers of many entries that do not need the outcome of each one.
+//!
+//! Starting brokers, followers and compactions all replay the log. A separate fold for replay would
+//! be faster, but could disagree with the ordinary one. So both validate changes with the same
+//! function, which is generic over owned and borrowed names. Replay saves only the work around it:
+//! it reads entries in batches, and applies most entries with a single change directly to their
+//! row. A property test compares the two paths.
+//!
+//! The file log stores names as numbers, with one dictionary for each segment. Replay is dominated
+//! by cache misses, so it fetches a name only when a rule compares it or a row stores it. It also
+//! caches where the row of each number is. That cache can be stale, so every hit is checked against
+//! the row's name.
+//!
+//! Rows themselves hold names. Numbers would be faster, but every reader of a row would have to
+//! resolve them.
+//!
+//! An optimisation of replay that spans modules is kept only if it gains 20 %.
 
 use super::{Resolution, RowChange, Table};
 use crate::ids::{BrokerId, BundleId, Position};

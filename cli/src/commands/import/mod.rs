@@ -1,4 +1,7 @@
 //! `deedbook import pulsar`: replays and audits an ownership log of Apache Pulsar, and imports it.
+//!
+//! The events rarely reveal whether an export lacks the compacted part of Pulsar's topic, because a
+//! complete one also starts above version 1. So the export recipe records how it read the topic.
 
 mod history;
 mod limited;
