@@ -24,7 +24,7 @@
 //    goal "owned by B", and appends an *offer to B*. A continues to serve.
 // 2. B, `Event::Tail`: `Machine::on_entry` applies the entry and touches the bundle.
 //    `Ownership::follow_offer` runs `prepare`.
-// 3. B, `Event::HookDone`: B appends *Releasing to B*.
+// 3. B, `Event::HookDone`: B appends *Releasing to B*, once `Pace` has a slot for the move.
 // 4. A, `Event::Tail`: `Ownership::reconcile` stops serving and runs `release`.
 // 5. A, `Event::HookDone`: A appends *Assigning to B*. Its position is B's fencing token.
 // 6. B, `Event::Tail`: `Ownership::reconcile` runs `acquire`.
@@ -72,10 +72,11 @@ pub(crate) use destinations::windows::{Window, WindowState, Windows};
 pub use io::answer::{Answer, Refused};
 #[doc(hidden)]
 pub use io::ask::Intervention;
+pub use io::close_report::{CloseReport, UncleanClose};
 pub use io::config::Config;
 pub use io::counters::{Counters, HookTimes};
 pub use io::hook::{Hook, HookId, HookResult, Origin, OverdueHook, Preparation};
-pub use io::{Action, CloseReport, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};
+pub use io::{Action, Merge, Mine, NotMine, RegistryAnswer, Request, Ticket, Wait};
 pub use machine::Protocol;
 pub use ownership::holdings::Holdings;
 pub(crate) use ownership::holdings::Server;

@@ -19,6 +19,7 @@ mod jobs;
 mod lagging;
 mod loads;
 mod log_in_files;
+mod lost_writes;
 mod operating;
 mod own_numbers;
 mod partitions;

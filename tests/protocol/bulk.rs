@@ -202,25 +202,3 @@ fn many_namespaces_can_be_created_and_deleted_concurrently() {
             .eq((200..400).map(name))
     );
 }
-
-#[test]
-fn prepared_bundles_are_released_five_hundred_at_a_time() {
-    let mut config = config();
-    config.prepares_max = usize::MAX;
-    let mut cluster = cluster_with(
-        SimulatedCluster::builder(1).rules(2).config(config),
-        &["a", "b"],
-    );
-    create(&mut cluster, 800);
-    for bundle in bundles(cluster.table()) {
-        ask(&mut cluster, "a", &bundle, assign("a"));
-    }
-    cluster.advance(seconds(2)).unwrap();
-    slow_hooks(&mut cluster, "a", 5_000);
-    cluster.close(&broker("a"), seconds(60));
-    for in_flight in [500, 300, 0] {
-        cluster.advance(seconds(4)).unwrap();
-        assert_eq!(cluster.table().in_flight().count(), in_flight);
-    }
-    assert_eq!(cluster.protocol(&broker("b")).unwrap().held().count(), 800);
-}

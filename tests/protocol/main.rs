@@ -35,6 +35,7 @@ mod version_1 {
     mod leader;
     mod lookups;
     mod namespaces;
+    mod pace;
     mod recovery;
     mod replay;
     mod scene;
@@ -70,6 +71,7 @@ mod lookups;
 mod merge;
 mod namespaces;
 mod overlapping_faults;
+mod pace;
 mod prepared;
 mod recovery;
 mod replay;

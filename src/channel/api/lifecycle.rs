@@ -40,7 +40,11 @@ impl<T> Channel<T> {
 
     /// Closes the broker gracefully: it hands over or releases its bundles, resigns as leader and
     /// ends its session. The report lists the bundles that it could not hand over within the
-    /// timeout, and those whose `release` failed or did not finish.
+    /// timeout, and those that may have lost writes, also in an earlier drain. Check it with
+    /// [`into_result`](CloseReport::into_result).
+    ///
+    /// Bundles are served until it is their turn to move. The longer the timeout, the less likely it
+    /// is that their hooks have to compete.
     ///
     /// Closing continues if all handles are dropped. Every call returns the same report, or is
     /// [abandoned](crate::pending::Abandoned) if the broker has panicked and released nothing.

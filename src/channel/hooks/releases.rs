@@ -8,8 +8,8 @@ use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::clock::{BootClock, Clock, Tick};
-use crate::ids::{BundleId, IdMap};
-use crate::protocol::{Config, Event, HookEnd, HookId};
+use crate::ids::BundleId;
+use crate::protocol::{Config, Event, HookId};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -24,8 +24,6 @@ pub(crate) struct Releases {
     closes_at: Option<Tick>,
     /// The delayed calls, each with its deadline.
     waiting: BTreeMap<HookId, (Tick, HookCall)>,
-    /// The releases that have not ended, and those that have failed during `close`.
-    unflushed: IdMap<HookId, BundleId>,
 }
 
 impl Releases {
@@ -43,7 +41,6 @@ impl Releases {
             close_reserve: config.close_reserve,
             closes_at: None,
             waiting: BTreeMap::new(),
-            unflushed: IdMap::default(),
         }
     }
 
@@ -64,7 +61,6 @@ impl Releases {
         bundle: &BundleId,
         call: HookCall,
     ) -> Option<HookCall> {
-        self.unflushed.insert(id, bundle.clone());
         let on_idle = || -> Box<dyn Fn() + Send + Sync> {
             let core = Arc::downgrade(core);
             Box::new(move || {
@@ -78,19 +74,6 @@ impl Releases {
         }
         self.waiting.insert(id, (self.deadline(), call));
         None
-    }
-
-    pub(crate) fn on_hook_done(&mut self, id: HookId, end: &HookEnd) {
-        if end.is_ok() || self.closes_at.is_none() {
-            self.unflushed.remove(&id);
-        }
-    }
-
-    /// Adds the bundles that may have lost writes to those that `close` reports.
-    pub(crate) fn add_unflushed(&self, left: &mut Vec<BundleId>) {
-        left.extend(self.unflushed.values().cloned());
-        left.sort_unstable();
-        left.dedup();
     }
 
     /// The deadline of a wait that starts now. A closing broker reserves time for the hook itself.

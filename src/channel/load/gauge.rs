@@ -16,10 +16,11 @@ pub(crate) fn measure_each<T: Send + Sync + 'static>(
     load: impl Fn(&Served<T>) -> f64 + Send + 'static,
 ) -> Measure {
     Box::new(move || {
-        // A `Served` delays its release, so only the one that is being measured is kept.
         let bundles = Vec::from_iter(open.all().iter().map(|served| served.bundle().clone()));
         let measure = |bundle| {
-            let served = open.find(&bundle)?;
+            // A measurement is not a request: `release` must not wait for it, or report it as a lost
+            // write. So it gets a handle of its own.
+            let served = Served::new(Arc::clone(&open.find(&bundle)?.0.opened));
             let amount = match catch_unwind(AssertUnwindSafe(|| load(&served))) {
                 Ok(amount) if amount.is_finite() && amount >= 0.0 => Ok(amount),
                 Ok(amount) => Err(format!("it returned {amount}")),

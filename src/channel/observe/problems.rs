@@ -58,6 +58,7 @@ impl Problems {
     pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
         problems.extend(protocol.log_problem());
+        problems.extend(protocol.loss_problem());
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
         for (source, problem) in &*self.by_source.lock() {
             let is_from_balancer = matches!(

@@ -184,6 +184,7 @@ impl Stepper {
             self.step(core, event)?;
         }
         while let Some(id) = self.releases.first_due() {
+            self.step(core, Event::GraceExpired(id))?;
             let event = self.call_release(id);
             self.step(core, event)?;
         }
@@ -212,12 +213,7 @@ impl Stepper {
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
-            Event::HookDone { id, ref end } => {
-                self.releases.on_hook_done(id, end);
-                if end.is_err() {
-                    self.health.check_soon(now);
-                }
-            }
+            Event::HookDone { end: Err(_), .. } => self.health.check_soon(now),
             _ => {}
         }
         let mut protocol = core.protocol.write();
@@ -318,10 +314,7 @@ impl Stepper {
                     core.listeners.notify(applied.outcome.iter().flatten());
                 }
                 Command::Jumped { changes, .. } => core.listeners.notify(&changes),
-                Command::Closed(mut report) => {
-                    self.releases.add_unflushed(&mut report.left);
-                    return ControlFlow::Break(Some(report));
-                }
+                Command::Closed(report) => return ControlFlow::Break(Some(report)),
             }
         }
         ControlFlow::Continue(())

@@ -6,8 +6,9 @@ use crate::log::{AppendResult, Guard, TailItem};
 use crate::planner::{ClusterLoad, Constraints};
 use crate::protocol::io::answer::Answer;
 use crate::protocol::io::ask::Ask;
+use crate::protocol::io::close_report::CloseReport;
 use crate::protocol::io::hook::{Hook, HookEnd, HookId, Preparation};
-use crate::protocol::io::{CloseReport, RegistryAnswer, Ticket};
+use crate::protocol::io::{RegistryAnswer, Ticket};
 use crate::registry::Registration;
 use crate::state::Entry;
 use crate::table::{Applied, RowChange, Table};
@@ -37,6 +38,8 @@ pub(crate) enum Event {
     HookCalled(HookId),
     /// The driver has held this hook back, and has now queued it behind all others.
     HookRequeued(HookId),
+    /// The driver calls this `release` although requests of its bundle are still in flight.
+    GraceExpired(HookId),
     /// An async hook was woken.
     HookWoken(HookId),
     /// A hook sent a heartbeat, which restarts its timeout.

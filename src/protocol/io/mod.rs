@@ -2,6 +2,7 @@
 
 pub(super) mod answer;
 pub(super) mod ask;
+pub(super) mod close_report;
 pub(super) mod config;
 pub(super) mod counters;
 pub(super) mod event;
@@ -139,20 +140,6 @@ pub struct Merge {
     pub expected: Option<Position>,
     /// The adjacent bundle, on either side.
     pub neighbour: BundleId,
-}
-
-/// How a broker closed.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CloseReport {
-    /// The bundles that it still owned when the timeout elapsed, or that their next broker did not
-    /// serve by then. Also those that may have lost writes, because a `release` was cut short at any
-    /// time since the broker started. A channel adds those whose last `release` failed or did not
-    /// finish.
-    ///
-    /// A next broker whose `acquire` is still running after half of
-    /// [`in_flight_limit`](crate::protocol::Config::in_flight_limit) confirms its ownership early.
-    /// Such a bundle counts as handed over and is not listed, although it is not served yet.
-    pub left: Vec<BundleId>,
 }
 
 /// A dead session, and how long the leader waits before taking over its bundles.

@@ -33,6 +33,8 @@ pub(crate) enum Timer {
     Resend(EntryId),
     /// Reconcile a bundle again.
     Reconcile(BundleId),
+    /// Compare a batch of planned moves with its deadline.
+    Moves(u64),
     /// The close deadline is near: further handovers skip `prepare`.
     CloseSkipPrepares,
     /// Only the reserve of the close timeout is left.

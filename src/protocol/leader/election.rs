@@ -40,7 +40,8 @@ impl Election<'_> {
         let Some(token) = self.view.session.token() else {
             return;
         };
-        if self.view.leaving.is_closing() || !self.view.is_ready() {
+        let leaving = &self.view.leaving;
+        if leaving.is_closing() || leaving.is_unhealthy() || !self.view.is_ready() {
             return;
         }
         match leader {

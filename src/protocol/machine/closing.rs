@@ -2,9 +2,10 @@
 
 use super::Machine;
 use crate::clock::Tick;
+use crate::protocol::io::RegistryAnswer;
+use crate::protocol::io::close_report::CloseReport;
 use crate::protocol::io::event::{Command, Event, RegistryCall};
 use crate::protocol::io::timers::Timer;
-use crate::protocol::io::{CloseReport, RegistryAnswer};
 use crate::protocol::requests::drain;
 use crate::protocol::session::leaving::Phase;
 use crate::state::State;
@@ -31,6 +32,8 @@ impl Machine {
             .set(view.now.after(time - time / 4), Timer::CloseSkipPrepares);
         if let Some(session) = view.session.token() {
             drain::mark(view, &mut self.appends, &mut self.output, session);
+            self.deadlines
+                .add_departure(view, &mut self.output, &view.me, deadline);
             self.bundles.tried.clear();
             self.membership().list_members();
         }
@@ -82,10 +85,11 @@ impl Machine {
         }
         self.view.leaving.enter(Phase::Closed);
         self.appends.send(&self.view, &mut self.output);
+        self.bundles.abandon_all(&self.view);
         let held = self.view.held().into_iter().map(|(bundle, _)| bundle);
         let mut left: BTreeSet<_> = held.collect();
         left.extend(self.outgoing.in_transit(&self.view));
-        left.extend(&self.bundles.cut_short);
+        left.extend(&self.bundles.losses.for_close);
         let left = left.into_iter().cloned().collect();
         self.resign();
         // While releases still run, the lease is left to expire: until then nobody takes over.

@@ -73,15 +73,20 @@ impl Machine {
         let notice = change.next.as_ref().and_then(Notice::from_record);
         if let Some((Notice::Unreleased, owner)) = notice {
             if *owner == view.me {
-                self.bundles.runs.on_reported(bundle);
+                self.bundles.on_unreleased(bundle);
             }
             // Programs for earlier releases expect such a command to succeed.
             if !view.startup.is_legacy {
-                self.operations.on_unreleased(bundle, owner);
+                self.operations.on_unreleased(view, bundle, owner);
             }
         }
-        if let Some((Notice::Requested, _)) = notice
-            && let Some(leadership) = &mut self.leadership
+        if !matches!(notice, Some((Notice::Requested, _))) {
+            return;
+        }
+        // A request for a move names the version of its row, and one for an assignment does not.
+        if change.expected != Position::ZERO {
+            self.on_move_requested(change);
+        } else if let Some(leadership) = &mut self.leadership
             && leadership.requested.insert(bundle.clone())
         {
             self.schedule_cleanup(Duration::ZERO);

@@ -27,6 +27,7 @@ use crate::protocol::ownership::preparations::Preparations;
 use crate::protocol::ownership::publishing::publish_peer_change;
 use crate::protocol::requests::Requests;
 use crate::protocol::requests::awaiting_members::AwaitingMembers;
+use crate::protocol::requests::deadlines::Deadlines;
 use crate::protocol::requests::deferred::DeferredAssignments;
 use crate::protocol::requests::drain;
 use crate::protocol::requests::operations::Operations;
@@ -42,11 +43,13 @@ use std::vec::Drain;
 
 mod closing;
 mod draining;
+mod health;
 mod log;
 mod readers;
 mod registry;
 mod stalls;
 mod stepping_aside;
+mod urging;
 
 pub use readers::Protocol;
 
@@ -62,6 +65,7 @@ pub(crate) struct Machine {
     /// The routing table, for other threads.
     publisher: Publisher,
     operations: Operations,
+    deadlines: Deadlines,
     lookups: WaitingLookups,
     awaiting_members: AwaitingMembers,
     deferred: DeferredAssignments,
@@ -91,6 +95,7 @@ impl Machine {
             preparations: Preparations::default(),
             publisher: Publisher::default(),
             operations: Operations::default(),
+            deadlines: Deadlines::default(),
             lookups: WaitingLookups::default(),
             awaiting_members: AwaitingMembers::default(),
             deferred: DeferredAssignments::default(),
@@ -182,6 +187,7 @@ impl Machine {
             if !self.view.leaving.is_closed() {
                 self.reconcile();
                 self.leave_if_released();
+                self.leave_if_handed_over();
                 self.close_if_empty();
                 self.rejoin_if_reading();
             }
@@ -237,10 +243,11 @@ impl Machine {
             .check_served(view, &self.bundles, &mut self.appends, output, bundle);
     }
 
-    /// The next bundle whose hook has waited for a slot that is free now.
+    /// The next bundle whose hook or move has waited for a slot that is free now.
     fn next_waiting(&mut self) -> Option<BundleId> {
         let next = self.bundles.runs.next_waiting(&self.view);
         next.or_else(|| self.preparations.next_waiting(&self.view))
+            .or_else(|| self.preparations.pace.next_waiting())
     }
 
     /// Passes the changed rows to all parts. `entry` is `None` after a jump to a snapshot.
@@ -340,6 +347,7 @@ impl Machine {
                     None => self.bundles.on_hook_done(view, output, id, end),
                 }
             }
+            Event::GraceExpired(id) => self.bundles.on_grace_expired(&self.view, id),
             Event::Load(load) => self.destinations.observe(&load),
             Event::Constrain(constraints) => self.destinations.constrain(*constraints),
             Event::Close { deadline } => self.on_close(deadline),
@@ -374,6 +382,7 @@ impl Machine {
             Timer::GiveUp(_) | Timer::Leave => {}
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
+            Timer::Moves(batch) => self.urge_late_moves(batch),
             Timer::CloseSkipPrepares => self.enter_phase(Phase::SkippingPrepares),
             Timer::CloseReserve { until } => self.step_aside_until(until),
         }
@@ -469,6 +478,7 @@ impl Machine {
             holdings: &self.publisher.holdings,
             bundles: &mut self.bundles,
             operations: &mut self.operations,
+            deadlines: &mut self.deadlines,
             lookups: &mut self.lookups,
             deferred: &mut self.deferred,
             destinations: &mut self.destinations,

@@ -228,6 +228,20 @@ impl Protocol {
         self.machine.view.log.problem()
     }
 
+    /// Describes the writes that this broker may have lost recently, if there are any.
+    pub(crate) fn loss_problem(&self) -> Option<String> {
+        self.machine.bundles.losses.problem(self.machine.now())
+    }
+
+    /// The bundles behind [`loss_problem`](Self::loss_problem).
+    #[cfg(feature = "sim")]
+    pub(crate) fn recent_losses(&self) -> impl Iterator<Item = &BundleId> {
+        self.machine
+            .bundles
+            .losses
+            .recent_bundles(self.machine.now())
+    }
+
     /// How many `prepare` hooks are running.
     #[must_use]
     pub fn preparing(&self) -> usize {

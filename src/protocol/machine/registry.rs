@@ -98,7 +98,7 @@ impl Machine {
         self.membership().list_members_at_expiry();
         self.touch_offers();
         self.check_for_faults();
-        self.preparations.arrivals.on_members(&self.view);
+        self.preparations.drain_probes.on_members(&self.view);
         if update.has_arrival {
             self.retry_with_arrivals();
         }
@@ -295,6 +295,7 @@ impl Machine {
             if !self.view.leaving.is_closing() {
                 self.view.leaving.releases_until = None;
             }
+            self.view.leaving.unhealthy_since = None;
             // A request to end the drain may still be waiting. The next session has no mark.
             if self.view.leaving.drain_check.take().is_some() {
                 self.view.leaving.end_drain(None);

@@ -1,12 +1,11 @@
-//! The one way in which a broker gives up its session: it stops serving, runs `release` while it
-//! still renews its lease, and then leaves. In any other order, the next owner could fence storage
-//! before this broker has flushed.
+//! A broker that cannot hand its bundles over gives up its session: it stops serving, runs `release`
+//! while it still renews its lease, and then leaves. In any other order, the next owner could fence
+//! storage before this broker has flushed.
 //!
 //! | cause | time for the releases | it registers again |
 //! | --- | --- | --- |
 //! | `close` has no time left for handovers | most of `close_reserve` | never |
-//! | the health check fails | `hook_limit` | when the check passes |
-//! | the health check hangs | `session_ttl` | when the check passes |
+//! | it is unhealthy, and its handovers have stalled | see [`health`](super::health) | when the check passes |
 //! | it alone cannot use the log | `hook_limit` | when it has read something |
 //! | the log is unreadable, or too new | `hook_limit` | never |
 //! | a split hangs under protocol version 1 | `hook_limit` | at once |
@@ -14,12 +13,8 @@
 
 use super::Machine;
 use crate::clock::Tick;
-use crate::protocol::io::event::{Checkup, RegistryCall};
+use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::timers::Timer;
-
-/// A broker steps aside when this many health checks in a row have failed. That many heartbeats fit
-/// into a lease, so a failure that a lease would outlast costs nothing.
-const FAILED_CHECKS_MAX: u32 = 3;
 
 impl Machine {
     /// Steps aside, and gives the releases the usual timeout of a hook.
@@ -57,27 +52,9 @@ impl Machine {
                 self.close();
             }
         } else if is_late || !self.bundles.may_flush() {
-            self.bundles.abandon_all();
+            self.bundles.abandon_all(&self.view);
             self.end_session();
             self.reconcile();
-        }
-    }
-
-    pub(super) fn on_checkup(&mut self, checkup: Checkup) {
-        let config = &self.view.config;
-        let time = match checkup {
-            Checkup::Passed => {
-                self.failed_checks = 0;
-                return;
-            }
-            Checkup::Failed => config.hook_limit,
-            // A process that cannot finish its check is unlikely to finish a `release`.
-            Checkup::TimedOut => config.session_ttl.min(config.hook_limit),
-        };
-        self.failed_checks = self.failed_checks.saturating_add(1);
-        // A closing broker is already handing its bundles over, under its caller's deadline.
-        if self.failed_checks >= FAILED_CHECKS_MAX && !self.view.leaving.is_closing() {
-            self.step_aside_until(self.view.now.after(time));
         }
     }
 

@@ -1,16 +1,18 @@
 //! The bundles that this process has open, and the stage of their hooks.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Fence, IdMap, KeyRange};
+use crate::ids::{BrokerId, BundleId, Fence, IdMap, KeyRange, Position};
+use crate::protocol::appends::lane::OperationId;
 use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, HookEnd, HookId};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::io::touched::Touched;
 use crate::protocol::ownership::hook_runs::HookRuns;
-use crate::protocol::ownership::local::{LocalBundles, Stage};
+use crate::protocol::ownership::local::{LocalBundles, QueuedCommand, Stage};
+use crate::protocol::ownership::losses::Losses;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Offer, Record, Row, State};
+use crate::state::{Change, Offer, Record, Row, State};
 use crate::table::{Destination, RowChange, Transition};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -28,8 +30,9 @@ pub(crate) struct Bundles {
     pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last attempt to hand each bundle over.
     pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
-    /// The bundles that went on without waiting for a `release`, which then failed or was cancelled.
-    pub(crate) cut_short: BTreeSet<BundleId>,
+    pub(crate) losses: Losses,
+    /// When a `release` last started or ended.
+    pub(crate) release_activity_at: Tick,
     /// The bundles whose `release` had not ended, or not even started, when the broker left.
     abandoned: BTreeSet<BundleId>,
     touched: Touched,
@@ -89,10 +92,10 @@ impl Bundles {
         self.touched.extend(open.map(|(bundle, _)| bundle.clone()));
     }
 
-    /// Marks the bundles that are prepared, and those whose rows have asked for that.
+    /// Marks the bundles that are prepared, and those whose rows or commands wait for a move.
     pub(crate) fn touch_prepared(&mut self) {
         for (bundle, work) in self.local.all_pending() {
-            if work.cause.is_some() || work.target.is_some() {
+            if work.cause.is_some() || work.target.is_some() || work.command.is_some() {
                 self.touched.push(bundle.clone());
             }
         }
@@ -121,6 +124,41 @@ impl Bundles {
     #[inline]
     pub(crate) fn next_touched(&mut self) -> Option<BundleId> {
         self.touched.pop_first()
+    }
+
+    /// Holds the change of a command back until its bundle may pause.
+    pub(crate) fn queue_command(&mut self, id: OperationId, change: Change) {
+        self.touch(&change.bundle);
+        let work = self.local.pending_or_default(&change.bundle);
+        work.command = Some(Box::new(QueuedCommand { id, change }));
+    }
+
+    pub(crate) fn take_queued_command(&mut self, bundle: &BundleId) -> Option<Box<QueuedCommand>> {
+        self.local.pending_mut(bundle)?.command.take()
+    }
+
+    /// The entry of a command has failed, so its move needs no slot.
+    pub(crate) fn on_command_failed(&mut self, bundle: &BundleId) {
+        let work = self.local.pending_mut(bundle);
+        if let Some(moving) = work.and_then(|work| work.moving.as_mut()) {
+            moving.has_command = false;
+            self.touch(bundle);
+        }
+    }
+
+    /// Lets the bundle move from this version of its row without waiting for a slot.
+    pub(crate) fn urge(&mut self, bundle: &BundleId, version: Position) {
+        let work = self.local.pending_or_default(bundle);
+        if work.urgent < Some(version) {
+            work.urgent = Some(version);
+            self.touch(bundle);
+        }
+    }
+
+    /// This broker has read its own notice about the bundle's overdue `release`.
+    pub(crate) fn on_unreleased(&mut self, bundle: &BundleId) {
+        self.runs.on_reported(bundle);
+        self.touch_with_waiting(bundle.clone());
     }
 
     /// The table may have learnt how an attempt at the bundle went.
@@ -198,8 +236,13 @@ impl Bundles {
         }
     }
 
+    pub(crate) fn is_replaced(&self, bundle: &BundleId) -> bool {
+        self.replaced.contains(bundle)
+    }
+
     /// Whether a replaced bundle that shares keys with this one has yet to be released. If so, this
-    /// one is reconciled again after that. An overdue hook blocks no other bundle.
+    /// one is reconciled again after that. An overdue hook blocks no other bundle, once the log
+    /// reports it.
     pub(crate) fn awaits_release(&mut self, bundle: &BundleId) -> bool {
         if self.replaced.is_empty() {
             return false;
@@ -212,7 +255,8 @@ impl Bundles {
         let open = below
             .rev()
             .take_while(|other| other.namespace() == bundle.namespace())
-            .find(|other| *other != bundle && other.overlaps(bundle) && !self.is_overdue(other));
+            .filter(|other| *other != bundle && other.overlaps(bundle))
+            .find(|other| !self.is_overdue(other) || self.runs.is_unreported(other));
         let Some(open) = open.cloned() else {
             return false;
         };
@@ -312,7 +356,7 @@ impl Bundles {
     }
 
     /// Ends the wait for a `release` that runs or needs a slot, and returns whether there was one.
-    pub(crate) fn cut_release_short(&mut self, bundle: &BundleId) -> bool {
+    pub(crate) fn cut_release_short(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
         if let Some(&Stage::Stopped {
             fence,
             is_forced: false,
@@ -323,6 +367,8 @@ impl Bundles {
         } else if !self.runs.cut_release_short(bundle) {
             return false;
         }
+        self.losses
+            .record(view, bundle, "a forced command did not wait for `release`");
         self.touch(bundle);
         true
     }
@@ -346,12 +392,31 @@ impl Bundles {
         })
     }
 
+    pub(crate) fn serves_any(&self) -> bool {
+        self.local
+            .stages()
+            .any(|(_, stage)| stage.fence().is_some())
+    }
+
     /// Records which bundles are not released yet, because the session ends without waiting for them.
-    pub(crate) fn abandon_all(&mut self) {
+    pub(crate) fn abandon_all(&mut self, view: &BrokerView) {
         for (bundle, stage) in self.local.stages() {
             if !matches!(stage, Stage::Acquiring { .. }) {
                 self.abandoned.insert(bundle.clone());
+                self.losses
+                    .record(view, bundle, "the session ended before `release` did");
             }
+        }
+    }
+
+    /// A `release` no longer waits for the requests of its bundle.
+    pub(crate) fn on_grace_expired(&mut self, view: &BrokerView, id: HookId) {
+        // The task of a job is cancelled at this point, and the next worker repeats its item.
+        let is_request = |bundle: &&BundleId| bundle.namespace().job().is_none();
+        if let Some(bundle) = self.runs.get(id).map(|run| &run.bundle).filter(is_request) {
+            let cause = "a request still held its `Served` when `release` began; end requests \
+                         sooner, or raise `request_grace`";
+            self.losses.record(view, bundle, cause);
         }
     }
 
@@ -376,6 +441,9 @@ impl Bundles {
         if confirm_at.is_none_or(|at| due < at) {
             output.set(due, Timer::Hook(id));
         }
+        if stage == Stage::Releasing {
+            self.release_activity_at = view.now;
+        }
         self.runs.start(view.now, id, &hook);
         self.set_stage(hook.bundle(), stage);
         output.push(Command::RunHook { id, hook });
@@ -397,6 +465,10 @@ impl Bundles {
                 view.config.hook_limit
             );
             self.count_failure(view, &bundle, fence, since, error);
+        }
+        if self.stage(&bundle) == Some(&Stage::Releasing) {
+            let cause = format!("`release` timed out after {:?}", view.config.hook_limit);
+            self.losses.record(view, &bundle, cause);
         }
         self.touch_with_waiting(bundle);
     }
@@ -429,8 +501,13 @@ impl Bundles {
         };
         if run.is_release() {
             let was_abandoned = self.abandoned.remove(&run.bundle);
-            if end.is_err() && (was_overdue || was_abandoned) {
-                self.cut_short.insert(run.bundle.clone());
+            self.release_activity_at = view.now;
+            if let Err(error) = &end {
+                self.losses
+                    .record(view, &run.bundle, format!("`release` failed: {error}"));
+                if was_overdue || was_abandoned {
+                    self.losses.for_close.insert(run.bundle.clone());
+                }
             }
         }
         let bundle = run.bundle;

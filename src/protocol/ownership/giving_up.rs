@@ -39,6 +39,10 @@ impl Ownership<'_> {
         if is_served && (is_unannounced || (prepares || may_keep) && !self.may_retry(bundle)) {
             return;
         }
+        // Without an offer, the pause begins here.
+        if is_served && !prepares && !self.may_move(bundle, row) {
+            return;
+        }
         // A failed `prepare` interrupts nothing. A failed `acquire` does, so that is risked only if
         // this broker cannot serve the bundle either.
         let can_serve = may_keep && !self.bundles.is_overdue(bundle);
@@ -58,7 +62,7 @@ impl Ownership<'_> {
                 if prepares {
                     self.append_step(bundle, row, assigning(Some(destination)))
                 } else {
-                    self.pass_on(bundle, row, Some(destination))
+                    self.move_unprepared(bundle, row, Some(destination))
                 }
             }
             // A new session has taken the bundle over from the previous one.
@@ -66,10 +70,19 @@ impl Ownership<'_> {
                 self.acquire(bundle, row, view.now);
             }
             None if can_serve => self.reconcile_later(bundle),
+            None if is_served && !self.may_move(bundle, row) => {}
             None => match self.next_to_try(bundle, Some(&view.me)) {
                 None if may_keep => self.reconcile_later(bundle),
-                next => self.pass_on(bundle, row, next),
+                next => self.move_unprepared(bundle, row, next),
             },
+        }
+    }
+
+    fn move_unprepared(&mut self, bundle: &BundleId, row: &Row, next: Option<BrokerId>) {
+        // The step in flight may be an offer, or a move to another broker.
+        if !self.appends.has_step(bundle, row) {
+            self.start_move(bundle, row, next.as_ref());
+            self.pass_on(bundle, row, next);
         }
     }
 
@@ -128,7 +141,7 @@ impl Ownership<'_> {
         };
         let ends_release = is_mine && matches!(row.record, Record::Releasing { .. });
         // Repeating the change would hide from other commands that the `release` has not ended.
-        if ends_release && self.bundles.cut_release_short(&change.bundle) {
+        if ends_release && self.bundles.cut_release_short(view, &change.bundle) {
             return;
         }
         if let Some(next) = change.next.clone().filter(|_| is_mine) {

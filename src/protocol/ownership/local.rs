@@ -5,10 +5,12 @@
 //! in maps that are normally empty.
 
 use super::holdings::{Holding, Publisher};
+use super::moves::Move;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Cuts, Fence, Position, id_hash};
+use crate::ids::{BundleId, Cuts, Fence, Position, id_hash};
+use crate::protocol::appends::lane::OperationId;
 use crate::protocol::io::hook::HookId;
-use crate::state::Scope;
+use crate::state::Change;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
@@ -77,7 +79,10 @@ impl Stage {
 pub(super) struct PendingWork {
     pub(super) cause: Option<Cause>,
     pub(super) target: Option<Target>,
-    pub(super) arrival: Option<Arrival>,
+    pub(super) command: Option<Box<QueuedCommand>>,
+    /// The version of the row from which a deadline lets the bundle move without a free slot.
+    pub(super) urgent: Option<Position>,
+    pub(super) moving: Option<Move>,
     /// The bundles to reconcile when the running hook of this one ends.
     pub(super) waiting: FewBundles,
 }
@@ -108,13 +113,11 @@ pub(super) struct Target {
     pub(super) run: Option<HookId>,
 }
 
-/// A prepared bundle that waits for its [turn](super::arrivals), or has it.
+/// A command that pauses its bundle, and waits for a [slot](super::pace).
 #[derive(Debug)]
-pub(super) struct Arrival {
-    pub(super) from: BrokerId,
-    pub(super) has_turn: bool,
-    /// The window whose probe it is.
-    pub(super) probes: Option<Scope>,
+pub(crate) struct QueuedCommand {
+    pub(crate) id: OperationId,
+    pub(crate) change: Change,
 }
 
 impl LocalBundle {
@@ -141,7 +144,9 @@ impl PendingWork {
     fn is_empty(&self) -> bool {
         self.cause.is_none()
             && self.target.is_none()
-            && self.arrival.is_none()
+            && self.command.is_none()
+            && self.urgent.is_none()
+            && self.moving.is_none()
             && self.waiting.is_empty()
     }
 }

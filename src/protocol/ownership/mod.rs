@@ -3,15 +3,18 @@
 //! [`Ownership::reconcile`] decides from two things alone: the bundle's row in the table, and the
 //! [stage](Stage) of its hooks.
 
-pub(super) mod arrivals;
 pub(super) mod bundles;
 mod confirming;
 mod declining;
+mod drain_probes;
 mod giving_up;
 pub(super) mod holdings;
 pub(super) mod hook_runs;
 mod local;
+mod losses;
+mod moves;
 mod offers;
+pub(super) mod pace;
 pub(super) mod preparations;
 pub(super) mod publishing;
 mod retrying;
@@ -33,7 +36,7 @@ use crate::protocol::ownership::preparations::Preparations;
 use crate::protocol::session::Addressee;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row, View};
-use crate::table::Destination;
+use crate::table::{Destination, Notice};
 
 /// Reconciles bundles: changes their stages, runs hooks, appends, and publishes what is served.
 pub(crate) struct Ownership<'a> {
@@ -105,6 +108,9 @@ impl Ownership<'_> {
             }
             self.follow_row(bundle, row, stage.as_ref());
             self.follow_offer(bundle, row);
+            if has_pending_work {
+                self.follow_move(bundle, row);
+            }
         }
 
         let holding = self.holding(bundle, row);
@@ -131,6 +137,12 @@ impl Ownership<'_> {
             self.while_split_runs(bundle, row, want);
         }
         match (stage, row) {
+            // A split or a merge must learn this before it completes.
+            _ if self.bundles.runs.is_unreported(bundle) && self.bundles.is_replaced(bundle) => {
+                let notice =
+                    Notice::Unreleased.to_change(bundle, &self.view.me, Row::version_of(row));
+                self.appends.append_notice(notice);
+            }
             (_, Some(row)) if self.bundles.is_overdue(bundle) => {
                 self.while_overdue(bundle, row, want)
             }
@@ -239,7 +251,7 @@ impl Ownership<'_> {
             self.run_hook(hook, Stage::Releasing);
             if is_forced {
                 // It is overdue from the start, so it takes no slot.
-                self.bundles.cut_release_short(bundle);
+                self.bundles.cut_release_short(self.view, bundle);
             }
         } else if stage.fence().is_some() {
             // Requests and background work must stop now, although the hook has to wait.

@@ -1,6 +1,7 @@
 //! Transfers, splits and merges are prepared while the keys are served. If a preparation fails,
 //! the bundle stays as it was.
 
+use super::drain_probes::Admission;
 use super::{Ownership, releasing};
 use crate::ids::{BrokerId, BundleId, Holder, SessionToken};
 use crate::protocol::destinations::Rank;
@@ -11,18 +12,11 @@ use crate::state::{Body, Offer, Record, Row, merge_changes};
 use crate::table::Destination;
 
 impl Ownership<'_> {
-    /// Does this broker's part of the bundle's offer, or of its end.
+    /// Does this broker's part of the bundle's offer.
     pub(super) fn follow_offer(&mut self, bundle: &BundleId, row: Option<&Row>) {
         let offer = self.view.table.offer_for(bundle, row);
         if let (Some(offer), Some(row)) = (offer, row) {
             self.while_offered(bundle, row, offer);
-        }
-        if !self.preparations.arrivals.has_turns() {
-            return;
-        }
-        let destination = row.and_then(|row| row.record.destination());
-        if destination.or(offer.and_then(Offer::destination)) != Some(&self.view.me) {
-            self.preparations.arrivals.end_turn(self.bundles, bundle);
         }
     }
 
@@ -60,10 +54,25 @@ impl Ownership<'_> {
         if !self.prepare(bundle, row, [bundle.clone()], &Origin::Transfer { source }) {
             return;
         }
-        let arrivals = &mut self.preparations.arrivals;
-        if arrivals.try_admit(self.view, &mut self.bundles.local, bundle, from) {
-            self.append_step(bundle, row, releasing(row, Some(self.view.me.clone())));
+        let me = &self.view.me;
+        if !self.is_moving(bundle, row) {
+            if !self.may_move(bundle, row) {
+                return;
+            }
+            let probes = match self
+                .preparations
+                .drain_probes
+                .admit(self.view, bundle, from)
+            {
+                Admission::Open => None,
+                Admission::Probe(scope) => Some(scope),
+                Admission::Wait => return,
+            };
+            if let Some(moving) = self.start_move(bundle, row, Some(me)) {
+                moving.probes = probes;
+            }
         }
+        self.append_step(bundle, row, releasing(row, Some(me.clone())));
     }
 
     /// The owner withdraws an offer whose destination is gone, takes too long, or blocks others.

@@ -10,8 +10,9 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{HookEnd, HookId, Origin, Preparation};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::touched::WaitList;
-use crate::protocol::ownership::arrivals::Arrivals;
+use crate::protocol::ownership::drain_probes::DrainProbes;
 use crate::protocol::ownership::local::{Cause, FewBundles, LocalBundles, Target};
+use crate::protocol::ownership::pace::Pace;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
 
@@ -22,7 +23,8 @@ pub(crate) struct Preparations {
     /// The causes whose next hook waits for
     /// [`prepares_max`](crate::protocol::Config::prepares_max).
     waiting: WaitList,
-    pub(crate) arrivals: Arrivals,
+    pub(crate) pace: Pace,
+    pub(crate) drain_probes: DrainProbes,
 }
 
 /// How far the preparations for a row are.
@@ -205,7 +207,7 @@ impl Preparations {
         }
     }
 
-    /// Cancels all preparations, in the order of their bundles.
+    /// Cancels all preparations, in the order of their bundles, and forgets all moves.
     pub(crate) fn cancel_all(&mut self, local: &mut LocalBundles, output: &mut Output) {
         *self = Self::default();
         let mut bundles = Vec::from_iter(local.all_pending().map(|(bundle, _)| bundle.clone()));
@@ -213,7 +215,9 @@ impl Preparations {
         for bundle in bundles {
             let work = local.pending_or_default(&bundle);
             work.cause = None;
-            work.arrival = None;
+            work.command = None;
+            work.urgent = None;
+            work.moving = None;
             if let Some(target) = work.target.take() {
                 self.cancel(output, &bundle, &target);
             }

@@ -2,6 +2,7 @@
 //! so they wait for a new member list before they are refused. And commands that come while the
 //! leader is about to raise the protocol version: they wait for that, so that they are prepared.
 
+use crate::clock::Tick;
 use crate::ids::BundleId;
 use crate::protocol::io::Ticket;
 use crate::protocol::io::ask::Ask;
@@ -15,6 +16,7 @@ pub(crate) struct AwaitingMembers(BTreeMap<Ticket, Waiting>);
 #[derive(Debug)]
 struct Waiting {
     request: Ask,
+    deadline: Tick,
     /// The first member list that is recent enough, if it needs one.
     listed_from: Option<u64>,
 }
@@ -48,10 +50,17 @@ impl AwaitingMembers {
     }
 
     /// Lets a command wait. Returns whether it needs a new member list, which the caller asks for.
-    pub(crate) fn wait(&mut self, view: &BrokerView, ticket: Ticket, request: Ask) -> bool {
+    pub(crate) fn wait(
+        &mut self,
+        view: &BrokerView,
+        ticket: Ticket,
+        request: Ask,
+        deadline: Tick,
+    ) -> bool {
         let listed_from = first_list(view, &request);
         let waiting = Waiting {
             request,
+            deadline,
             listed_from,
         };
         self.0.insert(ticket, waiting);
@@ -59,7 +68,7 @@ impl AwaitingMembers {
     }
 
     /// Removes the commands that have nothing more to wait for.
-    pub(crate) fn take(&mut self, view: &BrokerView) -> Vec<(Ticket, Ask)> {
+    pub(crate) fn take(&mut self, view: &BrokerView) -> Vec<(Ticket, Ask, Tick)> {
         let listed = view.members.answered();
         let all = std::mem::take(&mut self.0).into_iter();
         let (due, left): (BTreeMap<_, _>, _) = all.partition(|(_, waiting)| {
@@ -67,7 +76,7 @@ impl AwaitingMembers {
         });
         self.0 = left;
         let due = due.into_iter();
-        due.map(|(ticket, waiting)| (ticket, waiting.request))
+        due.map(|(ticket, waiting)| (ticket, waiting.request, waiting.deadline))
             .collect()
     }
 

@@ -1,5 +1,6 @@
 //! Commands: each is checked first, then its entry is appended and an operation follows it.
 
+use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::appends::lane::Purpose;
@@ -26,7 +27,12 @@ enum Plan {
 
 impl<'a> Requests<'a> {
     /// Begins a command, or joins the same one that is in flight.
-    pub(crate) fn begin_command(&mut self, ticket: Ticket, request: Ask) -> Result<(), Refused> {
+    pub(crate) fn begin_command(
+        &mut self,
+        ticket: Ticket,
+        request: Ask,
+        deadline: Tick,
+    ) -> Result<(), Refused> {
         if self.view.leaving.is_closing() {
             return Err(Refused::Leaving);
         }
@@ -52,10 +58,26 @@ impl<'a> Requests<'a> {
         };
         if let Some(id) = id {
             self.operations.join(id, ticket);
+            self.watch_deadline(id, deadline);
             self.operations.check(self.view, self.output, id);
             drain::check_all(self.operations, self.view, self.output);
         }
         Ok(())
+    }
+
+    /// Makes sure that the moves of a command start in time.
+    fn watch_deadline(&mut self, id: OperationId, deadline: Tick) {
+        match self.operations.subject(id) {
+            Some(Subject::Bundle(bundle, Goal::OwnedBy(_) | Goal::Unloaded)) => {
+                self.deadlines
+                    .add_command(self.view, self.output, bundle, deadline);
+            }
+            Some(Subject::Drained(broker, _)) => {
+                self.deadlines
+                    .add_departure(self.view, self.output, broker, deadline);
+            }
+            _ => {}
+        }
     }
 
     fn begin_request(&mut self, request: Request) -> Result<Option<OperationId>, Refused> {
@@ -229,7 +251,16 @@ impl<'a> Requests<'a> {
             next,
         };
         let id = self.operations.add(subject, false);
-        self.appends.append_change(change, Purpose::Operation(id));
+        // Commands for one bundle are sent in order, and the log decides between them.
+        if let Some(earlier) = self.bundles.take_queued_command(bundle) {
+            self.appends
+                .append_change(earlier.change, Purpose::Operation(earlier.id));
+        }
+        if let Some(Record::Releasing { .. }) = change.next {
+            self.bundles.queue_command(id, change);
+        } else {
+            self.appends.append_change(change, Purpose::Operation(id));
+        }
         Ok(id)
     }
 

@@ -2,6 +2,7 @@
 
 pub(super) mod awaiting_members;
 pub(super) mod commands;
+pub(super) mod deadlines;
 pub(super) mod deferred;
 pub(super) mod drain;
 pub(super) mod goal;
@@ -23,6 +24,7 @@ use crate::protocol::io::{Request, Ticket};
 use crate::protocol::ownership::bundles::Bundles;
 use crate::protocol::ownership::holdings::Holdings;
 use crate::protocol::requests::awaiting_members::{AwaitingMembers, must_wait};
+use crate::protocol::requests::deadlines::Deadlines;
 use crate::protocol::requests::deferred::{DeferredAssignments, Retry};
 use crate::protocol::requests::goal::{Goal, Subject};
 use crate::protocol::requests::operations::Operations;
@@ -36,6 +38,7 @@ pub(crate) struct Requests<'a> {
     pub(crate) holdings: &'a Holdings,
     pub(crate) bundles: &'a mut Bundles,
     pub(crate) operations: &'a mut Operations,
+    pub(crate) deadlines: &'a mut Deadlines,
     pub(crate) lookups: &'a mut WaitingLookups,
     pub(crate) deferred: &'a mut DeferredAssignments,
     pub(crate) destinations: &'a mut Destinations,
@@ -61,6 +64,7 @@ impl Requests<'_> {
         } else {
             view.config.command_limit
         };
+        let deadline = deadline.unwrap_or_else(|| view.now.after(limit));
         let mut needs_list = false;
         let waits = !request.is_lookup() && view.is_ready() && must_wait(view, &request);
         let begun = match request {
@@ -73,16 +77,13 @@ impl Requests<'_> {
                 Ok(())
             }
             request if waits => {
-                needs_list = self.awaiting_members.wait(view, ticket, request);
+                needs_list = self.awaiting_members.wait(view, ticket, request, deadline);
                 Ok(())
             }
-            request => self.begin_command(ticket, request),
+            request => self.begin_command(ticket, request, deadline),
         };
         match begun {
-            Ok(()) => {
-                let deadline = deadline.unwrap_or_else(|| view.now.after(limit));
-                self.output.set(deadline, Timer::Deadline(ticket));
-            }
+            Ok(()) => self.output.set(deadline, Timer::Deadline(ticket)),
             Err(refused) => {
                 let answer = Answer::Refused(refused);
                 self.output.answer_command(ticket, answer);
@@ -109,8 +110,8 @@ impl Requests<'_> {
                 Retry::Create(namespace, cuts) => self.create_on_demand(namespace, cuts),
             }
         }
-        for (ticket, request) in self.awaiting_members.take(self.view) {
-            if let Err(refused) = self.begin_command(ticket, request) {
+        for (ticket, request, deadline) in self.awaiting_members.take(self.view) {
+            if let Err(refused) = self.begin_command(ticket, request, deadline) {
                 let answer = Answer::Refused(refused);
                 self.output.answer_command(ticket, answer);
             }
@@ -150,6 +151,7 @@ impl Requests<'_> {
             Resolution::Refused(refusal) => Answer::Refused(Refused::Log(refusal.clone())),
         };
         if let Some(bundle) = subject.looked_up() {
+            self.bundles.on_command_failed(&bundle);
             match answer {
                 Answer::Refused(_) => self.end_lookups(&bundle, &answer),
                 _ => self.lookups.touch(&bundle),

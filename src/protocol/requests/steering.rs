@@ -183,7 +183,7 @@ impl Requests<'_> {
                     self.output.set(due, Timer::Reconcile(bundle.clone()));
                 } else if is_holder && self.bundles.runs.is_unreported(bundle) {
                     // Reading this broker's notice about the `release` resumes the command.
-                } else if is_holder && self.bundles.cut_release_short(bundle) {
+                } else if is_holder && self.bundles.cut_release_short(view, bundle) {
                     // The bundle is now given up as after a timeout, which other commands report.
                 } else {
                     return Step::Append(assigning(destination.clone()));

@@ -1,4 +1,4 @@
-//! Whether this broker leaves: because its process closes, or because it is drained.
+//! Whether this broker leaves: because its process closes, or because it is drained or unhealthy.
 
 use crate::clock::Tick;
 use crate::ids::{Position, SessionToken};
@@ -19,6 +19,8 @@ pub(crate) struct Leaving {
     pub(crate) is_broker: bool,
     /// While this broker steps aside: when it leaves even if releases are still running.
     pub(crate) releases_until: Option<Tick>,
+    /// Since when it hands over because its health check fails. This ends with the session.
+    pub(crate) unhealthy_since: Option<Tick>,
     closing: Option<Closing>,
 }
 
@@ -107,7 +109,12 @@ impl Leaving {
     }
 
     pub(crate) fn skips_prepares(&self) -> bool {
-        self.has_reached(Phase::SkippingPrepares)
+        // Clients of an unhealthy broker must not wait for a long warm-up elsewhere.
+        self.has_reached(Phase::SkippingPrepares) || self.is_unhealthy()
+    }
+
+    pub(crate) const fn is_unhealthy(&self) -> bool {
+        self.unhealthy_since.is_some()
     }
 
     pub(crate) fn stops_serving(&self) -> bool {
@@ -128,17 +135,22 @@ impl Leaving {
 
     /// Whether this broker takes no more bundles.
     pub(crate) const fn is_leaving(&self) -> bool {
+        self.is_stopping() || self.is_unhealthy()
+    }
+
+    /// Whether it was asked to leave, by a drain or by `close`.
+    pub(crate) const fn is_stopping(&self) -> bool {
         self.is_drained || self.closing.is_some()
     }
 
     /// Whether it is drained, but still serves what no other broker can.
     pub(crate) const fn is_standby(&self) -> bool {
-        self.is_drained && self.is_broker && self.closing.is_none()
+        self.is_drained && self.is_broker && self.closing.is_none() && !self.is_unhealthy()
     }
 
     /// Whether it hands its bundles over.
     pub(crate) fn hands_over(&self) -> bool {
         let closing = self.closing.as_ref();
-        closing.map_or(self.is_drained, |closing| closing.hands_over)
+        closing.map_or(self.is_leaving(), |closing| closing.hands_over)
     }
 }

@@ -141,6 +141,10 @@ impl Operations {
             && (self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle))
     }
 
+    pub(crate) fn is_about(&self, bundle: &BundleId) -> bool {
+        self.by_bundle.contains_key(bundle)
+    }
+
     pub(crate) fn subject(&self, id: OperationId) -> Option<&Subject> {
         self.all.get(&id).map(|operation| &operation.subject)
     }
@@ -411,14 +415,22 @@ impl Operations {
 
     /// An owner gives a bundle up before its `release` has ended. The commands that have asked for
     /// that release will say so in their answers.
-    pub(crate) fn on_unreleased(&mut self, bundle: &BundleId, owner: &BrokerId) {
+    pub(crate) fn on_unreleased(&mut self, view: &BrokerView, bundle: &BundleId, owner: &BrokerId) {
         let of_bundle = self.by_bundle.get(bundle).into_iter().flatten();
-        for id in of_bundle.chain(self.drains.keys()) {
+        // A merge is listed under its left part only, but by now it waits for the merged bundle.
+        let successor = view
+            .table
+            .at_key(bundle.namespace(), bundle.range().lower());
+        let waits = successor.and_then(|(successor, _)| self.waits.get(successor));
+        let waiting = waits.into_iter().flatten().map(|wait| &wait.operation);
+        for id in of_bundle.chain(waiting).chain(self.drains.keys()) {
             let Some(operation) = self.all.get_mut(id) else {
                 continue;
             };
             let has_asked = match &operation.subject {
-                Subject::Bundle(_, Goal::OwnedBy(_) | Goal::Unloaded | Goal::Suspended) => true,
+                Subject::Bundle(_, Goal::Served | Goal::SplitCancelled) => false,
+                Subject::Bundle(left, Goal::Merged(right)) => left == bundle || right == bundle,
+                Subject::Bundle(changed, _) => changed == bundle,
                 Subject::Drained(broker, _) => broker == owner,
                 _ => false,
             };

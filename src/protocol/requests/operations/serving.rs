@@ -31,7 +31,7 @@ pub(super) struct Finishing {
 /// An operation's wait for one bundle.
 #[derive(Debug)]
 pub(super) struct Wait {
-    operation: OperationId,
+    pub(super) operation: OperationId,
     /// The fence of the owner that has a probe to answer.
     probed: Option<Fence>,
 }

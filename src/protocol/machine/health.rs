@@ -1,0 +1,61 @@
+//! A broker whose health check keeps failing hands its bundles over, as a closing one does. It then
+//! ends its session, and registers again when the check passes.
+
+use super::Machine;
+use crate::protocol::io::event::Checkup;
+use crate::protocol::requests::drain;
+
+/// A broker leaves when this many health checks in a row have failed. That many heartbeats fit into a
+/// lease, so a failure that a lease would outlast costs nothing.
+const FAILED_CHECKS_MAX: u32 = 3;
+
+impl Machine {
+    pub(super) fn on_checkup(&mut self, checkup: Checkup) {
+        self.failed_checks = match checkup {
+            Checkup::Passed => 0,
+            Checkup::Failed | Checkup::TimedOut => self.failed_checks.saturating_add(1),
+        };
+        let view = &mut self.view;
+        // A closing broker is already handing its bundles over, under its caller's deadline.
+        let Some(session) = view.session.token().filter(|_| !view.leaving.is_closing()) else {
+            return;
+        };
+        let patience = match checkup {
+            // A process that cannot finish its check is unlikely to finish a `release`.
+            Checkup::TimedOut => view.config.session_ttl.min(view.config.hook_limit),
+            Checkup::Passed | Checkup::Failed => view.config.hook_limit,
+        };
+        let now = view.now;
+
+        if let Some(since) = view.leaving.unhealthy_since {
+            // Its releases hang or retry in a loop, or its entries do not reach the log. In the last
+            // case, bundles are still served, and their releases need time.
+            if now.since(since.max(self.bundles.release_activity_at)) >= patience {
+                let has_served = self.bundles.serves_any();
+                self.step_aside_until(if has_served { now.after(patience) } else { now });
+            }
+        } else if self.failed_checks >= FAILED_CHECKS_MAX {
+            view.leaving.unhealthy_since = Some(now);
+            drain::mark(view, &mut self.appends, &mut self.output, session);
+            self.deadlines
+                .add_departure(view, &mut self.output, &view.me, now.after(patience));
+            self.resign();
+            self.touch_own();
+        }
+    }
+
+    /// Ends the session of an unhealthy broker that has handed everything over.
+    pub(super) fn leave_if_handed_over(&mut self) {
+        let view = &self.view;
+        if view.leaving.is_unhealthy()
+            && !view.leaving.is_closing()
+            && view
+                .holder()
+                .is_some_and(|own| view.table.held_by(own).next().is_none())
+            && !self.bundles.may_flush()
+        {
+            self.end_session();
+            self.reconcile();
+        }
+    }
+}

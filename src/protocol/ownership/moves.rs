@@ -1,0 +1,173 @@
+//! Starts planned moves at the [pace](super::pace), and follows them until their keys are served.
+//!
+//! A pause begins with the change to `Releasing`, so the broker that writes that change holds the
+//! slot: the destination of an offer, an owner that hands over without one, or the broker that was
+//! asked to unload. A [deadline](crate::protocol::requests::deadlines) lets a move start without a
+//! free slot.
+
+use super::Ownership;
+use super::local::Stage;
+use super::pace::{MOVES_MIN, Slot};
+use crate::ids::{BrokerId, BundleId, Holder, Position};
+use crate::protocol::appends::lane::Purpose;
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Record, Row, Scope};
+use crate::table::Destination;
+use std::time::Duration;
+
+/// A closing broker of release 0.4.0 or earlier does not ask for its moves to start when its deadline
+/// nears. So once none has ended for this long, the destination starts the rest by itself.
+const CLOSING_PATIENCE: Duration = Duration::from_secs(5);
+
+/// A planned move that this broker has started.
+#[derive(Debug)]
+pub(super) struct Move {
+    slot: Slot,
+    /// The version of the row before the move.
+    version: Position,
+    /// The next owner, if it is a broker.
+    destination: Option<BrokerId>,
+    /// Whether the entry of a command is in flight for it. `Appends` only knows that of steps.
+    pub(super) has_command: bool,
+    /// The window whose [probe](super::drain_probes) it is.
+    pub(super) probes: Option<Scope>,
+}
+
+impl Ownership<'_> {
+    /// Whether this broker has started to move the bundle from this version of its row.
+    pub(super) fn is_moving(&self, bundle: &BundleId, row: &Row) -> bool {
+        let work = self.bundles.local.pending(bundle);
+        work.and_then(|work| work.moving.as_ref())
+            .is_some_and(|moving| moving.version == row.version)
+    }
+
+    /// Whether the bundle may stop being served now. If not, it is reconciled when a slot is free.
+    pub(super) fn may_move(&mut self, bundle: &BundleId, row: &Row) -> bool {
+        let Some(owner) = row.record.holder() else {
+            return true;
+        };
+        let work = self.bundles.local.pending(bundle);
+        work.is_some_and(|work| work.urgent == Some(row.version))
+            || self.is_moving(bundle, row)
+            || self.preparations.pace.has_slot_for(&owner.broker, bundle)
+            || self.is_out_of_time(owner)
+    }
+
+    fn is_out_of_time(&self, owner: &Holder) -> bool {
+        let view = self.view;
+        let source = &owner.broker;
+        *source != view.me
+            && self.preparations.pace.stalled_for(view.now, source) >= CLOSING_PATIENCE
+            && !view.is_destination(source)
+            && !view.is_standby(source)
+    }
+
+    /// Takes a slot for the change to `Releasing` that the caller appends.
+    pub(super) fn start_move(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        destination: Option<&BrokerId>,
+    ) -> Option<&mut Move> {
+        let view = self.view;
+        let source = &row.record.holder()?.broker;
+        if !self.is_moving(bundle, row) {
+            // An earlier move has failed, and the bundle has returned within one step.
+            self.end_move(bundle);
+            let limit_min = || {
+                if destination == Some(&view.me) {
+                    share_of_destination(view, source)
+                } else {
+                    MOVES_MIN
+                }
+            };
+            let destination = destination.and_then(|name| Destination::from_name(name).broker());
+            self.bundles.local.pending_or_default(bundle).moving = Some(Move {
+                slot: self.preparations.pace.start(view.now, source, limit_min),
+                version: row.version,
+                destination: destination.cloned(),
+                has_command: false,
+                probes: None,
+            });
+        }
+        self.bundles.local.pending_mut(bundle)?.moving.as_mut()
+    }
+
+    /// Starts the bundle's queued command if it is its turn, and frees the slot of an ended move.
+    pub(super) fn follow_move(&mut self, bundle: &BundleId, row: Option<&Row>) {
+        let Some(work) = self.bundles.local.pending_mut(bundle) else {
+            return;
+        };
+        work.urgent
+            .take_if(|version| *version != Row::version_of(row));
+        if let Some(moving) = &mut work.moving
+            && moving.version != Row::version_of(row)
+        {
+            moving.slot.on_entry(self.view.now);
+        }
+        if let Some(expected) = work.command.as_ref().map(|queued| queued.change.expected) {
+            // If the row has changed, the log rejects the command, which answers it.
+            let row = row.filter(|row| row.version == expected);
+            // A closing broker may be gone before the command's turn.
+            if self.view.leaving.is_closing() || row.is_none_or(|row| self.may_move(bundle, row)) {
+                self.start_command(bundle, row);
+            }
+        }
+
+        let work = self.bundles.local.pending(bundle);
+        if let Some(moving) = work.and_then(|work| work.moving.as_ref())
+            && !row.is_some_and(|row| self.is_in_flight(bundle, row, moving))
+        {
+            self.end_move(bundle);
+        }
+    }
+
+    fn start_command(&mut self, bundle: &BundleId, row: Option<&Row>) {
+        let Some(queued) = self.bundles.take_queued_command(bundle) else {
+            return;
+        };
+        let destination = queued.change.next.as_ref().and_then(Record::destination);
+        if let Some(moving) = row.and_then(|row| self.start_move(bundle, row, destination)) {
+            moving.has_command = true;
+        }
+        self.appends
+            .append_change(queued.change, Purpose::Operation(queued.id));
+    }
+
+    fn is_in_flight(&self, bundle: &BundleId, row: &Row, moving: &Move) -> bool {
+        if row.version == moving.version {
+            return moving.has_command || self.appends.has_step(bundle, row);
+        }
+        let destination = moving.destination.as_ref();
+        match &row.record {
+            Record::Releasing { source, .. } => source.broker == moving.slot.source,
+            Record::Assigning { destination: next } => Some(next) == destination,
+            // A slow `acquire` is confirmed before it ends.
+            _ if destination == Some(&self.view.me) => {
+                matches!(self.bundles.stage(bundle), Some(Stage::Acquiring { .. }))
+                    && !self.bundles.is_overdue(bundle)
+            }
+            _ => self.view.is_opening(bundle),
+        }
+    }
+
+    fn end_move(&mut self, bundle: &BundleId) {
+        let work = self.bundles.local.pending_mut(bundle);
+        let Some(ended) = work.and_then(|work| work.moving.take()) else {
+            return;
+        };
+        if let Some(probed) = &ended.probes {
+            let probes = &mut self.preparations.drain_probes;
+            probes.end(self.bundles, bundle, &ended.slot.source, probed);
+        }
+        self.preparations.pace.end(self.view.now, ended.slot);
+    }
+}
+
+/// The lowest limit of a destination. All peers of the source may be taking its bundles, so they
+/// divide its slots. Each gets at least two, so that one hung hook does not block the rest.
+fn share_of_destination(view: &BrokerView, source: &BrokerId) -> usize {
+    let members = &view.members;
+    let peers = members.destinations().len() - usize::from(members.has_destination(source));
+    MOVES_MIN.div_ceil(peers.max(1)).max(2)
+}

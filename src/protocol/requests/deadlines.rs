@@ -1,0 +1,235 @@
+//! A deadline overrides the [pace](crate::protocol::ownership::pace) of planned moves.
+//!
+//! Only the broker that closes, or that was given a command, knows the deadline. It watches the moves
+//! in the table, and names those that can wait no longer:
+//!
+//! - Moves start at least at the even rate that starts them all in a third of the timeout.
+//! - Once one `release` or `acquire` has lasted a twentieth of the timeout, all start, because each
+//!   may need the rest of the time.
+
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Position};
+use crate::protocol::io::output::Output;
+use crate::protocol::io::timers::Timer;
+use crate::protocol::requests::operations::Operations;
+use crate::protocol::requests::outgoing::bundles_at;
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Record, Row};
+use crate::table::Destination;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// All moves start within this part of the timeout.
+const START_DIVISOR: u32 = 3;
+
+/// A hook is slow if it lasts for this part of the timeout.
+const SLOW_DIVISOR: u32 = 20;
+
+/// How often moves are checked within their timeout, unless the interval leaves the range below.
+const CHECKS: u32 = 100;
+const INTERVAL_MIN: Duration = Duration::from_millis(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(1);
+
+/// The planned moves whose deadline this broker knows.
+#[derive(Debug, Default)]
+pub(crate) struct Deadlines {
+    batches: BTreeMap<u64, Batch>,
+    last_id: u64,
+}
+
+/// Moves that were requested together.
+#[derive(Debug)]
+struct Batch {
+    began: Tick,
+    timeout: Duration,
+    interval: Duration,
+    /// Whether each move has a command of its own, and ends if that fails.
+    has_commands: bool,
+    has_slow_hook: bool,
+    total: usize,
+    /// Those that had not ended at the last check.
+    moves: Vec<WatchedMove>,
+}
+
+#[derive(Debug)]
+struct WatchedMove {
+    bundle: BundleId,
+    source: BrokerId,
+    /// The version of the row at the last check, and the first check that found it.
+    version: Position,
+    seen_at: Tick,
+    /// Whether it was asked to start from that version.
+    is_urged: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Progress {
+    Waiting,
+    Paused,
+    Ended,
+}
+
+impl Deadlines {
+    /// Watches all bundles of a broker that leaves.
+    pub(crate) fn add_departure(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        broker: &BrokerId,
+        deadline: Tick,
+    ) {
+        let batch = self.begin_batch(view.now, output, deadline);
+        for bundle in bundles_at(view, broker) {
+            batch.add(bundle, broker);
+        }
+    }
+
+    /// Watches the bundle of a transfer or an unload.
+    pub(crate) fn add_command(
+        &mut self,
+        view: &BrokerView,
+        output: &mut Output,
+        bundle: &BundleId,
+        deadline: Tick,
+    ) {
+        let Some(owner) = view.table.get(bundle).and_then(|row| row.record.holder()) else {
+            return;
+        };
+        // A bulk command arrives as one request for each bundle.
+        let batch = match self.batches.values_mut().next_back() {
+            Some(last) if last.accepts_command(view.now, deadline) => last,
+            _ => self.begin_batch(view.now, output, deadline),
+        };
+        batch.has_commands = true;
+        batch.add(bundle.clone(), &owner.broker);
+    }
+
+    /// A batch's timer is due. Calls `urge` for each move that has to start now. If that returns
+    /// false, it is called again at the next check.
+    pub(crate) fn check(
+        &mut self,
+        view: &BrokerView,
+        operations: &Operations,
+        output: &mut Output,
+        id: u64,
+        mut urge: impl FnMut(&BundleId, &Row) -> bool,
+    ) {
+        let Some(batch) = self.batches.get_mut(&id) else {
+            return;
+        };
+        if batch.has_commands {
+            batch
+                .moves
+                .retain(|watched| operations.is_about(&watched.bundle));
+        }
+        let waiting = batch.update(view);
+        let late = waiting.saturating_sub(batch.waiting_max(view.now));
+        let moves = batch.moves.iter_mut();
+        for watched in moves
+            .filter(|watched| watched.progress(view) == Progress::Waiting)
+            .take(late)
+        {
+            if let Some(row) = view
+                .table
+                .get(&watched.bundle)
+                .filter(|_| !watched.is_urged)
+            {
+                watched.is_urged = urge(&watched.bundle, row);
+            }
+        }
+
+        if waiting > 0 && view.now.since(batch.began) < batch.timeout {
+            output.set(view.now.after(batch.interval), Timer::Moves(id));
+        } else {
+            self.batches.remove(&id);
+        }
+    }
+
+    fn begin_batch(&mut self, now: Tick, output: &mut Output, deadline: Tick) -> &mut Batch {
+        let timeout = deadline.since(now);
+        let interval = (timeout / CHECKS).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        self.last_id += 1;
+        output.set(now.after(interval.min(timeout)), Timer::Moves(self.last_id));
+        self.batches.entry(self.last_id).or_insert(Batch {
+            began: now,
+            timeout,
+            interval,
+            has_commands: false,
+            has_slow_hook: false,
+            total: 0,
+            moves: Vec::new(),
+        })
+    }
+}
+
+impl Batch {
+    fn accepts_command(&self, now: Tick, deadline: Tick) -> bool {
+        self.has_commands
+            && now.since(self.began) < self.interval
+            && deadline.since(now).abs_diff(self.timeout) < self.interval
+    }
+
+    /// How many moves may still be waiting.
+    fn waiting_max(&self, now: Tick) -> usize {
+        let period = self.timeout / START_DIVISOR;
+        let left = period.saturating_sub(now.since(self.began));
+        if self.has_slow_hook || left.is_zero() {
+            return 0;
+        }
+        (self.total as f64 * left.div_duration_f64(period)) as usize
+    }
+
+    fn add(&mut self, bundle: BundleId, source: &BrokerId) {
+        self.total += 1;
+        self.moves.push(WatchedMove {
+            bundle,
+            source: source.clone(),
+            version: Position::ZERO,
+            seen_at: self.began,
+            is_urged: false,
+        });
+    }
+
+    /// Drops the moves that have ended, and looks for a slow hook. Returns how many are waiting.
+    fn update(&mut self, view: &BrokerView) -> usize {
+        // A hook may have started up to one interval before a check found it.
+        let slow = (self.timeout / SLOW_DIVISOR).saturating_sub(self.interval);
+        let mut waiting = 0;
+        self.moves.retain_mut(|watched| {
+            let version = Row::version_of(view.table.get(&watched.bundle));
+            if version != watched.version {
+                watched.version = version;
+                watched.seen_at = view.now;
+                watched.is_urged = false;
+            }
+            match watched.progress(view) {
+                Progress::Waiting => waiting += 1,
+                Progress::Paused => self.has_slow_hook |= view.now.since(watched.seen_at) >= slow,
+                Progress::Ended => return false,
+            }
+            true
+        });
+        waiting
+    }
+}
+
+impl WatchedMove {
+    fn progress(&self, view: &BrokerView) -> Progress {
+        let Some(row) = view.table.get(&self.bundle) else {
+            return Progress::Ended;
+        };
+        let holder = row.record.holder().map(|holder| &holder.broker);
+        match &row.record {
+            Record::Releasing { .. } => Progress::Paused,
+            Record::Assigning { destination } => match Destination::from_name(destination).broker()
+            {
+                Some(broker) if *broker == self.source => Progress::Waiting,
+                Some(_) => Progress::Paused,
+                None => Progress::Ended,
+            },
+            _ if holder == Some(&self.source) => Progress::Waiting,
+            _ if view.is_opening(&self.bundle) => Progress::Paused,
+            _ => Progress::Ended,
+        }
+    }
+}
