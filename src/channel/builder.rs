@@ -420,10 +420,9 @@ impl<T> Builder<T> {
     ///
     /// While the check fails, panics, or takes longer than a quarter of the session TTL, the broker
     /// is not ready, and lists the reason in its [status](crate::Status::problems). It still serves
-    /// its bundles. After three failures in a row it stops serving, releases them, and then ends
-    /// its session, so that other brokers take them. The releases get [`Config::hook_limit`], or
-    /// one session TTL if the check hangs. The broker joins again once the check passes. Default:
-    /// no check.
+    /// its bundles. After three failures in a row it hands them over, and then ends its session. It
+    /// stops waiting if no `release` starts or ends for [`Config::hook_limit`], or for one session
+    /// TTL if the check hangs. The broker joins again once the check passes. Default: no check.
     ///
     /// The check runs on a thread of its own and may block. Check only this process: a check of a
     /// database that all brokers share stops all of them at once.

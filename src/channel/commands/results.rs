@@ -64,8 +64,9 @@ pub enum CommandError {
     /// The channel closed before the result was known. The command may have taken effect.
     #[error("the channel was closed before the result was known")]
     Closed,
-    /// The transfer, unload, suspension or drain has taken effect, but the former owner's `release`
-    /// timed out, or a forced command cut it short. Writes that it had not flushed may be lost.
+    /// The transfer, unload, split, merge, suspension or drain has taken effect, but the former
+    /// owner's `release` timed out, or a forced command cut it short. Writes that it had not flushed
+    /// may be lost.
     /// Forced commands do not report this, nor does a channel of
     /// [`Channel::builder`](crate::Channel::builder).
     #[error("it took effect, but `release` timed out, so unflushed writes may be lost")]
