@@ -17,6 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let limit = Duration::from_secs(10);
     let cluster = Cluster::memory();
     let follower = Follower::open(&cluster)?;
+    follower.ready().wait()?;
     let changes = follower.subscribe(&SubscriptionConfig::default());
 
     // A broker, so that there is something to see.

@@ -8,29 +8,45 @@
 //! It neither moves nor replicates your data. The built-in logs serve one process; brokers on
 //! several machines share PostgreSQL or etcd. Your storage must check [fencing tokens](Fence).
 //!
+//! New here? The tutorial, `docs/tutorial.md` in this crate's source, leads from `cargo new` to a
+//! message broker that balances itself. `docs/table-view.md` uses the parts without brokers.
+//!
+//! # The parts
+//!
+//! | part | what it does | type |
+//! | --- | --- | --- |
+//! | log | stores [`ServiceUnitState`] transitions, append-only | [`OwnershipLog`] |
+//! | compactor | keeps the last valid state of each bundle | [`OwnershipLog::compact`], [`compactor::Compactor`] |
+//! | table view | rebuilds the owners, and validates each transition | [`TableView`], [`Follower`] |
+//! | channel | assigns, transfers, splits and unloads bundles among live brokers | [`Channel`] |
+//! | AvgShedder | plans moves from busy brokers to idle ones | [`AvgShedder`] |
+//! | receiver queue | buffers a stream, and adapts its size to the consumer | [`receive::Queue`] |
+//!
+//! In a clone of the repository, `cargo test --test table` runs the property tests of the table view
+//! and the compactor, and `cargo fuzz run --sanitizer none table_apply` fuzzes the table view.
+//!
+//! # A first program
+//!
+//! This is the example `hello`, which needs the feature `tokio`:
+//!
 //! ```
-//! use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
-//! use std::time::Duration;
-//!
-//! fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let limit = Duration::from_secs(10);
-//!     let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
-//!     assert!(broker.wait_ready(limit));
-//!
-//!     let four = Cuts::even(KeyRange::FULL, 4);
-//!     broker.ensure_namespace(&"acme/orders".parse()?, four).wait_result()?;
-//!     let topic = "persistent://acme/orders/eu".parse()?;
-//!     let route = broker.route_within(&topic, limit).wait();
-//!     assert!(matches!(route, Route::Here(_)));
-//!
-//!     broker.close(limit).wait()?;
-//!     Ok(())
-//! }
+#![doc = include_str!("../examples/hello.rs")]
 //! ```
 //!
-//! A broker that serves something gives the builder its hooks: an [`OwnershipHandler`], or an
-//! [`AsyncHandler`] on an async runtime. [`Channel::route_within`] then tells where each request
-//! goes.
+//! To run on several machines, replace [`Cluster::memory`] with a cluster from the crate
+//! `deedbook-postgres` or `deedbook-etcd`. Without an async runtime, implement [`OwnershipHandler`].
+//! For background work that needs no routing, run a [job](channel::Builder::run).
+//!
+//! # Cargo features
+//!
+//! None is enabled by default.
+//!
+//! | feature | adds |
+//! | --- | --- |
+//! | `tokio` | async hooks and jobs on a tokio runtime |
+//! | `tracing`, `metrics` | events and metrics, through the crates of those names |
+//! | `sim` | a whole cluster in virtual time |
+//! | `test-util` | `sim`, and tools to test your hooks or your engine |
 //!
 //! # Modules
 //!
@@ -58,6 +74,7 @@
 //!
 //! **Tools**, for programs that inspect or simulate a cluster
 //!
+//! - [`ownership_log`]: a log and its table view, without brokers
 //! - [`table`], [`state`]: the table of all bundles, and the rules that accept or reject a change
 //! - [`compactor`], [`snapshot`]: log compaction
 //! - [`log::file::inspect`], [`log::file::repair`]: what a log's files hold, and how to repair them
@@ -77,6 +94,8 @@ pub mod ids;
 #[doc(hidden)]
 pub mod internal;
 pub mod log;
+#[cfg(any(unix, windows))]
+pub mod ownership_log;
 pub mod pending;
 pub mod planner;
 pub mod protocol;
@@ -104,12 +123,21 @@ pub use channel::{Subscription, Update};
 pub use ids::{
     BrokerId, BundleId, Cuts, Fence, KeyRange, Namespace, Partitions, Position, RangeFences, Topic,
 };
+#[cfg(any(unix, windows))]
+#[doc(inline)]
+pub use ownership_log::{NextState, OwnershipLog};
 #[doc(inline)]
 pub use pending::Pending;
+#[doc(inline)]
+pub use planner::avg::AvgShedder;
 #[doc(inline)]
 pub use planner::{BrokerLoad, Constraints, Strategy};
 #[doc(inline)]
 pub use protocol::{Mine, NotMine, Origin};
+#[doc(inline)]
+pub use state::State as ServiceUnitState;
+#[doc(inline)]
+pub use table::Table as TableView;
 
 #[deprecated(note = "moved to `deedbook::pulsar::ownership`")]
 #[doc(hidden)]
@@ -134,6 +162,9 @@ mod manual {
 
     #[doc = include_str!("../docs/gateways.md")]
     struct Gateways;
+
+    #[doc = include_str!("../docs/table-view.md")]
+    struct TableView;
 
     #[doc = include_str!("../docs/planner.md")]
     struct Balancing;

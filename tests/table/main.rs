@@ -5,8 +5,11 @@
 mod attempts;
 mod compaction;
 mod compactor;
+mod follower;
 mod indexes;
 mod model;
+mod notices;
+mod ownership_log;
 mod rejections;
 #[path = "../support/mod.rs"]
 mod support;

@@ -6,33 +6,38 @@ use crate::channel::runtime::listeners::Interest;
 use crate::channel::runtime::listeners::Listeners;
 use crate::channel::runtime::progress::{STOP_CHECK_INTERVAL, is_transient};
 use crate::channel::runtime::replies::Replies;
+use crate::clock::{BootClock, Clock, Tick};
 use crate::ids::{BundleId, Position, Topic};
 use crate::log::EventLog;
-use crate::pending::{self, Pending};
+use crate::pending::{self, Pending, WaitList};
 use crate::state::Row;
 use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::thread::{self, JoinHandle};
 use crate::sync::{Mutex, RwLock};
 use crate::table::{Error, Feed, FeedItem, ReaderEvent, Table};
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// A store that has not answered for this long counts as lost. Readers of an idle log hear from it
+/// more than once a second.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// A read-only view of a cluster's log that does not join the cluster, for tools and tests.
 ///
-/// Its table may lag behind the log, but never contradicts it. It cannot have a bundle assigned, so
+/// Its table starts empty, so wait until it is [ready](Self::ready). The table may lag behind the
+/// log, but never contradicts it. A follower cannot have a bundle assigned, so
 /// a proxy joins as a [guest](crate::Channel::guest) instead.
 ///
 /// # Examples
 ///
 /// ```
 /// use deedbook::channel::{Cluster, Follower};
-/// use deedbook::ids::Position;
-/// use std::time::Duration;
 ///
 /// let follower = Follower::open(&Cluster::memory())?;
-/// assert!(follower.wait_for(Position::ZERO, Duration::from_secs(1)));
+/// follower.ready().wait()?;
 /// assert_eq!(follower.read(|table| table.row_count()), 0);
-/// # Ok::<(), std::io::Error>(())
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
 pub struct Follower {
@@ -50,7 +55,19 @@ struct Shared {
     replies: Replies,
     /// Guards the error that stopped the follower. Held to copy it.
     error: Mutex<Option<Error>>,
+    /// Guards when the store last answered: `None` before that, and after a failed read. Held to
+    /// copy it.
+    last_contact: Mutex<Option<Tick>>,
+    /// Guards the callers that wait for the first replay. Held to add one, or to take all.
+    startup: Mutex<Startup>,
     stop: AtomicBool,
+}
+
+#[derive(Debug)]
+enum Startup {
+    Reading(WaitList<()>),
+    Ready,
+    Stopped,
 }
 
 impl Follower {
@@ -78,6 +95,8 @@ impl Follower {
             listeners: Listeners::default(),
             replies: Replies::default(),
             error: Mutex::default(),
+            last_contact: Mutex::default(),
+            startup: Mutex::new(Startup::Reading(WaitList::default())),
             stop: AtomicBool::new(false),
         });
         let worker = Arc::clone(&shared);
@@ -88,6 +107,49 @@ impl Follower {
             shared,
             thread: Some(thread),
         })
+    }
+
+    /// Completes once the table has everything that was in the log when the follower started, or
+    /// with [Abandoned](crate::pending::Abandoned) if the follower has [stopped](Self::error). It
+    /// keeps waiting while the store is unreachable.
+    #[must_use = "the table may not have caught up until the result completes"]
+    #[doc(alias = "caught_up")]
+    pub fn ready(&self) -> Pending<()> {
+        let mut startup = self.shared.startup.lock();
+        match &mut *startup {
+            Startup::Reading(waiters) => {
+                let (pending, _abandoned) = waiters.add();
+                drop(startup);
+                pending
+            }
+            Startup::Ready => {
+                drop(startup);
+                pending::ready(())
+            }
+            Startup::Stopped => {
+                drop(startup);
+                let (_abandoned, pending) = pending::channel();
+                pending
+            }
+        }
+    }
+
+    /// The blocking form of [`ready`](Self::ready). Returns `false` if the timeout elapses or the
+    /// follower stops first.
+    #[must_use]
+    pub fn wait_ready(&self, timeout: Duration) -> bool {
+        self.ready().wait_for(timeout) == Some(Ok(()))
+    }
+
+    /// Whether the store has answered in the last five seconds, and no read has failed since.
+    ///
+    /// While this is `false`, the table may be outdated. The follower reconnects by itself, unless
+    /// it has stopped with an [`error`](Self::error).
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        // The caller checks the time, because the follower's thread may be stuck in a read.
+        let last_contact = *self.shared.last_contact.lock();
+        last_contact.is_some_and(|time| BootClock.now().since(time) < SILENCE_MAX)
     }
 
     /// Calls `read` with a consistent view of the table. No entry is applied during the call, so
@@ -166,8 +228,17 @@ impl Drop for Follower {
 impl Shared {
     fn run(&self, log: Arc<dyn EventLog>) {
         let mut feed = Feed::gathered(log);
+        let mut confirmed = None;
         while !self.stop.load(Ordering::Acquire) {
-            let applied = match feed.wait(STOP_CHECK_INTERVAL) {
+            let read = feed.wait(STOP_CHECK_INTERVAL);
+            // The log may have another clock, so only a change of its time is meaningful here.
+            let confirmed_before = mem::replace(&mut confirmed, feed.live_at());
+            match &read {
+                Ok(None) if confirmed == confirmed_before => {}
+                Ok(_) => *self.last_contact.lock() = Some(BootClock.now()),
+                Err(_) => *self.last_contact.lock() = None,
+            }
+            let applied = match read {
                 Ok(None) => continue,
                 Ok(Some(item)) => self.apply(item),
                 Err(error) if is_transient(&error) => {
@@ -184,7 +255,10 @@ impl Shared {
             let next = self.table.read().next();
             self.replies.answer_applied(next);
         }
+        *self.last_contact.lock() = None;
         // Subscriptions and waits end here, even if the follower is kept.
+        let startup = mem::replace(&mut *self.startup.lock(), Startup::Stopped);
+        drop(startup);
         self.listeners.close();
         self.replies.close();
     }
@@ -198,7 +272,13 @@ impl Shared {
                 self.listeners.notify(applied.outcome.iter().flatten());
             }
             Some(ReaderEvent::Jumped { changes, .. }) => self.listeners.notify(&changes),
-            Some(ReaderEvent::Member { .. } | ReaderEvent::CaughtUp { .. }) | None => {}
+            Some(ReaderEvent::CaughtUp { .. }) => {
+                let startup = mem::replace(&mut *self.startup.lock(), Startup::Ready);
+                if let Startup::Reading(waiters) = startup {
+                    waiters.complete(());
+                }
+            }
+            Some(ReaderEvent::Member { .. }) | None => {}
         }
         Ok(())
     }

@@ -1,0 +1,152 @@
+//! The only writer of a file log: it supplies sessions, counters and epochs, and reads each entry
+//! back into its table.
+
+use super::{Error, Verdict};
+use crate::clock::UnixTime;
+use crate::compactor::{self, Attempt, End, Report};
+use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
+use crate::log::file::FileLog;
+use crate::log::{
+    Append, AppendError, AppendResult, Appended, EventLog, Guard, Indeterminate, Member, MemberLog,
+};
+use crate::pending::Pending;
+use crate::state::{Body, Entry};
+use crate::table::{Feed, ReaderEvent, RowChange, Table};
+use std::fmt;
+use std::sync::Arc;
+
+type Listener = Box<dyn FnMut(&RowChange) + Send>;
+
+pub(super) struct Writer {
+    log: Arc<FileLog>,
+    feed: Feed,
+    table: Table,
+    /// The counter of the last entry. All authors share it.
+    counter: u64,
+    listeners: Vec<Listener>,
+}
+
+/// The author of entries that no broker writes. Brokers that start on the log wait for its former
+/// authors to return, but not for operators.
+pub(super) fn operator() -> BrokerId {
+    BrokerId::new("operator:ownership-log").expect("the name is valid")
+}
+
+impl Writer {
+    pub(super) fn new(log: FileLog) -> Result<Self, Error> {
+        let log = Arc::new(log);
+        let mut writer = Self {
+            feed: Feed::gathered(log.clone()),
+            log,
+            table: Table::default(),
+            counter: 0,
+            listeners: Vec::new(),
+        };
+        writer.catch_up()?;
+        Ok(writer)
+    }
+
+    pub(super) const fn table(&self) -> &Table {
+        &self.table
+    }
+
+    /// The session in which a broker writes the next entry.
+    ///
+    /// A broker keeps its last session, so that reopening the log changes no verdict and no fencing
+    /// token. That is safe because the directory's lock excludes running brokers. A new broker
+    /// takes the position of its first entry, which no registration can have.
+    pub(super) fn session(&self, broker: &BrokerId) -> Holder {
+        let last = self.table.facts().sessions.get(broker).copied();
+        let session = last.unwrap_or_else(|| SessionToken::at(self.log.end()));
+        Holder::new(broker.clone(), session)
+    }
+
+    pub(super) fn listen(&mut self, listener: Listener) {
+        self.listeners.push(listener);
+    }
+
+    pub(super) fn write(
+        &mut self,
+        author: &Holder,
+        epoch: Option<Epoch>,
+        body: &Body,
+    ) -> Result<Verdict, Error> {
+        loop {
+            self.counter = Entry::next_counter(self.counter, Some(UnixTime::now()));
+            let entry = Arc::new(Entry {
+                author: author.clone(),
+                counter: self.counter,
+                epoch,
+                body: body.clone(),
+            });
+            let guard = Guard::None;
+            let appended = wait(&self.log.append(Append { entry, guard }))?;
+            // An earlier run may have used this counter in the same second. The log then takes the
+            // entry for a retry and writes nothing, so try the next counter.
+            if !appended.already {
+                let verdict = self.catch_up()?;
+                return Ok(verdict.expect("the only writer reads its own entry back"));
+            }
+        }
+    }
+
+    pub(super) fn compact(&mut self) -> Result<Report, Error> {
+        self.as_leader(|writer, _, epoch| {
+            let config = compactor::Config::default();
+            Ok(Attempt::new(writer.log.clone(), epoch, End::CaughtUp, config).run()?)
+        })
+    }
+
+    /// Calls `act` in a new epoch. Only a leader may force a transition or publish a snapshot.
+    pub(super) fn as_leader<T>(
+        &mut self,
+        act: impl FnOnce(&mut Self, &Holder, Epoch) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let joined = self.write_member(Member::Joined { broker: operator() })?;
+        let session = SessionToken::at(joined);
+        let elected = self.write_member(Member::Elected { session })?;
+        let result = act(self, &Holder::new(operator(), session), Epoch::at(elected));
+        let left = self.write_member(Member::Left { session });
+        let value = result?;
+        left?;
+        Ok(value)
+    }
+
+    fn write_member(&mut self, member: Member) -> Result<Position, Error> {
+        let appended = wait(&self.log.append_member(member))?;
+        self.catch_up()?;
+        Ok(appended.position)
+    }
+
+    /// Reads to the end of the log, and returns the verdict of the last new entry.
+    fn catch_up(&mut self) -> Result<Option<Verdict>, Error> {
+        let mut verdict = None;
+        while self.table.next() < self.log.end() {
+            let Some(item) = self.feed.poll()? else {
+                // The feed has reopened its tail.
+                continue;
+            };
+            // Listeners miss no jump to a snapshot: that happens only while the log is opened.
+            if let Some(ReaderEvent::Applied { applied, .. }) = self.table.apply_feed_item(item)? {
+                for listener in &mut self.listeners {
+                    applied.outcome.iter().flatten().for_each(listener);
+                }
+                verdict = Some(applied.outcome);
+            }
+        }
+        Ok(verdict)
+    }
+}
+
+fn wait(append: &Pending<AppendResult>) -> Result<Appended, AppendError> {
+    append.wait().map_err(|_| Indeterminate::NoAnswer)?
+}
+
+impl fmt::Debug for Writer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Writer")
+            .field("log", &self.log.id())
+            .field("next", &self.table.next())
+            .finish_non_exhaustive()
+    }
+}
