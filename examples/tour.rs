@@ -1,14 +1,14 @@
 //! A tour of the library in one process. Three brokers share a log in files. Their bundles are
-//! assigned, balanced, transferred and split, and then the log is compacted and read again.
+//! assigned, balanced, transferred, split and unloaded. Then the log is compacted and read again.
 
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Switch};
 use deedbook::clock::{BootClock, Clock};
-use deedbook::compactor::{self, Attempt, End};
-use deedbook::planner::avg::AvgShedder;
-use deedbook::table::{Reader, Table};
+use deedbook::state::Rejection;
+use deedbook::{AvgShedder, NextState, OwnershipLog, TableView};
 use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange, Namespace};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::path::Path;
 use std::time::Duration;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
@@ -32,7 +32,13 @@ fn main() -> Result<()> {
 
 pub(crate) fn run(out: &mut impl Write) -> Result<()> {
     let directory = tempfile::tempdir()?;
-    let cluster = Cluster::file(directory.path())?;
+    let free_bundle = run_brokers(directory.path(), out)?;
+    compact_and_rebuild(directory.path(), &free_bundle, out)
+}
+
+/// Runs the cluster, and returns the bundle that it has unloaded.
+fn run_brokers(directory: &Path, out: &mut impl Write) -> Result<BundleId> {
+    let cluster = Cluster::file(directory)?;
 
     // The first broker becomes the leader, which balances the cluster.
     let a = start_broker(&cluster, "a")?;
@@ -42,7 +48,7 @@ pub(crate) fn run(out: &mut impl Write) -> Result<()> {
 
     // A broker runs until its handle is dropped.
     let _b = start_broker(&cluster, "b")?;
-    let _c = start_broker(&cluster, "c")?;
+    let c = start_broker(&cluster, "c")?;
     wait_for_balance(&a)?;
     writeln!(out, "balance   {}", a.read(describe))?;
 
@@ -52,11 +58,35 @@ pub(crate) fn run(out: &mut impl Write) -> Result<()> {
     split_in_half(&a, &bundle)?;
     writeln!(out, "split     {}", a.read(describe))?;
 
-    let rows = compact_log(&cluster, &a)?.rows_after;
-    writeln!(out, "compact   the log becomes a snapshot of {rows} rows")?;
+    // An unloaded bundle has no owner until the next request for it.
+    let bundle = c.owned().pop().ok_or("the broker has no bundle")?;
+    a.unload(&bundle).wait_result()?;
+    writeln!(out, "unload    {}", a.read(describe))?;
+    Ok(bundle)
+}
 
-    rebuild_table(&cluster, &a)?;
+/// Works on the log directly, now that the brokers have stopped.
+fn compact_and_rebuild(
+    directory: &Path,
+    free_bundle: &BundleId,
+    out: &mut impl Write,
+) -> Result<()> {
+    let mut log = OwnershipLog::open(directory)?;
+    writeln!(out, "reject    {}", take_unassigned(&mut log, free_bundle)?)?;
+
+    // The snapshot has the last valid state of each bundle, including the one that was split. In a
+    // running cluster, the leader compacts by itself once the log has grown.
+    let digest = log.view().digest();
+    let rows = log.compact()?.rows_after;
+    writeln!(out, "compact   the log becomes a snapshot of {rows} rows")?;
+    drop(log);
+
+    let mut log = OwnershipLog::open(directory)?;
+    if log.view().digest() != digest {
+        return Err("the rebuilt table view differs from the original".into());
+    }
     writeln!(out, "rebuild   the snapshot yields the same owners")?;
+    writeln!(out, "reject    {}", take_unassigned(&mut log, free_bundle)?)?;
     Ok(())
 }
 
@@ -122,27 +152,12 @@ fn split_in_half(broker: &Channel, bundle: &BundleId) -> Result<()> {
     Ok(())
 }
 
-/// Replaces the history with a snapshot. The leader does this by itself once the log has grown.
-///
-/// The snapshot has a row for each bundle, including the one that was split.
-fn compact_log(cluster: &Cluster, leader: &Channel) -> Result<compactor::Report> {
-    let epoch = leader.status().epoch.ok_or("the broker does not lead")?;
-    let config = compactor::Config::default();
-    let attempt = Attempt::new(cluster.log().clone(), epoch, End::CaughtUp, config);
-    Ok(attempt.run()?)
-}
-
-/// Reads the compacted log as a new broker would, and compares the result with the table of a
-/// broker that has seen every change.
-fn rebuild_table(cluster: &Cluster, broker: &Channel) -> Result<()> {
-    let mut reader = Reader::new(cluster.log().clone());
-    while reader.poll()?.is_some() {}
-
-    let live_digest = broker.read(|table| table.digest());
-    if reader.table().digest() != live_digest {
-        return Err("the rebuilt table differs from the live one".into());
+/// Appends an invalid transition: a broker takes a bundle that was never assigned to it.
+fn take_unassigned(log: &mut OwnershipLog, bundle: &BundleId) -> Result<Rejection> {
+    match log.append(&"c".parse()?, bundle, NextState::Owned)? {
+        Ok(_) => Err("an invalid transition was accepted".into()),
+        Err(rejection) => Ok(rejection),
     }
-    Ok(())
 }
 
 /// Counts the clients of a bundle. Low keys are the most popular, so bundles differ in load.
@@ -153,7 +168,7 @@ fn bundle_connections(bundle: &BundleId) -> usize {
 }
 
 /// Sums the connections of each owner. Every broker has a copy of the table, so any can tell.
-fn connections_by_owner(table: &Table) -> BTreeMap<BrokerId, usize> {
+fn connections_by_owner(table: &TableView) -> BTreeMap<BrokerId, usize> {
     let mut connections = BTreeMap::new();
     for (bundle, row) in table.rows() {
         if let Some(owner) = row.record.holder() {
@@ -163,7 +178,7 @@ fn connections_by_owner(table: &Table) -> BTreeMap<BrokerId, usize> {
     connections
 }
 
-fn describe(table: &Table) -> String {
+fn describe(table: &TableView) -> String {
     let owners = table.rows().filter_map(|(_, row)| row.record.holder());
     let mut text = format!("{} bundles; connections:", owners.count());
     for (broker, connections) in connections_by_owner(table) {

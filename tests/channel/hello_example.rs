@@ -74,6 +74,15 @@ fn check_tour(output: &str) {
     assert_eq!(split.connections, transferred.connections);
     assert_eq!(split.bundles, transferred.bundles + 1);
 
+    let unloaded = Step::parse(output, "unload");
+    assert_eq!(unloaded.bundles, split.bundles - 1);
+    assert_eq!(unloaded.connections["b"], split.connections["b"]);
+
+    let (before, after) = output.split_once("\ncompact ").unwrap();
+    for part in [before, after] {
+        assert!(part.contains("cannot go from Free to Owned"), "{output}");
+    }
+
     // The parent of the split still has a row.
     let snapshot = format!("a snapshot of {} rows\n", split.bundles + 1);
     assert!(output.contains(&snapshot), "{output}");
