@@ -1,3 +1,6 @@
 //! Internals that the command and the engines of the same release need.
 //!
 //! This module is not part of the API, and any release may change it. It only re-exports.
+
+pub use crate::table::class::EntryClass;
+pub use crate::table::notice::decode_notice;

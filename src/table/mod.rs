@@ -8,16 +8,14 @@
 //! date for you. Use a [`Reader`] to see each entry, or a [`Feed`] to apply the entries yourself.
 
 mod attempts;
-#[doc(hidden)]
-pub mod class;
+pub(crate) mod class;
 mod destination;
 mod digest;
 mod error;
 mod feed;
 mod fold;
 mod index;
-#[doc(hidden)]
-pub mod notice;
+pub(crate) mod notice;
 mod reader;
 mod rows;
 pub(crate) mod signals;

@@ -3,7 +3,7 @@
 use crate::support::book::{MIDDLE, changes, compacted, lower};
 use crate::support::*;
 use deedbook::ids::{Holder, SessionToken};
-use deedbook::table::class::EntryClass;
+use deedbook::internal::EntryClass;
 use deedbook::state::{Body, Record};
 use deedbook::storage::MemoryStorage;
 use deedbook::table::{Feed, Notice, Table};

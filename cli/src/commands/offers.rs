@@ -1,8 +1,8 @@
 //! Records, offers and merges in words, without the reserved names that the log stores.
 
 use deedbook::ids::{BrokerId, BundleId};
+use deedbook::internal::decode_notice;
 use deedbook::state::{Offer, Record, Row};
-use deedbook::table::notice::decode_notice;
 use deedbook::table::{Destination, RowChange, Table, Transition};
 use std::collections::HashMap;
 use std::fmt;

@@ -203,7 +203,7 @@ impl LiveCluster {
             let host = broker.as_str().rsplit_once(':').map(|(host, _)| host);
             reserved.contains(broker.as_str()) || host.is_some_and(|host| reserved.contains(host))
         };
-        for namespace in self.history.table().facts().namespaces.keys() {
+        for namespace in self.history.table().namespaces() {
             let job = namespace.job_key();
             // Workers spread their partitions themselves, and would undo moves by load.
             if job.is_some() && self.strategy() != Strategy::Count {
