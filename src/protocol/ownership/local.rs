@@ -2,7 +2,15 @@
 //!
 //! A bundle that moves between other brokers has no record. The state of failures is not in the
 //! record either: it is rare and has to be listed, so [`Bundles`](super::bundles::Bundles) keeps it
-//! in maps that are normally empty.
+//! in maps that are normally empty. Appends in flight and commands are separate too, because they
+//! end with the session while hooks continue.
+//!
+//! A broker compares a row with the state of its hooks only if the row or its offer names the
+//! broker, or if it still has a record. Other changes only update the table, the routes, and what
+//! placement knows about offers and failures.
+//!
+//! Callers pass names, not indexes. That costs slightly more, but a stale index would select the
+//! wrong bundle.
 
 use super::holdings::{Holding, Publisher};
 use super::moves::Move;
