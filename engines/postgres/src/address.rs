@@ -146,12 +146,6 @@ fn hosts(parameters: &Parameters, tls: &Tls) -> Result<Vec<Config>, Error> {
             port.parse()
         };
         config.port(port.map_err(|_| Error::invalid("port"))?);
-        // libpq compares the dot too. It is removed before our verifier sees the name.
-        if name.ends_with('.') && !name.starts_with('/') && tls.checks_name() {
-            return Err(Error::address(
-                "sslmode=verify-full needs a host name without a dot at its end",
-            ));
-        }
         if !ip.is_empty() {
             if name.is_empty() && tls.checks_name() {
                 return Err(Error::address(

@@ -1,8 +1,9 @@
 //! A parsed certificate, and the reason for refusing one.
 
-use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm};
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
 use rustls::{CertificateError, OtherError};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use x509_cert::TbsCertificate;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
@@ -54,8 +55,8 @@ impl Certificate {
     }
 
     /// As in libpq, the common name counts only if there is no alternative name of the host's kind.
-    pub(super) fn has_common_name(&self, host: &ServerName<'_>) -> Result<bool, Refusal> {
-        let is_dns = matches!(host, ServerName::DnsName(_));
+    pub(super) fn has_common_name(&self, host: &str) -> Result<bool, Refusal> {
+        let is_dns = host.parse::<IpAddr>().is_err();
         let is_of_its_kind = |name: &GeneralName| match name {
             GeneralName::DnsName(_) => is_dns,
             GeneralName::IpAddress(_) => !is_dns,
@@ -64,12 +65,15 @@ impl Certificate {
         if self.alternative_names()?.iter().any(is_of_its_kind) {
             return Ok(false);
         }
-        let host = host.to_str();
         let name = self.subject(COMMON_NAME).next().unwrap_or_default();
-        Ok(match (name.strip_prefix(b"*."), host.split_once('.')) {
-            (Some(domain), Some((_, own))) => is_dns && domain.eq_ignore_ascii_case(own.as_bytes()),
-            _ => name.eq_ignore_ascii_case(host.as_bytes()),
-        })
+        Ok(matches_host(name, host))
+    }
+
+    pub(super) fn has_dns_name(&self, host: &str) -> Result<bool, Refusal> {
+        Ok(self.alternative_names()?.iter().any(|name| match name {
+            GeneralName::DnsName(name) => matches_host(name.as_bytes(), host),
+            _ => false,
+        }))
     }
 
     /// Whether its issuer name and authority key identifier fit `issuer`. This checks no signature.
@@ -129,6 +133,17 @@ impl Certificate {
         }
         let subject = self.content().subject.to_string();
         Err(Refusal(format!("{subject:?} {fault}")))
+    }
+}
+
+/// A wildcard stands for the first label of a DNS name.
+fn matches_host(name: &[u8], host: &str) -> bool {
+    match (name.strip_prefix(b"*."), host.split_once('.')) {
+        (Some(domain), Some((_, own))) => {
+            let is_dns = host.parse::<IpAddr>().is_err();
+            is_dns && !domain.is_empty() && domain.eq_ignore_ascii_case(own.as_bytes())
+        }
+        _ => name.eq_ignore_ascii_case(host.as_bytes()),
     }
 }
 

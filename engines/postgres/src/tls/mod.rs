@@ -46,6 +46,8 @@ pub(crate) struct Tls {
     default_crls: Option<PathBuf>,
     versions: Vec<&'static SupportedProtocolVersion>,
     sends_name: bool,
+    /// The host names that end with a dot.
+    absolute_hosts: Vec<String>,
 }
 
 impl Tls {
@@ -80,6 +82,11 @@ impl Tls {
             let file = given.or_else(|| default.filter(|path| path.exists()));
             file.filter(|_| level != Level::Disable)
         };
+        let hosts = parameters.get("host").unwrap_or_default();
+        let absolute_hosts = hosts
+            .split(',')
+            .map(str::trim)
+            .filter(|host| host.ends_with('.'));
         Ok(Self {
             level,
             roots: file("sslrootcert", "root.crt").filter(|_| !has_system_roots),
@@ -90,6 +97,7 @@ impl Tls {
             default_crls: directory.map(|directory| directory.join("root.crl")),
             versions: versions(parameters)?,
             sends_name: parameters.get("sslsni").as_deref() != Some("0"),
+            absolute_hosts: absolute_hosts.map(str::to_ascii_lowercase).collect(),
         })
     }
 
@@ -114,6 +122,7 @@ impl Tls {
         let verifier = Verifier {
             trust: self.trust()?,
             checks_name: self.checks_name(),
+            absolute_hosts: self.absolute_hosts.clone(),
             algorithms: provider.signature_verification_algorithms,
         };
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))

@@ -156,7 +156,9 @@ fn check_subject(server: &Certificate, constraints: NameConstraints) -> Result<(
     let is_host_name = |name: &&[u8]| name.contains(&b'.') && !name.contains(&b' ');
     for name in server.subject(rfc4519::COMMON_NAME).filter(is_host_name) {
         let name = String::from_utf8_lossy(name).to_ascii_lowercase();
-        let covers = |domain: &String| is_in_domain(&name, domain);
+        // A final dot must not take a name out of an excluded domain.
+        let name = name.trim_end_matches('.');
+        let covers = |domain: &String| is_in_domain(name, domain);
         let is_permitted = permitted.is_empty() || permitted.iter().any(covers);
         let is_excluded = excluded.iter().any(covers);
         server.require(

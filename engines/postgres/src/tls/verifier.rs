@@ -15,21 +15,35 @@ use x509_cert::der::Encode;
 pub(super) struct Verifier {
     pub(super) trust: Option<Trust>,
     pub(super) checks_name: bool,
+    /// The host names that end with a dot, in lower case. rustls passes them on without it.
+    pub(super) absolute_hosts: Vec<String>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
-fn verify_name(
-    server: &Certificate,
-    host: &ServerName<'_>,
-    trust: &Trust,
-) -> Result<(), rustls::Error> {
-    // Public authorities no longer vouch for the common name.
-    if trust.is_private && server.has_common_name(host)? {
-        return Ok(());
-    }
-    match ParsedCertificate::try_from(&server.der) {
-        Ok(parsed) => verify_server_name(&parsed, host),
-        Err(_) => Err(CertificateError::NotValidForName.into()),
+impl Verifier {
+    fn verify_name(
+        &self,
+        server: &Certificate,
+        host: &ServerName<'_>,
+        trust: &Trust,
+    ) -> Result<(), rustls::Error> {
+        let name = host.to_str().to_ascii_lowercase();
+        let absolute = format!("{}.", name.trim_end_matches('.'));
+        let is_absolute = self.absolute_hosts.contains(&absolute);
+        let name = if is_absolute { absolute } else { name };
+        // Public authorities no longer vouch for the common name.
+        if trust.is_private && server.has_common_name(&name)? {
+            return Ok(());
+        }
+        if is_absolute {
+            // libpq compares the final dot too, while webpki ignores names that have one.
+            let fault = format!("is not valid for {name:?}; the final dot must match too");
+            return Ok(server.require(server.has_dns_name(&name)?, &fault)?);
+        }
+        match ParsedCertificate::try_from(&server.der) {
+            Ok(parsed) => verify_server_name(&parsed, host),
+            Err(_) => Err(CertificateError::NotValidForName.into()),
+        }
     }
 }
 
@@ -48,7 +62,7 @@ impl ServerCertVerifier for Verifier {
         let server = Certificate::parse(certificate)?;
         trust.verify(&server, chain, self.algorithms.all, now)?;
         if self.checks_name {
-            verify_name(&server, name, trust)?;
+            self.verify_name(&server, name, trust)?;
         }
         Ok(ServerCertVerified::assertion())
     }
