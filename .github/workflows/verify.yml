@@ -11,7 +11,8 @@ permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  # The event is part of the group, so that a push does not cancel the weekly run.
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -32,4 +33,4 @@ jobs:
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: scripts/verify
       - if: github.event_name == 'schedule'
-        run: scripts/verify counts slow shuttle etcd-faults released upgrade mutants platforms install advisories
+        run: scripts/verify counts slow shuttle etcd-faults released upgrade mutants platforms install no-ring prometheus advisories
