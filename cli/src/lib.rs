@@ -12,6 +12,7 @@ mod engine;
 mod error;
 mod folder;
 pub mod history;
+mod input;
 mod interrupt;
 mod json;
 mod judge;

@@ -2,14 +2,13 @@
 
 use super::size::Size;
 use super::{BROKER_TOPIC, BUNDLE_TOPIC};
+use crate::input::Input;
 use crate::json::{Budget, explain};
 use crate::messages::{Message, is_log, messages};
 use deedbook::pulsar::reports::{
     BROKERS_MAX, Error as ReportError, LoadTopic, LoadTopics, ReadError, Reading, read,
 };
-use flate2::read::MultiGzDecoder;
 use serde_json::{Map, Value, json};
-use std::borrow::Cow;
 use std::io::Read;
 
 /// The largest file that is read as a load report, in bytes. A report of 100,000 bundles has about
@@ -182,72 +181,47 @@ fn as_message(value: &Value) -> Option<Message> {
 }
 
 /// The text of a file, unpacked if necessary.
-pub(super) fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    let mebibytes = REPORT_BYTES_MAX >> 20;
-    if bytes.starts_with(b"PK\x03\x04") {
-        return Err("it is a zip archive; unpack it first".to_owned());
-    }
-    if !bytes.starts_with(b"\x1f\x8b") {
-        return Ok(without_code_fence(with_newlines(checked_text(bytes)?)));
-    }
-    let mut unpacked = Vec::new();
-    let mut packed = MultiGzDecoder::new(bytes).take(REPORT_BYTES_MAX + 1);
-    packed
-        .read_to_end(&mut unpacked)
-        .map_err(|error| format!("it cannot be unpacked: {error}"))?;
-    if unpacked.len() as u64 > REPORT_BYTES_MAX {
-        return Err(format!("it is larger than {mebibytes} MiB when unpacked"));
-    }
-    Ok(Cow::Owned(
-        with_newlines(checked_text(&unpacked)?).into_owned(),
-    ))
-}
-
-/// The text of these bytes. Each invalid byte takes three when it is replaced.
-fn checked_text(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    let text = text_of(bytes);
-    if text.len() as u64 > REPORT_BYTES_MAX {
-        return Err(format!(
-            "it is larger than {} MiB as UTF-8",
-            REPORT_BYTES_MAX >> 20
-        ));
-    }
-    Ok(text)
+pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
+    let check_size = |length: usize| {
+        if length as u64 > REPORT_BYTES_MAX {
+            let mebibytes = REPORT_BYTES_MAX >> 20;
+            return Err(format!(
+                "it is larger than {mebibytes} MiB when unpacked as UTF-8"
+            ));
+        }
+        Ok(())
+    };
+    let input = Input::decode(bytes, 0).map_err(|error| error.to_string())?;
+    let mut decoded = Vec::with_capacity(bytes.len());
+    let read = input
+        .into_reader()
+        .take(REPORT_BYTES_MAX + 1)
+        .read_to_end(&mut decoded);
+    check_size(read.map_err(|error| error.to_string())?)?;
+    let text = String::from_utf8(decoded)
+        .unwrap_or_else(|invalid| String::from_utf8_lossy(invalid.as_bytes()).into_owned());
+    // Each invalid byte takes three when it is replaced.
+    check_size(text.len())?;
+    Ok(without_code_fence(with_newlines(text)))
 }
 
 /// The text with line ends as usual. Some spreadsheets and old editors write `\r` alone.
-fn with_newlines(text: Cow<'_, str>) -> Cow<'_, str> {
+fn with_newlines(text: String) -> String {
     if text.contains('\r') && !text.contains('\n') {
-        return Cow::Owned(text.replace('\r', "\n"));
+        return text.replace('\r', "\n");
     }
     text
 }
 
 /// The content of a Markdown code block, as it is copied from a chat or a ticket. Lines keep their
 /// numbers.
-fn without_code_fence(text: Cow<'_, str>) -> Cow<'_, str> {
+fn without_code_fence(text: String) -> String {
     let block = text.trim_end().strip_prefix("```");
     let block = block.and_then(|block| block.strip_suffix("```"));
     match block.and_then(|block| block.split_once('\n')) {
-        Some((_language, content)) => Cow::Owned(format!("\n{content}")),
+        Some((_language, content)) => format!("\n{content}"),
         None => text,
     }
-}
-
-/// UTF-8 or UTF-16, with or without a byte order mark.
-fn text_of(bytes: &[u8]) -> Cow<'_, str> {
-    let from_pair: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] | [b'{' | b'[', 0, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] | [0, b'{' | b'[', ..] => u16::from_be_bytes,
-        _ => {
-            let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            return String::from_utf8_lossy(bytes);
-        }
-    };
-    let (pairs, _) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().map(|pair| from_pair(*pair)).collect();
-    let text = String::from_utf16_lossy(&units);
-    Cow::Owned(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// The JSON values of a text; `None` if it is not JSON. JSON5 allows what people and Python write:

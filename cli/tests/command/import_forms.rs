@@ -191,3 +191,15 @@ fn path_of_an_entry_names_its_bundle() {
     let flags = ["--rules", "pulsar-metadata-store", "--out", &log];
     assert_eq!(import(&path, &flags, 0)["log"]["bundles"], 1);
 }
+
+/// Windows PowerShell saves redirected output as UTF-16.
+#[test]
+fn events_may_be_saved_as_utf_16() {
+    let text = format!("\u{feff}{}", Value::from(today()));
+    let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let (_folder, path) = file_with(&bytes);
+    assert_eq!(
+        owners(&import(&path, &[], 0)),
+        owners(&import(&events("today"), &[], 0))
+    );
+}

@@ -1,6 +1,6 @@
 //! Readers that stop input which would take unbounded memory or time.
 
-use flate2::bufread::MultiGzDecoder;
+use crate::input::Input;
 use std::cell::Cell;
 use std::io::{self, BufRead, BufReader, Read};
 
@@ -9,6 +9,9 @@ const UNPACKED_BYTES_ALLOWED: u64 = 16 << 20;
 
 /// Beyond that, the maximum expansion ratio. Real events stay far below.
 const RATIO_MAX: u64 = 250;
+
+/// The first read returns this many bytes, which show the form of the events.
+const HEAD_BYTES: u64 = 4 << 10;
 
 /// Counts the bytes that were read, and fails once they exceed a limit. The count can be read and
 /// reset while a parser holds the reader.
@@ -32,25 +35,29 @@ impl<R: Read> Read for Metered<'_, R> {
     }
 }
 
-/// Unpacks gzip, and fails if it expands implausibly.
+/// Fails if decoding expands a file implausibly.
 struct Unpacked<'a, R> {
-    decoder: MultiGzDecoder<BufReader<Metered<'a, R>>>,
+    decoder: R,
     packed: &'a Cell<u64>,
     unpacked: u64,
 }
 
-/// The content of a gzip archive. `packed` counts the archive's bytes.
-pub(super) fn unpacked(reader: impl Read, packed: &Cell<u64>) -> impl BufRead {
+/// The text of a file. `packed` counts the file's own bytes.
+pub(super) fn decoded<'a>(
+    reader: impl Read + 'a,
+    packed: &'a Cell<u64>,
+) -> io::Result<impl BufRead + 'a> {
     let metered = Metered {
         reader,
         count: packed,
         max: u64::MAX,
     };
-    BufReader::new(Unpacked {
-        decoder: MultiGzDecoder::new(BufReader::new(metered)),
+    let text = Unpacked {
+        decoder: Input::decode(metered, HEAD_BYTES)?.into_reader(),
         packed,
         unpacked: 0,
-    })
+    };
+    Ok(BufReader::with_capacity(1 << 16, text))
 }
 
 impl<R: Read> Read for Unpacked<'_, R> {

@@ -1,7 +1,7 @@
 //! Reads the events of a file, in whichever form they were saved.
 
 use super::history::Marker;
-use super::limited::{Metered, unpacked};
+use super::limited::{Metered, decoded};
 use super::lines::{LINE_BYTES_MAX, Line, Lines};
 use super::replay::{KEPT_BYTES_MAX, Replay};
 use crate::Error;
@@ -16,13 +16,11 @@ use serde_json::Value;
 use std::cell::Cell;
 use std::fmt;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader};
+use std::io::{self, BufRead, Read};
 use std::path::Path;
 
 /// After how many lines the progress bar moves and Ctrl-C is noticed.
 const LINES_PER_CHECK: u64 = 1024;
-
-const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Why a printed message is not an event.
 const NO_KEY: &str = "it has no key, which names the bundle; `pulsar-client consume` prints keys, \
@@ -56,8 +54,8 @@ pub(super) fn read_file(path: &Path, replay: &mut Replay, stop: &Flag) -> Result
     }
     source.bar =
         crate::progress::progress("{bytes} of {total_bytes} {wide_bar} {msg}", about.len());
-    let text = BufReader::with_capacity(1 << 16, source.bar.wrap_read(file));
-    let outcome = source.read(text).map_err(unreadable);
+    let bytes = source.bar.wrap_read(file);
+    let outcome = source.read(bytes).map_err(unreadable);
     source.bar.finish_and_clear();
     outcome
 }
@@ -73,8 +71,8 @@ pub(super) fn read_bytes(bytes: &[u8], replay: &mut Replay) -> io::Result<()> {
 }
 
 impl Source<'_> {
-    fn read(&mut self, text: impl BufRead) -> io::Result<()> {
-        self.read_any(text)?;
+    fn read(&mut self, bytes: impl Read) -> io::Result<()> {
+        self.read_text(decoded(bytes, &Cell::new(0))?)?;
         if self.replay.is_full() {
             let mebibytes = KEPT_BYTES_MAX >> 20;
             let reason = format!("its bundles need more than {mebibytes} MiB of memory");
@@ -83,22 +81,7 @@ impl Source<'_> {
         Ok(())
     }
 
-    fn read_any(&mut self, mut text: impl BufRead) -> io::Result<()> {
-        let start = text.fill_buf()?;
-        if start.starts_with(b"\x1f\x8b") {
-            return self.read_text(unpacked(text, &Cell::new(0)));
-        }
-        if start.starts_with(b"\xff\xfe") || start.starts_with(b"\xfe\xff") {
-            return Err(io::Error::other("it is UTF-16; save it as UTF-8"));
-        }
-        self.read_text(text)
-    }
-
     fn read_text(&mut self, mut text: impl BufRead) -> io::Result<()> {
-        let start = text.fill_buf()?;
-        if start.starts_with(BYTE_ORDER_MARK) {
-            text.consume(BYTE_ORDER_MARK.len());
-        }
         let start = text.fill_buf()?.trim_ascii_start();
         if start.starts_with(b"[") {
             return self.read_list(text);
