@@ -4,6 +4,7 @@ use crate::Error;
 use crate::broker_conf::BrokerConf;
 use crate::commands::import::count_events;
 use crate::load::{as_text, reports_in};
+use crate::load_table::{self, TableFlags};
 use deedbook::planner::{ClusterLoad, Constraints, Mode, Settings};
 use std::path::Path;
 use std::time::Duration;
@@ -25,7 +26,9 @@ pub fn load(bytes: &[u8]) -> Result<ClusterLoad, Error> {
 ///
 /// Why the table is invalid or ambiguous.
 pub fn load_table(bytes: &[u8]) -> Result<Vec<Vec<f32>>, String> {
-    Ok(crate::load_table::parse(bytes, Duration::from_secs(60))?.rounds)
+    let input = load_table::open(bytes).map_err(|error| error.to_string())?;
+    let table = load_table::parse(input, &TableFlags::default(), Duration::from_secs(60))?;
+    Ok(table.rounds)
 }
 
 /// Reads everything that `--broker-conf` takes from a file. Warnings go to `warnings`.

@@ -1,10 +1,9 @@
 //! Runs many trials in parallel: variants of a scenario's strategy, each with several seeds.
 
-use crate::reference::Reference;
+use crate::scenario::Setup;
 use crate::{Error, interrupt};
 use deedbook::planner::{ClusterLoad, Constraints, Mode, PlacementKind, Plan, Settings, Shedder};
 use deedbook::sim::run::FastRun;
-use deedbook::sim::scenario::Scenario;
 use indicatif::ProgressBar;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
@@ -102,7 +101,7 @@ impl Variant {
 /// Executes all runs, on all CPUs, until Ctrl-C. Returns what `keep` takes from each run that
 /// began, in order. `prepare` sees each run before its first round.
 pub(crate) fn run_all<T: Send>(
-    (scenario, reference): (&Scenario, Reference),
+    setup: &Setup,
     variants: &[Variant],
     runs: &[Run],
     bar: &ProgressBar,
@@ -116,7 +115,7 @@ pub(crate) fn run_all<T: Send>(
             let Some(variant) = variants.get(run.variant) else {
                 continue;
             };
-            let (played, end) = run_one((scenario, reference), variant, run.seed, bar, prepare)?;
+            let (played, end) = run_one(setup, variant, run.seed, bar, prepare)?;
             done.extend(keep(played, end).map(|kept| (*run, kept)));
             if end == End::Cut {
                 break;
@@ -141,17 +140,16 @@ pub(crate) fn run_all<T: Send>(
 
 /// Executes one run.
 fn run_one(
-    (scenario, reference): (&Scenario, Reference),
+    setup: &Setup,
     variant: &Variant,
     seed: u64,
     bar: &ProgressBar,
     prepare: fn(FastRun) -> FastRun,
 ) -> Result<(FastRun, End), Error> {
     let stop = interrupt::flag();
-    let mut scenario = scenario.clone();
-    scenario.seed = seed;
+    let mut scenario = setup.seeded(seed);
     scenario.placement = variant.placement.map(|kind| (kind, variant.mode()));
-    let mut build = |settings: &Settings| reference.shedder(settings.clone(), &mut scenario);
+    let mut build = |settings: &Settings| setup.reference.shedder(settings.clone(), &mut scenario);
     let shedder = match &variant.shedder {
         Some(settings) => build(settings)?,
         None => Box::new(NoShedder),

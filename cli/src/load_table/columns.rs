@@ -1,160 +1,402 @@
-//! Finds the delimiter, the header and the meaning of the columns.
+//! Decides which columns hold the time, the shards and the load.
 
-use super::notation::number;
-use super::records::{Record, Text};
-use super::times::date;
+use super::header::{EXPECTED, Header};
+use super::headings::{Match, Role, words};
+use super::preview::{Column, Kind, Preview};
+use super::times::is_unix_time;
 use super::{at_line, quoted};
+use crate::text::count;
 
-const DELIMITERS: [u8; 4] = *b",\t;|";
+const ADVICE: &str = "name the columns with --columns TIME,SHARD,LOAD, or with --columns TIME if \
+                      each shard has its own";
 
-/// The first words of the headings of each column. The first one is its proper name.
-const TIME: &[&str] = &[
-    "time",
-    "timestamp",
-    "ts",
-    "date",
-    "datetime",
-    "seconds",
-    "minute",
-];
-const SHARD: &[&str] = &["shard", "bundle", "partition", "topic", "key", "tenant"];
-const LOAD: &[&str] = &[
-    "load", "value", "rate", "cpu", "requests", "messages", "count",
-];
+/// How many columns a message lists.
+const LISTED_MAX: usize = 6;
 
 /// Where the values of a table are.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Columns {
-    pub(super) delimiter: u8,
     pub(super) time: usize,
     /// A column of dates beside one of times of day.
     pub(super) date: Option<usize>,
-    pub(super) shard: usize,
-    pub(super) load: usize,
-    /// Empty if the table has no header.
-    pub(super) headings: Vec<String>,
-    /// Whether the header identifies all three columns, so that nothing was inferred.
-    pub(super) are_all_named: bool,
-    /// The first line that may have data. Earlier ones are titles, and the header.
-    pub(super) first_line: u32,
+    pub(super) layout: Layout,
+}
+
+#[derive(Debug)]
+pub(super) enum Layout {
+    /// A row for each sample. Several columns may form the shard's name.
+    Long { shard: Vec<usize>, load: usize },
+    /// A row for each time, and a column for each shard.
+    Wide { shards: Vec<usize> },
 }
 
 impl Columns {
-    /// Examines the start of a table.
-    pub(super) fn find(head: &[u8]) -> Result<Self, String> {
-        let mut candidates = Vec::new();
-        for delimiter in DELIMITERS {
-            let mut records = Text::new(head)?.records(delimiter);
-            // A wrong delimiter or the end of the head may cause spurious errors.
-            while let Ok(Some(record)) = records.next() {
-                if let Some(columns) = Self::from_header(record)? {
-                    candidates.push(Self {
-                        delimiter,
-                        ..columns
-                    });
-                } else if is_data(record) {
-                    let columns = Self::without_header(record);
-                    candidates.extend(columns.map(|columns| Self {
-                        delimiter,
-                        ..columns
-                    }));
-                    break;
-                }
-            }
-        }
-        // A title such as "Load, by shard, time in UTC" may resemble a header.
-        let best = candidates.into_iter().min_by_key(|columns| {
-            let has_no_header = columns.headings.is_empty();
-            (has_no_header, !columns.are_all_named, columns.first_line)
-        });
-        best.ok_or_else(|| {
-            let reason = "expected a header with the columns time, shard and load, separated by \
-                          commas, tabs or semicolons, and then a row for each time and shard";
-            at_line(1, reason)
-        })
+    /// Infers the columns from the start of a table, unless the user has `named` them.
+    pub(super) fn find(head: &[u8], header: &Header, named: Option<&str>) -> Result<Self, String> {
+        let preview = Preview::new(head, header);
+        let table = Table { header, preview };
+        let columns = match named {
+            Some(names) => table.named(names),
+            None if header.headings.is_empty() => table.without_header(),
+            None => table.inferred(),
+        };
+        columns.map_err(|reason| at_line(header.line, reason))
     }
 
-    fn from_header(record: &Record) -> Result<Option<Self>, String> {
-        let headings = (0..record.width()).map(|index| record.cell(index).into_owned());
-        let headings = Vec::from_iter(headings);
-        let matches = [TIME, SHARD, LOAD].map(|names| matching(&headings, names));
-        let named = matches.iter().filter(|found| !found.is_empty()).count();
-        let unmatched = (0..3).find(|index| !matches.concat().contains(index));
-        // Of three columns, two names are enough.
-        let is_header = named == 3 || (named == 2 && headings.len() == 3 && unmatched.is_some());
-        if !is_header || is_data(record) {
+    /// Empty if each shard has a column.
+    pub(super) fn load_heading<'a>(&self, header: &'a Header) -> &'a str {
+        match self.layout {
+            Layout::Long { load, .. } => header.heading(load),
+            Layout::Wide { .. } => "",
+        }
+    }
+
+    /// A note on which columns are read, and which are not.
+    pub(super) fn describe(&self, header: &Header) -> String {
+        let mut used = Vec::from_iter(self.date.into_iter().chain([self.time]));
+        let mut note = format!("read the time from {}", listed(header, &used));
+        match &self.layout {
+            Layout::Long { shard, load } => {
+                note += &format!(", the shard from {}", listed(header, shard));
+                note += &format!(" and the load from {}", header.label(*load));
+                used.extend(shard.iter().chain([load]));
+            }
+            Layout::Wide { shards } => {
+                note += &format!(", and a shard from each of {}", listed(header, shards));
+                used.extend(shards);
+            }
+        }
+        used.sort_unstable();
+        let unused = (0..header.width).filter(|column| used.binary_search(column).is_err());
+        let unused = Vec::from_iter(unused.filter(|column| !header.heading(*column).is_empty()));
+        if !unused.is_empty() {
+            note += &format!("; ignored {} (see --columns)", listed(header, &unused));
+        }
+        note
+    }
+}
+
+/// What is known of a table before it is read.
+struct Table<'a> {
+    header: &'a Header,
+    preview: Preview,
+}
+
+impl Table<'_> {
+    fn named(&self, names: &str) -> Result<Columns, String> {
+        match *Vec::from_iter(names.split(',')) {
+            [time] => {
+                let time = self.column(time)?;
+                Ok(self.columns(time, self.wide(time)?))
+            }
+            [time, shard, load] => {
+                let time = self.column(time)?;
+                let load = self.column(load)?.index;
+                let shard: Vec<usize> = match self.column(shard) {
+                    Ok(column) => vec![column.index],
+                    Err(_) => {
+                        let parts = shard.split('+').map(|name| Ok(self.column(name)?.index));
+                        parts.collect::<Result<_, String>>()?
+                    }
+                };
+                if time.index == load || shard.contains(&time.index) || shard.contains(&load) {
+                    return Err("--columns names a column twice".to_owned());
+                }
+                Ok(self.columns(time, Layout::Long { shard, load }))
+            }
+            _ => Err(format!("expected one or three columns; {ADVICE}")),
+        }
+    }
+
+    /// Looks a column up by its heading, or else by its number from 1.
+    fn column(&self, name: &str) -> Result<&Column, String> {
+        let name = name.trim();
+        let by_number = || {
+            self.preview
+                .columns
+                .get(name.parse::<usize>().ok()?.checked_sub(1)?)
+        };
+        match *self.select(|column| self.heading(column).eq_ignore_ascii_case(name)) {
+            [column] => Ok(column),
+            [] => by_number().ok_or_else(|| {
+                let all = listed(self.header, &Vec::from_iter(0..self.header.width));
+                format!("there is no column {}; the table has {all}", quoted(name))
+            }),
+            _ => Err(format!(
+                "several columns are named {}; use their numbers",
+                quoted(name)
+            )),
+        }
+    }
+
+    /// Accepts a time, a name and a load. Three numbers could also be a time and two loads.
+    fn without_header(&self) -> Result<Columns, String> {
+        match self.preview.columns.as_slice() {
+            [_, shard, _] if Kind::of(shard.first()) == Kind::Text => self.named("1,2,3"),
+            _ => Err(format!(
+                "{EXPECTED}; or give the columns' numbers, as in --columns 1,2,3"
+            )),
+        }
+    }
+
+    fn inferred(&self) -> Result<Columns, String> {
+        let time = self.time()?;
+        let layout = match self.shard(time)? {
+            Some(shard) => Layout::Long {
+                shard: vec![shard.index],
+                load: self.load(time, shard)?.index,
+            },
+            None => self.wide(time)?,
+        };
+        Ok(self.columns(time, layout))
+    }
+
+    fn columns(&self, time: &Column, layout: Layout) -> Columns {
+        Columns {
+            time: time.index,
+            date: self.date(time).map(|date| date.index),
+            layout,
+        }
+    }
+
+    fn time(&self) -> Result<&Column, String> {
+        let dates = self.select(|column| column.kind == Kind::Date);
+        let has_only_days = dates.iter().all(|date| !date.first().contains(':'));
+        let instants = self.select(|column| {
+            let is_unix = is_unix_time(column.first()) && !self.has_other_role(column);
+            column.kind == Kind::Date || is_unix
+        });
+        let first_instant = instants.first().map_or(usize::MAX, |column| column.index);
+        let mut candidates = self.select(|column| match self.matches(column, Role::Time) {
+            Match::Exact | Match::Synonym => true,
+            // After a column of times, `time-service` is a shard.
+            Match::FirstWord if column.index <= first_instant => true,
+            _ => column.kind == Kind::Date || (column.kind == Kind::TimeOfDay && has_only_days),
+        });
+        prefer(&mut candidates, |column| {
+            self.matches(column, Role::Time) == Match::Exact
+        });
+        prefer(&mut candidates, |column| column.kind == Kind::TimeOfDay);
+        prefer(&mut candidates, |column| self.is_named(column, Role::Time));
+        prefer(&mut candidates, |column| column.kind == Kind::Date);
+        prefer(&mut candidates, Column::varies);
+        if candidates.is_empty() {
+            // The time is a plain number, and exports put it before the load.
+            candidates = self.select(|column| {
+                let is_row_number = self.is_index(column)
+                    && column.distinct.get(1).is_some_and(|second| second == "1");
+                column.kind != Kind::Missing && !is_row_number && !self.has_other_role(column)
+            });
+            prefer(&mut candidates, |column| {
+                self.is_index(column) || is_unix_time(column.first())
+            });
+            candidates.truncate(1);
+        }
+        self.only(&candidates, Role::Time)
+    }
+
+    fn has_other_role(&self, column: &Column) -> bool {
+        self.is_named(column, Role::Shard) || self.is_named(column, Role::Load)
+    }
+
+    fn date(&self, time: &Column) -> Option<&Column> {
+        let mut dates = self.select(|column| column.kind == Kind::Date);
+        prefer(&mut dates, |column| self.is_named(column, Role::Time));
+        dates.pop().filter(|_| time.kind == Kind::TimeOfDay)
+    }
+
+    /// The column that names the shards; none if each shard has its own.
+    fn shard(&self, time: &Column) -> Result<Option<&Column>, String> {
+        let rows = self.preview.rows;
+        let moment = Vec::from_iter(self.date(time).into_iter().chain([time]));
+        let times_repeat = self.preview.combinations(&moment) * 3 <= rows * 2;
+        // A few duplicates do not count here, so that they are reported with their lines.
+        let is_key = |column: &Column| {
+            let key = [moment.as_slice(), &[column]].concat();
+            self.preview.combinations(&key) * 10 >= rows * 9
+        };
+        let others = self.beside(time);
+        let numbers = others
+            .iter()
+            .filter(|column| column.kind == Kind::Number)
+            .count();
+
+        let mut candidates = others.clone();
+        candidates.retain(|column| {
+            let is_id = words(self.heading(column))
+                .last()
+                .is_some_and(|word| word == "id");
+            match self.matches(column, Role::Shard) {
+                Match::Exact => true,
+                _ if column.kind != Kind::Number => column.kind == Kind::Text,
+                Match::Synonym => times_repeat || column.recurs(),
+                Match::FirstWord if times_repeat => true,
+                _ if numbers < 2 || !column.recurs() => false,
+                _ => is_id || (times_repeat && is_key(column)),
+            }
+        });
+        let is_convincing =
+            |column: &&Column| column.varies() || self.is_named(column, Role::Shard);
+        if !times_repeat && numbers >= 2 && !candidates.iter().any(is_convincing) {
+            // Times are also unique if each shard is sampled at its own instant, or if the preview
+            // has only one shard.
+            let cycling = Vec::from_iter(others.into_iter().filter(|column| column.cycles()));
+            let doubtful = cycling.first().filter(|_| cycling.len() == 1);
+            let constant = candidates.first().filter(|_| !self.preview.is_complete);
+            return match constant.or(doubtful) {
+                Some(column) => Err(format!(
+                    "{} could name the shards, or each column of numbers could be one; {ADVICE}",
+                    self.header.label(column.index)
+                )),
+                None => Ok(None),
+            };
+        }
+        if candidates.is_empty() {
             return Ok(None);
         }
-        let choose = |found: &[usize], name: &str| match *found {
-            [] => Ok(unmatched.unwrap_or_default()),
-            [index] => Ok(index),
-            [one, other, ..] => {
-                let [one, other] = [one, other].map(|index| quoted(&record.cell(index)));
-                let reason = format!(
-                    "both {one} and {other} could be the {name}; name exactly one column \"{name}\""
-                );
-                Err(at_line(record.line, reason))
-            }
-        };
-        let [time, shard, load] = &matches;
-        Ok(Some(Self {
-            time: choose(time, "time")?,
-            date: matching(&headings, &["date"]).pop(),
-            shard: choose(shard, "shard")?,
-            load: choose(load, "load")?,
-            headings,
-            are_all_named: named == 3,
-            first_line: record.line + 1,
-            ..Self::default()
-        }))
+        prefer(&mut candidates, |column| {
+            self.matches(column, Role::Shard) == Match::Exact
+        });
+        prefer(&mut candidates, |column| self.is_named(column, Role::Shard));
+        if let [only] = *candidates {
+            return Ok(Some(only));
+        }
+        prefer(&mut candidates, |column| !self.is_named(column, Role::Load));
+        candidates.retain(|column| is_key(column));
+        if candidates.is_empty() {
+            let reason = "no single column identifies the shard; join several, as in --columns \
+                          time,topic+partition,load";
+            return Err(reason.to_owned());
+        }
+        prefer(&mut candidates, Column::varies);
+        prefer(&mut candidates, Column::recurs);
+        prefer(&mut candidates, |column| column.kind == Kind::Text);
+        // Loads can differ at each time by chance, but they have more values than there are shards.
+        let fewest = candidates.iter().map(|column| column.distinct.len()).min();
+        prefer(&mut candidates, |column| {
+            column.kind == Kind::Number && Some(column.distinct.len()) == fewest
+        });
+        self.only(&candidates, Role::Shard).map(Some)
     }
 
-    /// Accepts a first row of a time, a name and a load. Three numbers could as well be a time and
-    /// the loads of two shards.
-    fn without_header(record: &Record) -> Option<Self> {
-        let is_clear = record.width() == 3 && number(&record.cell(1)).is_none();
-        is_clear.then(|| Self {
-            time: 0,
-            shard: 1,
-            load: 2,
-            first_line: record.line,
-            ..Self::default()
+    fn load(&self, time: &Column, shard: &Column) -> Result<&Column, String> {
+        let mut candidates = self.beside(time);
+        candidates.retain(|column| column.index != shard.index);
+        prefer(&mut candidates, |column| {
+            self.matches(column, Role::Load) == Match::Exact
+        });
+        prefer(&mut candidates, |column| {
+            column.kind == Kind::Number || self.matches(column, Role::Load) == Match::Synonym
+        });
+
+        let mut named = candidates.clone();
+        named.retain(|column| self.is_named(column, Role::Load));
+        if let [column] = *named {
+            // A first word is weak evidence: `rate_limit` is no rate. It counts only if no other
+            // heading suggests a load, and no other column changes much more often.
+            let mut rivals = candidates
+                .iter()
+                .filter(|other| other.index != column.index);
+            let is_weaker = |rival: &&Column| {
+                self.matches(rival, Role::Load) == Match::None
+                    && rival.changes_within(shard) < column.changes_within(shard) * 2
+            };
+            if self.matches(column, Role::Load) >= Match::Synonym || rivals.all(is_weaker) {
+                return Ok(column);
+            }
+        }
+        self.only(&candidates, Role::Load)
+    }
+
+    fn wide(&self, time: &Column) -> Result<Layout, String> {
+        let mut shards = self.beside(time);
+        shards.retain(|column| matches!(column.kind, Kind::Number | Kind::Missing));
+        if shards.len() < 2 {
+            return Err(format!("found fewer than two columns of load; {ADVICE}"));
+        }
+        if let Some(column) = shards.iter().find(|column| self.heading(column).is_empty()) {
+            let column = self.header.label(column.index);
+            return Err(format!("{column} has no heading to name its shard"));
+        }
+        let mut names = Vec::from_iter(shards.iter().map(|column| self.heading(column)));
+        names.sort_unstable();
+        if let Some([name, ..]) = names.chunk_by(PartialEq::eq).find(|same| same.len() > 1) {
+            return Err(format!(
+                "several columns are named {}; the row above the data must name each shard",
+                quoted(name)
+            ));
+        }
+        let shards = shards.iter().map(|column| column.index).collect();
+        Ok(Layout::Wide { shards })
+    }
+
+    /// The columns that may hold shards or load.
+    fn beside(&self, time: &Column) -> Vec<&Column> {
+        let date = self.date(time).unwrap_or(time);
+        self.select(|column| {
+            let is_blank = column.kind == Kind::Missing && self.heading(column).is_empty();
+            let is_time = column.index == time.index || column.index == date.index;
+            !is_blank && !is_time && !self.is_index(column)
         })
     }
 
-    pub(super) fn heading(&self, index: usize) -> Option<&str> {
-        self.headings.get(index).map(String::as_str)
+    /// pandas and R write the index of a data frame first, without a heading.
+    fn is_index(&self, column: &Column) -> bool {
+        column.index == 0
+            && column.kind == Kind::Number
+            && matches!(self.heading(column), "" | "Unnamed: 0")
     }
 
-    pub(super) fn width(&self) -> usize {
-        self.headings.len().max(3)
-    }
-}
-
-/// Whether a row has at least a time and a load, in any columns.
-fn is_data(record: &Record) -> bool {
-    let cells = (0..record.width()).map(|index| record.cell(index));
-    let values = cells.filter(|cell| number(cell).is_some() || date(cell).is_some());
-    record.width() >= 3 && values.count() >= 2
-}
-
-/// The columns that have the proper name, or else those that start with any of the names.
-fn matching(headings: &[String], names: &[&str]) -> Vec<usize> {
-    let mut exact = Vec::new();
-    let mut similar = Vec::new();
-    for (index, heading) in headings.iter().enumerate() {
-        match words(heading).as_slice() {
-            [word] if names.first() == Some(&word.as_str()) => exact.push(index),
-            [word, ..] if names.contains(&word.as_str()) => similar.push(index),
-            _ => {}
+    fn only<'c>(&self, candidates: &[&'c Column], role: Role) -> Result<&'c Column, String> {
+        let role = role.name();
+        match candidates {
+            [] => Err(format!("no column looks like the {role}; {ADVICE}")),
+            [column] => Ok(column),
+            [first, second, ..] => Err(format!(
+                "both {} and {} could be the {role}; {ADVICE}",
+                self.header.label(first.index),
+                self.header.label(second.index)
+            )),
         }
     }
-    if exact.is_empty() { similar } else { exact }
+
+    fn select(&self, test: impl Fn(&Column) -> bool) -> Vec<&Column> {
+        self.preview
+            .columns
+            .iter()
+            .filter(|column| test(column))
+            .collect()
+    }
+
+    fn heading(&self, column: &Column) -> &str {
+        self.header.heading(column.index)
+    }
+
+    fn matches(&self, column: &Column, role: Role) -> Match {
+        role.matches(self.heading(column))
+    }
+
+    fn is_named(&self, column: &Column, role: Role) -> bool {
+        self.matches(column, role) >= Match::FirstWord
+    }
 }
 
-/// The words of a heading, in lower case.
-pub(super) fn words(heading: &str) -> Vec<String> {
-    let words = heading.split(|c: char| !c.is_alphanumeric());
-    let words = words.filter(|word| !word.is_empty());
-    words.map(str::to_lowercase).collect()
+/// Keeps the candidates that pass a test, or all of them if none does.
+fn prefer(candidates: &mut Vec<&Column>, test: impl Fn(&Column) -> bool) {
+    if candidates.iter().any(|column| test(column)) {
+        candidates.retain(|column| test(column));
+    }
+}
+
+/// Columns for a message.
+fn listed(header: &Header, columns: &[usize]) -> String {
+    let labels = columns
+        .iter()
+        .take(LISTED_MAX)
+        .map(|column| header.label(*column));
+    let labels = Vec::from_iter(labels).join(", ");
+    match columns.len().saturating_sub(LISTED_MAX) {
+        0 => labels,
+        rest => format!("{labels} and {}", count(rest, "more column")),
+    }
 }

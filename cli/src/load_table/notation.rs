@@ -77,19 +77,21 @@ impl Evidence {
     }
 
     /// The notation of the column. If no cell decides it, that is an error with this `explanation`,
-    /// unless the American reading `is_safe`.
+    /// unless one is `implied` by the column as a whole.
     pub(super) fn notation(
         &self,
-        is_safe: impl FnOnce() -> bool,
+        implied: impl FnOnce() -> Option<Notation>,
         explanation: &str,
     ) -> Result<Notation, String> {
         match (&self.decided, &self.ambiguous) {
             (Some((notation, _)), _) => Ok(*notation),
-            (None, Some(cell)) if !is_safe() => Err(at_line(
-                cell.line,
-                format!("{} is ambiguous: {explanation}", cell.quoted),
-            )),
-            _ => Ok(Notation::American),
+            (None, Some(cell)) => implied().ok_or_else(|| {
+                at_line(
+                    cell.line,
+                    format!("{} is ambiguous: {explanation}", cell.quoted),
+                )
+            }),
+            (None, None) => Ok(Notation::American),
         }
     }
 }

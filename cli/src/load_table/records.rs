@@ -1,30 +1,20 @@
-//! From the bytes of a file to rows of cells: compression, encoding, line ends and quotes.
+//! Splits the text of a table into rows of cells.
 
-use super::at_line;
+use super::{HEAD_BYTES, at_line};
+use crate::input::Input;
 use csv::{ByteRecord, ReaderBuilder, Terminator};
 use encoding_rs::WINDOWS_1252;
-use encoding_rs_io::DecodeReaderBytesBuilder;
-use flate2::read::MultiGzDecoder;
 use std::borrow::Cow;
 use std::io::{Cursor, Read, Take};
-
-/// The header must be within this many bytes of the start.
-const HEAD_BYTES: u64 = 16 << 10;
 
 /// The longest row, in bytes. Without a limit, a stray quote would buffer the rest of the file.
 const ROW_BYTES_MAX: u64 = 1 << 20;
 
-/// The most lines of a table. Each takes 16 bytes of memory.
+/// The most lines of a table.
 const LINES_MAX: u32 = 25_000_000;
 
 /// The largest table, in bytes after decompression.
 const BYTES_MAX: u64 = 4 << 30;
-
-/// The text of a file, whose start can be inspected before it is parsed.
-pub(super) struct Text<'a> {
-    head: Vec<u8>,
-    rest: Box<dyn Read + 'a>,
-}
 
 /// The rows of a text.
 pub(super) struct Records<'a> {
@@ -34,79 +24,54 @@ pub(super) struct Records<'a> {
 }
 
 /// One row.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Record {
     cells: ByteRecord,
     /// The line on which it starts, from 1.
     pub(super) line: u32,
 }
 
-impl<'a> Text<'a> {
-    pub(super) fn new(bytes: impl Read + 'a) -> Result<Self, String> {
-        let raw = Self::peek(bytes)?;
-        if raw.head.starts_with(b"PK\x03\x04") || raw.head.starts_with(b"\xd0\xcf\x11\xe0") {
-            return Err("it is a workbook or a zip archive; save the sheet as CSV".to_owned());
-        }
-        let unpacked: Box<dyn Read> = if raw.head.starts_with(b"\x1f\x8b") {
-            Box::new(MultiGzDecoder::new(raw.into_reader()))
-        } else {
-            Box::new(raw.into_reader())
-        };
-        let mut decoder = DecodeReaderBytesBuilder::new();
-        let text = Self::peek(decoder.strip_bom(true).build(unpacked))?;
-        if text.head.contains(&0) {
-            return Err(
-                "it is binary, or UTF-16 without a byte order mark; save it as CSV in \
-                        UTF-8"
-                    .to_owned(),
-            );
-        }
-        Ok(text)
+impl<'a> Records<'a> {
+    pub(super) fn of_input(input: Input<'a>, delimiter: u8) -> Self {
+        let line_end = line_end(input.head());
+        Self::new(input.into_reader(), delimiter, line_end)
     }
 
-    fn peek(mut bytes: impl Read + 'a) -> Result<Self, String> {
-        let mut head = Vec::new();
-        let read = bytes.by_ref().take(HEAD_BYTES).read_to_end(&mut head);
-        read.map_err(|error| format!("it cannot be read: {error}"))?;
-        let rest = Box::new(bytes);
-        Ok(Self { head, rest })
+    pub(super) fn of_head(head: &'a [u8], delimiter: u8) -> Self {
+        let line_end = line_end(head);
+        // The head of a longer file ends in the middle of a row.
+        let is_cut = head.len() as u64 == HEAD_BYTES;
+        let end = head
+            .iter()
+            .rposition(|byte| *byte == line_end)
+            .filter(|_| is_cut);
+        let whole_rows = end.and_then(|end| head.get(..end)).unwrap_or(head);
+        Self::new(whole_rows, delimiter, line_end)
     }
 
-    pub(super) fn head(&self) -> &[u8] {
-        &self.head
-    }
-
-    pub(super) fn records(self, delimiter: u8) -> Records<'a> {
+    fn new(text: impl Read + 'a, delimiter: u8, line_end: u8) -> Self {
         // With exactly one byte as the line end, also after the last row, the parser always stops
         // at the start of a line. Only then are line numbers right after CRLF and empty lines.
-        let is_classic_mac = self.head.contains(&b'\r') && !self.head.contains(&b'\n');
-        let line_end = if is_classic_mac { b'\r' } else { b'\n' };
-        let text: Box<dyn Read> = Box::new(self.into_reader().chain(Cursor::new([line_end])));
+        let text: Box<dyn Read> = Box::new(text.chain(Cursor::new([line_end])));
         let reader = ReaderBuilder::new()
             .delimiter(delimiter)
             .terminator(Terminator::Any(line_end))
             .has_headers(false)
             .flexible(true)
             .from_reader(text.take(ROW_BYTES_MAX));
-        Records {
+        Self {
             reader,
             line_end,
             current: Record::default(),
         }
     }
 
-    fn into_reader(self) -> impl Read + 'a {
-        Cursor::new(self.head).chain(self.rest)
-    }
-}
-
-impl Records<'_> {
     pub(super) fn next(&mut self) -> Result<Option<&Record>, String> {
         let next_line = self.current.line + 1;
+        let start_line = self.reader.position().line();
         self.reader.get_mut().set_limit(ROW_BYTES_MAX);
         let read = self.reader.read_byte_record(&mut self.current.cells);
-        let has_row =
-            read.map_err(|error| at_line(next_line, format!("it cannot be read: {error}")))?;
+        let has_row = read.map_err(|error| at_line(next_line, error))?;
         if self.reader.get_ref().limit() == 0 {
             let reason = "the row is longer than 1 MiB; check that its quotes are closed";
             return Err(at_line(next_line, reason));
@@ -121,7 +86,11 @@ impl Records<'_> {
 
         // The parser counts only line feeds, including those inside quotes.
         let end = self.reader.position();
-        let inner_lines = content.iter().filter(|byte| **byte == b'\n').count() as u64;
+        let inner_lines = if end.line() == start_line + 1 {
+            0
+        } else {
+            content.iter().filter(|byte| **byte == b'\n').count() as u64
+        };
         let line = end.line().saturating_sub(inner_lines + 1);
         self.current.line = line.try_into().unwrap_or(u32::MAX).max(next_line);
         if self.current.line > LINES_MAX || end.byte() > BYTES_MAX {
@@ -140,6 +109,29 @@ impl Record {
         last.map_or(0, |index| index + 1)
     }
 
+    /// The cells, without empty ones at the end.
+    pub(super) fn cells(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        (0..self.width()).map(|index| self.cell(index))
+    }
+
+    /// A value that is the same for rows with the same cells.
+    pub(super) fn key(&self) -> Vec<u8> {
+        Vec::from_iter(&self.cells).join(&0)
+    }
+
+    /// Whether it is empty, a rule, a comment, the fence of a Markdown block, or psql's footer.
+    pub(super) fn is_decoration(&self) -> bool {
+        let bytes = self.cells.as_slice();
+        if bytes.first().is_some_and(u8::is_ascii_alphanumeric) {
+            return false;
+        }
+        let width = self.width();
+        let first = self.cell(0);
+        let is_rule = bytes.iter().all(|byte| b"-+=: \r".contains(byte));
+        let is_footer = first.starts_with('(') && first.ends_with(')');
+        width == 0 || is_rule || (width == 1 && (is_footer || first.starts_with(['#', '`'])))
+    }
+
     pub(super) fn has_cell(&self, index: usize) -> bool {
         index < self.cells.len()
     }
@@ -156,4 +148,9 @@ impl Record {
             }
         }
     }
+}
+
+fn line_end(head: &[u8]) -> u8 {
+    let is_classic_mac = !head.contains(&b'\n') && head.contains(&b'\r');
+    if is_classic_mac { b'\r' } else { b'\n' }
 }

@@ -1,7 +1,7 @@
 //! Turns samples at any times into the average load of each round. Times are in milliseconds.
 
-use super::samples::{Samples, Series};
-use super::{LoadTable, quoted};
+use super::samples::{Sample, Samples, Series};
+use super::{LoadTable, some_shards};
 use crate::text::count;
 use humantime::format_duration;
 use std::time::Duration;
@@ -12,10 +12,14 @@ const ROUNDS_MAX: u64 = 366 * 24 * 60;
 /// The most rounds times shards. Each takes four bytes of memory.
 const LOADS_MAX: u64 = 50_000_000;
 
+/// A shard that appears regularly, but less often than this, is taken for a periodic job.
+const SLOW_STEP_MAX: u64 = 15 * 60 * 1000;
+
 pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTable, String> {
     let Samples {
         shards,
         times,
+        is_continuous,
         mut notes,
     } = samples;
     let interval = u64::from(
@@ -30,13 +34,22 @@ pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTabl
 
     // An incomplete last round would look like a drop in load.
     let mut rounds = vec![vec![0.0; shards.len()]; (end / interval) as usize];
-    // Shards are not all sampled at the same instant. So one that is less than this late is not
-    // missing, and neither is one whose first sample is within the first step.
-    let gap_max = step + step / 2;
+    let mut slow_shards = Vec::new();
     let mut shards_with_gaps = Vec::new();
     for (column, Series { name, samples }) in shards.iter().enumerate() {
+        let own_step = slower_step(samples, step, end);
+        if own_step.is_some() {
+            slow_shards.push(name);
+        }
+        let step = own_step.unwrap_or(step);
+        let gap_max = if is_continuous {
+            u64::MAX
+        } else {
+            gap_max(step)
+        };
         let mut covered = 0;
         for (index, sample) in samples.iter().enumerate() {
+            // A shard whose first sample is within the first step is not missing before it.
             let from = if index == 0 && sample.at < step {
                 0
             } else {
@@ -56,7 +69,7 @@ pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTabl
                 let overlap = until.min((round + 1) * interval) - from.max(round * interval);
                 let row = rounds.get_mut(round as usize);
                 if let Some(load) = row.and_then(|row| row.get_mut(column)) {
-                    *load += sample.load * (overlap as f32 / interval as f32);
+                    *load += sample.load as f32 * (overlap as f32 / interval as f32);
                 }
             }
         }
@@ -68,19 +81,56 @@ pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTabl
     if !rounds.iter().flatten().any(|load| *load > 0.0) {
         return Err("all loads are 0, so there is nothing to balance".to_owned());
     }
-    if let Some(first) = shards_with_gaps.first() {
-        let first = quoted(first);
-        let shards = count(shards_with_gaps.len(), "shard");
+    if let Some(shards) = some_shards(&shards_with_gaps) {
         notes.push(format!(
-            "missing rows count as no load, for {shards} such as {first}"
+            "times without a sample count as no load, for {shards}"
         ));
     }
+    if let Some(shards) = some_shards(&slow_shards) {
+        notes.push(format!(
+            "the samples of {shards} are further apart, so each holds until the next"
+        ));
+    }
+    notes.extend(describe_outages(&times, step));
     Ok(LoadTable {
         shards: shards.into_iter().map(|series| series.name).collect(),
         rounds,
         step: Duration::from_millis(step),
         notes,
     })
+}
+
+/// Samples are not taken at exact instants, so one that is half a step late is not missing.
+const fn gap_max(step: u64) -> u64 {
+    step + step / 2
+}
+
+/// The step of a shard that is sampled throughout the table, but less often than is usual.
+fn slower_step(samples: &[Sample], usual: u64, end: u64) -> Option<u64> {
+    let [first, second, .., last] = samples else {
+        return None;
+    };
+    let step = second.at - first.at;
+    let is_slower = step > gap_max(usual) && step <= SLOW_STEP_MAX + usual / 2;
+    let spans_table = first.at < step && end - last.at <= gap_max(step);
+    let mut pairs = samples.iter().zip(samples.iter().skip(1));
+    let is_regular =
+        |(earlier, later): (&Sample, &Sample)| (later.at - earlier.at).abs_diff(step) <= usual / 2;
+    (is_slower && spans_table && pairs.all(is_regular)).then_some(step)
+}
+
+/// A note on the periods in which no shard has a sample.
+fn describe_outages(times: &[u64], step: u64) -> Option<String> {
+    let pairs = times.iter().zip(times.iter().skip(1));
+    let outages = pairs.filter(|(from, until)| *until - *from > gap_max(step));
+    let (from, until) = outages.clone().max_by_key(|(from, until)| *until - *from)?;
+    Some(format!(
+        "all shards keep their load through {} without samples; the longest lasts {}, and begins \
+         {} after the start",
+        count(outages.count(), "gap"),
+        format_duration(Duration::from_millis(until - from - step)),
+        format_duration(Duration::from_millis(from + step)),
+    ))
 }
 
 /// The time between two samples of a shard. It is a low quantile, because omitted rows make many

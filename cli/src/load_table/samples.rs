@@ -1,31 +1,33 @@
 //! Collects the rows of a table, in any order, into a time series for each shard.
 
-use super::columns::{Columns, words};
-use super::notation::{Evidence, NUMBER_AMBIGUITY, Notation, number};
+use super::columns::{Columns, Layout};
+use super::header::Header;
+use super::headings::words;
+use super::loads::{Loads, Separator, is_missing};
+use super::notation::Notation;
 use super::records::Record;
 use super::times::Times;
-use super::{at_line, quoted};
+use super::{at_line, quoted, some_shards};
 use crate::text::count;
 use std::collections::HashMap;
 
 /// The most shards of a table.
 const SHARDS_MAX: usize = 100_000;
 
+/// The most samples of a table, including missing ones. Each takes 17 bytes of memory.
+const SAMPLES_MAX: usize = 25_000_000;
+
 /// The longest name of a shard, in bytes.
 const NAME_BYTES_MAX: usize = 1_000;
 
-/// The largest load. It leaves room below the limit of `f32`.
-const LOAD_MAX: f64 = 1e30;
-
-/// How exports write that there is no value.
-const NO_VALUE: [&str; 8] = ["", "-", "na", "n/a", "#n/a", "nan", "null", "none"];
-
 /// The content of a table.
 pub(super) struct Samples {
-    /// By name. None is empty.
+    /// By name. Each has at least one load.
     pub(super) shards: Vec<Series>,
     /// The different times of all samples, in order.
     pub(super) times: Vec<u64>,
+    /// Whether each load is known to hold until the shard's next sample, however late that is.
+    pub(super) is_continuous: bool,
     pub(super) notes: Vec<String>,
 }
 
@@ -35,189 +37,258 @@ pub(super) struct Series {
     pub(super) samples: Vec<Sample>,
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Sample {
-    /// In milliseconds since the first sample of the table.
+    /// In milliseconds since the first load of the table.
     pub(super) at: u64,
-    pub(super) load: f32,
-    line: u32,
+    /// NaN if it is missing. The differences of a large counter need double precision.
+    pub(super) load: f64,
 }
 
-/// A sample before the notations of its columns are known.
-struct Row {
+/// A series before the notations of times and loads are known.
+#[derive(Default)]
+struct RawSeries {
+    name: String,
+    samples: Vec<RawSample>,
+    /// One for each sample, where padding would make it eight times as large.
+    separators: Vec<Separator>,
+}
+
+struct RawSample {
     time_index: u32,
-    american_load: f32,
-    european_load: f32,
     line: u32,
+    load: f64,
 }
 
 pub(super) struct Collector<'a> {
+    header: &'a Header,
     columns: &'a Columns,
     times: Times,
-    rows: HashMap<String, Vec<Row>>,
-    load_evidence: Evidence,
-    rows_without_load: usize,
-    first_line_without_load: Option<u32>,
+    loads: Loads,
+    shards: Vec<RawSeries>,
+    shard_indexes: HashMap<String, usize>,
+    previous_shard: usize,
+    sample_count: usize,
 }
 
 impl<'a> Collector<'a> {
-    pub(super) fn new(columns: &'a Columns) -> Self {
+    pub(super) fn new(header: &'a Header, columns: &'a Columns) -> Self {
         Self {
+            header,
             columns,
-            times: Times::new(&words(columns.heading(columns.time).unwrap_or_default())),
-            rows: HashMap::new(),
-            load_evidence: Evidence::default(),
-            rows_without_load: 0,
-            first_line_without_load: None,
+            times: Times::new(&words(header.heading(columns.time))),
+            loads: Loads::default(),
+            shards: Vec::new(),
+            shard_indexes: HashMap::new(),
+            previous_shard: 0,
+            sample_count: 0,
         }
     }
 
     pub(super) fn add(&mut self, record: &Record) -> Result<(), String> {
-        let columns = self.columns;
-        let line = record.line;
-        let width = record.width();
-        let mut time = record.cell(columns.time);
-        let shard = record.cell(columns.shard);
-        let load = record.cell(columns.load);
-
-        // Comments, and the fence of a Markdown block. A shard's name may start like those.
-        let may_be_comment = width == 1 || (columns.time == 0 && !is_spreadsheet_error(&time));
-        let is_comment = may_be_comment && record.cell(0).starts_with(['#', '`']);
-        // Concatenated exports repeat their header.
-        let is_header = columns.heading(columns.load) == Some(&load);
-        if line < columns.first_line || width == 0 || is_comment || is_header {
+        if !self.header.is_in_body(record) {
             return Ok(());
         }
-        if width > columns.width() || !record.has_cell(columns.load) {
-            return Err(format!(
-                "the row has {}, but the table has {} columns; check its delimiters and quotes",
-                count(width, "cell"),
-                columns.width()
-            ));
-        }
-        if shard.is_empty() {
-            return Err("the row names no shard; remove rows of totals or units".to_owned());
-        }
-        if shard.len() > NAME_BYTES_MAX {
-            return Err(format!(
-                "the shard's name is longer than {NAME_BYTES_MAX} bytes"
-            ));
-        }
-        let Some(readings) = number(&load) else {
-            if !NO_VALUE.iter().any(|word| load.eq_ignore_ascii_case(word)) {
-                return Err(format!("the load {} is not a number", quoted(&load)));
-            }
-            self.rows_without_load += 1;
-            self.first_line_without_load.get_or_insert(line);
-            return Ok(());
-        };
-        let loads = [Notation::American, Notation::European].map(|notation| readings.get(notation));
-        if !loads.iter().all(|load| (0.0..=LOAD_MAX).contains(load)) {
-            return Err(format!(
-                "the load {} is not between 0 and {LOAD_MAX:e}",
-                quoted(&load)
-            ));
-        }
-        self.load_evidence.add(readings, &load, line)?;
-
-        if let Some(date) = columns.date
-            && matches!(time.find(':'), Some(1 | 2))
-        {
+        let mut time = record.cell(self.columns.time);
+        if let Some(date) = self.columns.date {
             time = format!("{} {time}", record.cell(date)).into();
         }
-        let [american_load, european_load] = loads.map(|load| load as f32);
-        let row = Row {
-            time_index: self.times.add(&time, line)?,
-            american_load,
-            european_load,
-            line,
+        let time = match self.times.add(&time, record.line) {
+            Err(_) if self.header.is_repeated_by(record) || self.is_comment(record) => {
+                return Ok(());
+            }
+            time => time,
         };
-        if let Some(rows) = self.rows.get_mut(&*shard) {
-            rows.push(row);
-        } else if self.rows.len() < SHARDS_MAX {
-            self.rows.insert(shard.into_owned(), vec![row]);
-        } else {
-            return Err(format!("there are more than {SHARDS_MAX} shards"));
+        match &self.columns.layout {
+            Layout::Long { shard, load } => {
+                self.check_width(record, *load)?;
+                let name = match shard.as_slice() {
+                    [column] => record.cell(*column),
+                    columns => {
+                        let parts = columns.iter().map(|column| record.cell(*column));
+                        Vec::from_iter(parts).join("/").into()
+                    }
+                };
+                let shard = self.shard_index(&name)?;
+                let load = record.cell(*load);
+                match time {
+                    // Such a row says nothing, like a label below the data.
+                    Err(_) if is_missing(&load) => {}
+                    time => self.push(shard, time?, &load, record.line)?,
+                }
+            }
+            Layout::Wide { shards } => {
+                self.check_width(record, shards.last().copied().unwrap_or(0))?;
+                if self.shards.is_empty() {
+                    for column in shards {
+                        self.shard_index(self.header.heading(*column))?;
+                    }
+                }
+                let time = time?;
+                for (shard, column) in shards.iter().enumerate() {
+                    self.push(shard, time, &record.cell(*column), record.line)?;
+                }
+            }
         }
         Ok(())
     }
 
-    pub(super) fn finish(self) -> Result<Samples, String> {
-        let is_safe = || self.may_assume_decimal_point();
-        let notation = self.load_evidence.notation(is_safe, NUMBER_AMBIGUITY)?;
-        let notes = self.notes();
-        let mut times = self.times.finish()?;
+    fn is_comment(&self, record: &Record) -> bool {
+        let first = record.cell(0);
+        // In any other column, this could be the start of a shard's name.
+        self.columns.time == 0 && first.starts_with('#') && !is_spreadsheet_error(&first)
+    }
 
-        let mut rows = Vec::from_iter(self.rows);
-        rows.sort_by(|(one, _), (other, _)| one.cmp(other));
-        let mut shards = Vec::new();
-        for (name, rows) in rows {
-            let samples = rows.into_iter().map(|row| Sample {
-                at: times.get(row.time_index as usize).copied().unwrap_or(0),
-                load: match notation {
-                    Notation::American => row.american_load,
-                    Notation::European => row.european_load,
-                },
-                line: row.line,
-            });
-            shards.push(Series::new(name, samples.collect())?);
+    fn check_width(&self, record: &Record, last_load: usize) -> Result<(), String> {
+        let columns = self.header.width;
+        let is_too_wide = record.has_cell(columns) && record.width() > columns;
+        if is_too_wide || !record.has_cell(last_load) {
+            return Err(format!(
+                "the row has {}, but the table has {columns} columns; check its delimiters and quotes",
+                count(record.width(), "cell"),
+            ));
         }
+        Ok(())
+    }
+
+    fn shard_index(&mut self, name: &str) -> Result<usize, String> {
+        // Rows are usually sorted by time or by shard, which saves hashing the name.
+        let has_name = |index: usize| {
+            self.shards
+                .get(index)
+                .is_some_and(|shard| shard.name == name)
+        };
+        if has_name(self.previous_shard + 1) {
+            self.previous_shard += 1;
+        } else if !has_name(self.previous_shard) {
+            self.previous_shard = match self.shard_indexes.get(name) {
+                Some(index) => *index,
+                None => self.add_shard(name)?,
+            };
+        }
+        Ok(self.previous_shard)
+    }
+
+    fn add_shard(&mut self, name: &str) -> Result<usize, String> {
+        if name.is_empty() {
+            return Err("the row names no shard; remove rows of totals or units".to_owned());
+        }
+        if name.len() > NAME_BYTES_MAX {
+            return Err(format!(
+                "the shard's name is longer than {NAME_BYTES_MAX} bytes"
+            ));
+        }
+        let index = self.shards.len();
+        if index == SHARDS_MAX {
+            return Err(format!("there are more than {SHARDS_MAX} shards"));
+        }
+        self.shard_indexes.insert(name.to_owned(), index);
+        self.shards.push(RawSeries {
+            name: name.to_owned(),
+            ..RawSeries::default()
+        });
+        Ok(index)
+    }
+
+    fn push(&mut self, shard: usize, time_index: u32, cell: &str, line: u32) -> Result<(), String> {
+        self.sample_count += 1;
+        if self.sample_count > SAMPLES_MAX {
+            return Err(format!(
+                "there are more than {SAMPLES_MAX} samples; export a shorter time or a longer step"
+            ));
+        }
+        let (load, separator) = self.loads.add(cell, line)?;
+        if !load.is_nan() {
+            self.times.mark_loaded(time_index);
+        }
+        if let Some(series) = self.shards.get_mut(shard) {
+            series.samples.push(RawSample {
+                time_index,
+                line,
+                load,
+            });
+            series.separators.push(separator);
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self) -> Result<Samples, String> {
+        let notation = self.loads.notation(self.header.delimiter)?;
+        let timeline = self.times.finish()?;
+        let mut notes = vec![self.columns.describe(self.header), timeline.period];
+
+        self.shards.sort_by(|a, b| a.name.cmp(&b.name));
+        let mut shards = Vec::new();
+        let mut empty = Vec::new();
+        let mut repeats = 0;
+        for raw in self.shards {
+            if raw.samples.iter().all(|sample| sample.load.is_nan()) {
+                empty.push(raw.name);
+            } else {
+                shards.push(raw.resolve(&timeline.offsets, notation, &mut repeats)?);
+            }
+        }
+        if let Some(shards) = some_shards(&empty) {
+            notes.push(format!("ignored {shards} without any value"));
+        }
+        if repeats > 0 {
+            notes.push(format!(
+                "ignored {}",
+                count(repeats, "exactly repeated sample")
+            ));
+        }
+        let mut times = Vec::from_iter(timeline.offsets.into_iter().flatten());
         times.sort_unstable();
         Ok(Samples {
             shards,
             times,
+            is_continuous: false,
             notes,
         })
     }
-
-    /// For a column of loads such as `1.234`, in which no cell shows the notation.
-    fn may_assume_decimal_point(&self) -> bool {
-        let rows = self.rows.values().flatten();
-        let rows = rows.filter(|row| row.american_load > 0.0);
-        let all = |test: fn(&f32, &f32) -> bool| {
-            rows.clone()
-                .all(|row| test(&row.american_load, &row.european_load))
-        };
-        // Only the ratios between loads matter.
-        let scales_all_alike = all(f32::lt) || all(f32::gt);
-        // Locales that mark thousands with a point separate cells with semicolons.
-        let is_plain_csv = self.columns.delimiter == b',' && all(f32::le);
-        scales_all_alike || is_plain_csv
-    }
-
-    fn notes(&self) -> Vec<String> {
-        let mut notes = Vec::new();
-        let columns = self.columns;
-        if !columns.are_all_named {
-            let [time, shard, load] = [columns.time, columns.shard, columns.load].map(|at| at + 1);
-            notes.push(format!(
-                "columns {time}, {shard} and {load} are read as time, shard and load, from line {}",
-                columns.first_line
-            ));
-        }
-        if let Some(line) = self.first_line_without_load {
-            let rows = count(self.rows_without_load, "row");
-            notes.push(format!(
-                "ignored {rows} without a load, the first in line {line}"
-            ));
-        }
-        notes
-    }
 }
 
-impl Series {
-    fn new(name: String, mut samples: Vec<Sample>) -> Result<Self, String> {
-        samples.sort_by_key(|sample| sample.at);
-        let mut pairs = samples.iter().zip(samples.iter().skip(1));
-        if let Some((first, second)) = pairs.find(|(first, second)| first.at == second.at) {
-            let reason = format!(
-                "shard {} already has a load for this time, in line {}; keep one row or their sum, \
-                 or export times with their seconds and in UTC",
-                quoted(&name),
-                first.line
-            );
-            return Err(at_line(second.line, reason));
+impl RawSeries {
+    /// Sorts the samples by time. Exact duplicates are dropped, and counted in `repeats`.
+    fn resolve(
+        mut self,
+        offsets: &[Option<u64>],
+        notation: Notation,
+        repeats: &mut usize,
+    ) -> Result<Series, String> {
+        if notation == Notation::European {
+            for (sample, separator) in self.samples.iter_mut().zip(self.separators) {
+                sample.load = separator.in_european(sample.load);
+            }
         }
-        Ok(Self { name, samples })
+        let offset = |raw: &RawSample| *offsets.get(raw.time_index as usize)?;
+        self.samples.sort_by_key(offset);
+
+        let mut samples: Vec<Sample> = Vec::with_capacity(self.samples.len());
+        let mut previous_line = 0;
+        for raw in &self.samples {
+            let Some(at) = offset(raw) else { continue };
+            match samples.last_mut().filter(|previous| previous.at == at) {
+                None => samples.push(Sample { at, load: raw.load }),
+                Some(_) if raw.load.is_nan() => continue,
+                Some(previous) if previous.load.is_nan() => previous.load = raw.load,
+                Some(previous) if previous.load == raw.load => *repeats += 1,
+                Some(_) => {
+                    let reason = format!(
+                        "shard {} already has a load for this time, in line {previous_line}; keep \
+                         one row or their sum, export times with their seconds and in UTC, or name \
+                         the shard's columns, as in --columns time,topic+partition,load",
+                        quoted(&self.name),
+                    );
+                    return Err(at_line(raw.line, reason));
+                }
+            }
+            previous_line = raw.line;
+        }
+        Ok(Series {
+            name: self.name,
+            samples,
+        })
     }
 }
 

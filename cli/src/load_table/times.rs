@@ -2,10 +2,12 @@
 
 use super::notation::{Evidence, NUMBER_AMBIGUITY, Notation, Readings, number};
 use super::{at_line, quoted};
+use humantime::format_duration;
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime, Time};
 use jiff::tz::Offset;
 use std::collections::HashMap;
+use std::time::Duration;
 
 /// The most different times of a table.
 const TIMES_MAX: usize = 2_000_000;
@@ -18,6 +20,8 @@ const UNIX_TIMES: std::ops::Range<f64> = 1e9..5e9;
 
 /// The years 2009 to 2064 in a spreadsheet, which stores a date as a number of days.
 const DAY_NUMBERS: std::ops::Range<f64> = 40_000.0..60_000.0;
+
+const DAY_MILLISECONDS: u64 = 86_400_000;
 
 const YEAR_FIRST: &[&str] = &["%Y-%m-%d", "%Y/%m/%d", "%Y.%m.%d"];
 const MONTH_FIRST: &[&str] = &["%m/%d/%Y", "%m-%d-%Y"];
@@ -41,9 +45,21 @@ pub(super) struct Times {
     indexes: HashMap<String, u32>,
     /// In seconds.
     readings: Vec<Readings>,
+    /// For each time, whether some shard has a load at it.
+    is_loaded: Vec<bool>,
+    /// The latest new time. If the rows are sorted by time, it saves a lookup.
+    latest: String,
     kind: Option<Kind>,
     evidence: Evidence,
     first_line: Option<u32>,
+}
+
+/// The times of a table, once their notation is known.
+pub(super) struct Timeline {
+    /// In milliseconds since the first load. None for a time before that, or after the last load.
+    pub(super) offsets: Vec<Option<u64>>,
+    /// A note on the first and the last time.
+    pub(super) period: String,
 }
 
 impl Times {
@@ -65,6 +81,9 @@ impl Times {
 
     /// Returns the index that this time will have in the result of [`finish`](Self::finish).
     pub(super) fn add(&mut self, text: &str, line: u32) -> Result<u32, String> {
+        if text == self.latest && !self.readings.is_empty() {
+            return Ok(self.readings.len() as u32 - 1);
+        }
         if let Some(index) = self.indexes.get(text) {
             return Ok(*index);
         }
@@ -91,7 +110,15 @@ impl Times {
         let index = self.readings.len() as u32;
         self.readings.push(readings);
         self.indexes.insert(text.to_owned(), index);
+        self.is_loaded.push(false);
+        text.clone_into(&mut self.latest);
         Ok(index)
+    }
+
+    pub(super) fn mark_loaded(&mut self, index: u32) {
+        if let Some(is_loaded) = self.is_loaded.get_mut(index as usize) {
+            *is_loaded = true;
+        }
     }
 
     fn parse(&self, text: &str) -> Option<(Kind, Readings)> {
@@ -102,27 +129,22 @@ impl Times {
             return date(text);
         };
         let seconds = |value: f64| {
-            // The size of a Unix time shows its unit. Other large numbers, such as 202601311405,
-            // do not count time evenly.
-            let scaled = [1.0, 1e3, 1e6, 1e9].map(|per_second| value / per_second);
-            let unix = scaled.into_iter().find(|time| UNIX_TIMES.contains(time));
             let stated =
                 Some(value * self.unit.unwrap_or(1.0)).filter(|time| time.abs() < UNIX_TIMES.end);
-            stated.or(unix)
+            stated.or_else(|| unix_seconds(value))
         };
         let readings = Readings::new(american.and_then(seconds), european.and_then(seconds))?;
         Some((Kind::Number, readings))
     }
 
-    /// The times in milliseconds since the earliest one.
-    pub(super) fn finish(self) -> Result<Vec<u64>, String> {
+    pub(super) fn finish(self) -> Result<Timeline, String> {
         let explanation = match self.kind {
             Some(Kind::Number) => NUMBER_AMBIGUITY,
             _ => "either the day or the month may come first; write dates as 2026-01-31",
         };
-        // Within one day, it does not matter which day that is.
-        let is_safe = || self.offsets(Notation::American) == self.offsets(Notation::European);
-        let notation = self.evidence.notation(is_safe, explanation)?;
+        let notation = self
+            .evidence
+            .notation(|| self.implied_notation(), explanation)?;
 
         let is_day_number = |time: &Readings| DAY_NUMBERS.contains(&time.get(notation));
         if let Some(line) = self.first_line
@@ -140,15 +162,89 @@ impl Times {
                 return Err(at_line(line, reason));
             }
         }
-        Ok(self.offsets(notation))
+        self.timeline(notation)
+            .ok_or_else(|| "it has no row with a load".to_owned())
     }
 
+    fn implied_notation(&self) -> Option<Notation> {
+        let american = self.offsets(Notation::American);
+        let european = self.offsets(Notation::European);
+        // Within one day, it does not matter which day that is.
+        if american == european {
+            return Some(Notation::American);
+        }
+        if self.kind == Some(Kind::Number) {
+            return None;
+        }
+        // In the wrong notation, a month passes at midnight.
+        match (skips_a_day(american), skips_a_day(european)) {
+            (false, true) => Some(Notation::American),
+            (true, false) => Some(Notation::European),
+            _ => None,
+        }
+    }
+
+    /// None if there is no load.
+    fn timeline(&self, notation: Notation) -> Option<Timeline> {
+        let seconds = self.readings.iter().map(|time| time.get(notation));
+        let loaded = seconds.clone().zip(&self.is_loaded);
+        let loaded = loaded.filter_map(|(time, is_loaded)| is_loaded.then_some(time));
+        let first = loaded.clone().reduce(f64::min)?;
+        let last = loaded.reduce(f64::max)?;
+        let offset = |time: f64| ((time - first) * 1000.0).round() as u64;
+        let offsets = seconds.map(|time| (first..=last).contains(&time).then(|| offset(time)));
+        Some(Timeline {
+            offsets: offsets.collect(),
+            period: format!(
+                "the samples span {}, from {} to {}",
+                format_duration(Duration::from_millis(offset(last))),
+                self.display(first),
+                self.display(last)
+            ),
+        })
+    }
+
+    fn display(&self, seconds: f64) -> String {
+        let is_date = self.kind != Some(Kind::Number) || UNIX_TIMES.contains(&seconds);
+        let zone = if self.kind == Some(Kind::LocalDate) {
+            ""
+        } else {
+            " UTC"
+        };
+        match Timestamp::from_second(seconds as i64) {
+            Ok(time) if is_date => format!("{}{zone}", time.strftime("%Y-%m-%d %H:%M:%S")),
+            _ => format!("second {seconds}"),
+        }
+    }
+
+    /// The times in milliseconds since the earliest one.
     fn offsets(&self, notation: Notation) -> Vec<u64> {
         let seconds = self.readings.iter().map(|time| time.get(notation));
         let first = seconds.clone().fold(f64::INFINITY, f64::min);
         let offsets = seconds.map(|time| ((time - first) * 1000.0).round() as u64);
         offsets.collect()
     }
+}
+
+fn skips_a_day(mut offsets: Vec<u64>) -> bool {
+    offsets.sort_unstable();
+    let mut pairs = offsets.iter().zip(offsets.iter().skip(1));
+    pairs.any(|(earlier, later)| later - earlier >= DAY_MILLISECONDS)
+}
+
+/// The size of a Unix time shows its unit. Other large numbers, such as 202601311405, do not count
+/// time evenly.
+fn unix_seconds(value: f64) -> Option<f64> {
+    let scaled = [1.0, 1e3, 1e6, 1e9].map(|per_second| value / per_second);
+    scaled.into_iter().find(|time| UNIX_TIMES.contains(time))
+}
+
+pub(super) fn is_unix_time(text: &str) -> bool {
+    text.parse().ok().and_then(unix_seconds).is_some()
+}
+
+pub(super) fn is_time_of_day(text: &str) -> bool {
+    matches!(text.find(':'), Some(1 | 2)) && split_time_of_day(text).is_some()
 }
 
 /// Whether a number looks like `20260131`, or with the hour like `2026013114`.
@@ -162,6 +258,10 @@ fn is_compact_date(text: &str) -> bool {
 
 /// Reads a date, with or without a time of day, as seconds since 1970.
 pub(super) fn date(text: &str) -> Option<(Kind, Readings)> {
+    // Trying all formats is slow, and most names of shards have fewer digits than any date.
+    if text.len() > TIME_BYTES_MAX || text.bytes().filter(u8::is_ascii_digit).count() < 3 {
+        return None;
+    }
     let seconds = |time: Timestamp| time.as_duration().as_secs_f64();
     let zoned = text.parse::<Timestamp>();
     let zoned = zoned.or_else(|_| Timestamp::strptime("%Y-%m-%d %H:%M:%S%.f %z", text));

@@ -6,9 +6,10 @@ mod trace;
 use crate::Error;
 use crate::broker_conf::BrokerConf;
 use crate::constraints::{Names, Unknown};
+use crate::input::Input;
 use crate::judge::MOVE_PRICE;
-use crate::load::read_text;
-use crate::load_table;
+use crate::load::{REPORT_BYTES_MAX, as_text, read_text};
+use crate::load_table::{self, TableFlags};
 use crate::reference::Reference;
 use crate::text::warn;
 use crate::toml_input::{one_line, parse as parse_toml};
@@ -23,7 +24,7 @@ use deedbook::sim::scenario::{CrashLoop, Deploy, Event, Rounds, Scenario};
 use recording::{Recording, Sampling, recorded};
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::io::Write;
+use std::io::{self, Read, Write};
 use std::mem;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -49,6 +50,25 @@ pub(crate) struct Loaded {
     pub(crate) reference: Reference,
     /// The settings of the brokers themselves.
     conf: Option<BrokerConf>,
+}
+
+/// What all runs of a scenario have in common.
+pub(crate) struct Setup {
+    pub(crate) scenario: Scenario,
+    pub(crate) reference: Reference,
+    is_trace: bool,
+}
+
+impl Setup {
+    /// The scenario for one run.
+    pub(crate) fn seeded(&self, seed: u64) -> Scenario {
+        let mut scenario = self.scenario.clone();
+        scenario.seed = seed;
+        if self.is_trace {
+            trace::shuffle_owners(&mut scenario);
+        }
+        scenario
+    }
 }
 
 /// The length of a history, in rounds.
@@ -79,9 +99,12 @@ impl Loaded {
         (MOVE_PRICE / days * 1e4).round() / 1e4
     }
 
-    /// The default number of seeds. They do not change the load of a trace, so one is enough there.
-    pub(crate) const fn seeds_or(&self, usual: u32) -> u32 {
-        if self.is_trace { 1 } else { usual }
+    pub(crate) fn setup(&self) -> Setup {
+        Setup {
+            scenario: self.scenario.clone(),
+            reference: self.reference,
+            is_trace: self.is_trace,
+        }
     }
 
     /// The placement for destinations that a strategy leaves open.
@@ -312,19 +335,35 @@ fn parse(toml: &str) -> Result<(File, Settings), String> {
 /// Reads a scenario file and the load reports that it names. The brokers' settings file may be
 /// beside them.
 pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
-    // A table or load reports are a scenario with defaults for everything else.
-    let text = match path.components().next_back().zip(key_for_load(path)) {
-        Some((name, key)) => {
-            let name = name.as_os_str().to_string_lossy();
-            format!("{key} = {}\n", toml::Value::from(name.as_ref()))
-        }
-        None => read_text(path)?,
+    read_with(path, conf, &TableFlags::default())
+}
+
+/// The same, with the user's choices for a table of load.
+pub(crate) fn read_with(
+    path: &Path,
+    conf: Option<&Path>,
+    flags: &TableFlags,
+) -> Result<Loaded, Error> {
+    let (text, piped_table) = if path == Path::new("-") {
+        read_standard_input(path)?
+    } else {
+        (read_file(path)?, None)
     };
     let no_scenario = |reason| Error::NoScenario {
         path: path.to_owned(),
         reason,
     };
     let (file, shedder) = parse(&text).map_err(no_scenario)?;
+    if file.trace.is_none() && (flags.columns.is_some() || flags.values.is_some()) {
+        return Err(Error::Apart {
+            flag: if flags.columns.is_some() {
+                "--columns"
+            } else {
+                "--values"
+            },
+            reason: "needs a table of load, such as a .csv file",
+        });
+    }
     let about = file.about.clone();
     let variants = file
         .variants
@@ -336,7 +375,7 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
         mut notes,
         moments,
         sampling,
-    } = file.cluster(path, conf)?;
+    } = file.cluster(path, conf, flags, piped_table)?;
     let is_trace = file.trace.is_some();
     let has_rounds_max = file.rounds.max.is_some();
     let mut scenario = file.complete(scenario, &shedder).map_err(no_scenario)?;
@@ -371,6 +410,32 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
         sampling,
         conf: None,
     })
+}
+
+/// The text of a scenario. A table or load reports are one with defaults for everything else.
+fn read_file(path: &Path) -> Result<String, Error> {
+    match path.components().next_back().zip(key_for_load(path)) {
+        Some((name, key)) => {
+            let name = name.as_os_str().to_string_lossy();
+            Ok(format!("{key} = {}\n", toml::Value::from(name.as_ref())))
+        }
+        None => read_text(path),
+    }
+}
+
+/// The same for standard input. It cannot be opened twice, so a table is returned too.
+fn read_standard_input(path: &Path) -> Result<(String, Option<Input<'static>>), Error> {
+    let input = load_table::open(io::stdin()).map_err(Error::reading(path))?;
+    let has_no_keys = !input.head().contains(&b'=');
+    if load_table::has_table(&input, has_no_keys) {
+        return Ok(("trace = \"-\"\n".to_owned(), Some(input)));
+    }
+    let mut bytes = Vec::new();
+    let mut reader = input.into_reader().take(REPORT_BYTES_MAX + 1);
+    reader
+        .read_to_end(&mut bytes)
+        .map_err(Error::reading(path))?;
+    Ok((as_text(path, &bytes)?, None))
 }
 
 impl VariantForm {
@@ -410,7 +475,13 @@ fn has_reports(path: &Path) -> bool {
 
 impl File {
     /// The cluster with its load: from a trace, from reports, or as described.
-    fn cluster(&self, path: &Path, conf: Option<&Path>) -> Result<Recording, Error> {
+    fn cluster(
+        &self,
+        path: &Path,
+        conf: Option<&Path>,
+        flags: &TableFlags,
+        piped_table: Option<Input<'_>>,
+    ) -> Result<Recording, Error> {
         let no_scenario = |reason| Error::NoScenario {
             path: path.to_owned(),
             reason,
@@ -419,7 +490,7 @@ impl File {
         match (&self.trace, &self.reports) {
             (Some(trace), None) if self.namespaces.is_empty() => {
                 let interval = self.rounds.interval.unwrap_or(Rounds::default().interval);
-                let table = load_table::read(&folder.join(trace), interval)?;
+                let table = load_table::read(&folder.join(trace), piped_table, flags, interval)?;
                 let cpu_percent = self.trace_cpu_percent.unwrap_or(trace::CPU_PERCENT);
                 trace::traced(table, interval, &self.brokers, cpu_percent).map_err(no_scenario)
             }

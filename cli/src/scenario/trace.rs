@@ -6,6 +6,8 @@ use crate::text::count;
 use deedbook::sim::load::{Shape, SyntheticBroker, SyntheticCluster, SyntheticNamespace};
 use deedbook::sim::scenario::Scenario;
 use humantime::format_duration;
+use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -74,6 +76,22 @@ pub(super) fn traced(
         moments: Vec::new(),
         sampling: Some(sampling),
     })
+}
+
+/// Deals the shards again, in an order that depends on the scenario's seed. A table does not say
+/// where they were, and one assignment can favour a strategy. Seed 1 keeps the order of the names.
+pub(super) fn shuffle_owners(scenario: &mut Scenario) {
+    if scenario.seed == 1 {
+        return;
+    }
+    let mut rng = ChaCha8Rng::seed_from_u64(scenario.seed);
+    let bundles = scenario.owners.values().flatten();
+    let mut drawn = Vec::from_iter(bundles.map(|bundle| (rng.next_u64(), bundle.clone())));
+    drawn.sort_unstable();
+    let mut bundles = drawn.into_iter().map(|(_, bundle)| bundle);
+    for owned in scenario.owners.values_mut() {
+        *owned = bundles.by_ref().take(owned.len()).collect();
+    }
 }
 
 /// Ten brokers, or fewer if they would have too few shards to balance.

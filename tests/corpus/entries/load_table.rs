@@ -1,8 +1,39 @@
 //! Fuzzes the reader of tables of time, shard and load.
 
-/// A table that is accepted can be scaled and simulated.
+use deedbook_cli::readers::load_table;
+
 pub(crate) fn check(data: &[u8]) {
-    let Ok(rounds) = deedbook_cli::readers::load_table(data) else {
+    check_as_file(data);
+    check_as_loads(data);
+}
+
+/// The same loads, some of them missing, give the same table in both layouts.
+fn check_as_loads(data: &[u8]) {
+    let mut long = "time,shard,value\n".to_owned();
+    let mut wide = "time,a,b,c\n".to_owned();
+    for (minute, loads) in data.chunks_exact(3).take(50).enumerate() {
+        let time = minute * 60;
+        wide += &time.to_string();
+        for (shard, load) in ["a", "b", "c"].iter().zip(loads) {
+            let cell = match load {
+                ..200 => format!("{load}.5"),
+                _ => String::new(),
+            };
+            long += &format!("{time},{shard},{cell}\n");
+            wide += &format!(",{cell}");
+        }
+        wide.push('\n');
+    }
+    assert_eq!(
+        load_table(long.as_bytes()).ok(),
+        load_table(wide.as_bytes()).ok(),
+        "{wide}"
+    );
+}
+
+/// A table that is accepted can be scaled and simulated.
+fn check_as_file(data: &[u8]) {
+    let Ok(rounds) = load_table(data) else {
         return;
     };
     let shards = rounds.first().map_or(0, Vec::len);

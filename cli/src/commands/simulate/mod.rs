@@ -11,6 +11,7 @@ use super::queue;
 use crate::broker_conf::BrokerConfFlag;
 use crate::engine;
 use crate::interrupt;
+use crate::load_table::TableFlags;
 use crate::printer::Printer;
 use crate::scenario::{self, Loaded};
 use crate::text::{Details, count};
@@ -50,7 +51,8 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// the log cannot be used.
 #[derive(Debug, Args)]
 pub(crate) struct Simulate {
-    /// Scenario: a TOML file, a directory of load reports, or a CSV table of time, shard and load
+    /// Scenario: a TOML file, a directory of load reports, or a CSV table of load; - reads
+    /// standard input
     #[arg(required_unless_present_any = ["queue", "chaos"])]
     scenario: Option<PathBuf>,
     /// Write the log to this directory, which must be empty or new [default: a temporary one]
@@ -66,13 +68,15 @@ pub(crate) struct Simulate {
     /// Stop after this many rounds [default: the scenario's]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
-    /// Number of seeds, starting at --seed: to compare strategies [default: 5; 1 for a table], or
-    /// with --chaos, until one fails [default: 1]
+    /// Number of seeds, starting at --seed: to compare strategies [default: 5; 1 for a large
+    /// table], or with --chaos, until one fails [default: 1]
     #[arg(long, value_name = "N", conflicts_with = "queue",
           value_parser = clap::value_parser!(u64).range(1..=SEEDS_MAX))]
     seeds: Option<u64>,
     #[command(flatten)]
     broker_conf: BrokerConfFlag,
+    #[command(flatten)]
+    table: TableFlags,
     #[command(flatten)]
     compare: Compare,
     #[command(flatten)]
@@ -103,7 +107,7 @@ impl Simulate {
         let Some(path) = &self.scenario else {
             return queue::run(printer, self.seed.unwrap_or(1), self.seconds);
         };
-        let mut loaded = scenario::read(path, self.broker_conf.path())?;
+        let mut loaded = scenario::read_with(path, self.broker_conf.path(), &self.table)?;
         if let Some(conf) = self.broker_conf.read()? {
             loaded.apply_conf(conf)?;
         }
@@ -115,7 +119,10 @@ impl Simulate {
         if is_replay || self.seeds.is_some() || self.compare.is_wanted() {
             let asked = CompareInput {
                 path,
-                seeds: self.seeds.unwrap_or(loaded.seeds_or(compare::SEEDS).into()),
+                seeds: self
+                    .seeds
+                    .unwrap_or_else(|| compare::default_seeds(&loaded)),
+                table: &self.table,
                 rounds: self.rounds,
                 details: self.details,
             };
@@ -132,7 +139,8 @@ impl Simulate {
         loaded: Loaded,
         printer: &mut Printer<'_>,
     ) -> Result<Status, Error> {
-        let (mut scenario, shedder) = (loaded.scenario, loaded.shedder);
+        let mut scenario = loaded.setup().seeded(loaded.scenario.seed);
+        let shedder = loaded.shedder;
         let mut output = Output {
             verdict: String::new(),
             strategy: shedder.strategy(),

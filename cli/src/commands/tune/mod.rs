@@ -9,6 +9,7 @@ mod text;
 use super::plan::number;
 use crate::broker_conf::{BrokerConfFlag, pulsar_class};
 use crate::judge::MOVE_PRICE;
+use crate::load_table::TableFlags;
 use crate::printer::Printer;
 use crate::scenario::{self, Loaded};
 use crate::text::{Details, Notes, count};
@@ -39,6 +40,8 @@ pub(crate) struct Tune {
     scenarios: Vec<PathBuf>,
     #[command(flatten)]
     broker_conf: BrokerConfFlag,
+    #[command(flatten)]
+    table: TableFlags,
     /// Strategy [default: that of the first scenario]
     #[arg(long, value_name = "NAME")]
     strategy: Option<Strategy>,
@@ -66,7 +69,8 @@ impl Tune {
     /// Reads the scenarios, and applies the brokers' settings to each.
     fn load(&self) -> Result<Vec<Loaded>, Error> {
         let loaded = self.scenarios.iter();
-        let loaded = loaded.map(|path| scenario::read(path, self.broker_conf.path()));
+        let loaded =
+            loaded.map(|path| scenario::read_with(path, self.broker_conf.path(), &self.table));
         let mut loaded: Vec<Loaded> = loaded.collect::<Result<_, _>>()?;
         if let Some(conf) = self.broker_conf.read()? {
             for one in &mut loaded {
@@ -108,8 +112,9 @@ impl Tune {
         if is_pulsar_strategy && first.conf().is_some() {
             search = search.as_pulsar()?;
         }
-        let usual_seeds = loaded.iter().map(|one| one.seeds_or(SEEDS)).max();
-        let seed_count = self.seeds.or(usual_seeds).unwrap_or(SEEDS);
+        // Tables take long to run, and their later history validates the result.
+        let are_tables = loaded.iter().all(|scenario| scenario.is_trace);
+        let seed_count = self.seeds.unwrap_or(if are_tables { 1 } else { SEEDS });
         search.show_progress(self.tries, seed_count, self.held_back);
         let mut unused = first.scenario.seed..=u64::MAX;
         let seeds: Vec<u64> = unused.by_ref().take(seed_count as usize).collect();

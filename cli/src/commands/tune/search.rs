@@ -243,13 +243,12 @@ impl<'a> Search<'a> {
             .flat_map(|&seed| (0..variants.len()).map(move |variant| Run { seed, variant }));
         let runs: Vec<Run> = runs.collect();
         // Averages compare only over equal lengths, so no run ends early.
-        let mut scenario = loaded.scenario.clone();
-        scenario.rounds.max = rounds;
-        scenario.rounds.quiet = rounds;
+        let mut setup = loaded.setup();
+        setup.scenario.rounds.max = rounds;
+        setup.scenario.rounds.quiet = rounds;
         let keep = |run: FastRun, end| (end == End::Whole).then(|| measure(&run.finish()));
-        let executed = (&scenario, loaded.reference);
         let mut by_variant = vec![Vec::new(); variants.len()];
-        for (run, measured) in run_all(executed, variants, &runs, &self.bar, |run| run, keep)? {
+        for (run, measured) in run_all(&setup, variants, &runs, &self.bar, |run| run, keep)? {
             if let Some(all) = by_variant.get_mut(run.variant) {
                 all.push(measured);
             }

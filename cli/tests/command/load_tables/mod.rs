@@ -1,5 +1,10 @@
 //! `simulate` and `tune` on a table of time, shard and load.
 
+mod exports;
+#[cfg(unix)]
+mod recipes;
+mod round_trip;
+
 use crate::log::{json, refused};
 use crate::number;
 use flate2::{Compression, write::GzEncoder};
@@ -154,7 +159,7 @@ fn ambiguous_or_invalid_table_is_refused_with_line_and_cause() {
             "time,shard,cpu,rate\n0,a,1,2\n".to_owned(),
             "line 1: both \"cpu\" and \"rate\"",
         ),
-        ("time,a,b\n0,1,2\n".to_owned(), "line 1: expected a header"),
+        ("0,1,2\n".to_owned(), "line 1: expected a header"),
         ("time,shard,load\n".to_owned(), "no row with a load"),
         ("time,shard,load\n0,a,0\n".to_owned(), "all loads are 0"),
         ("PK\x03\x04".to_owned(), "save the sheet as CSV"),
@@ -264,7 +269,7 @@ fn strategy_is_compared_with_doing_nothing() {
     let files = Files::new();
     let load = |_, shard| if shard % 4 == 0 { 5 } else { 1 };
     let path = files.write("load.csv", minutes(60, load));
-    let compared = json(&["simulate", &path], 0);
+    let compared = json(&["simulate", &path, "--seeds", "1"], 0);
     assert_eq!(compared["best"], "avg");
     let none = &compared["variants"][1];
     assert_eq!(none["strategy"], "none");

@@ -10,6 +10,7 @@ mod report;
 mod verdict;
 
 use crate::broker_conf::BrokerConf;
+use crate::load_table::TableFlags;
 use crate::printer::Printer;
 use crate::scenario::{Loaded, is_open};
 use crate::text::{Details, count, joined};
@@ -46,12 +47,20 @@ pub(super) struct Compare {
 }
 
 /// The default number of seeds.
-pub(super) const SEEDS: u32 = 5;
+const SEEDS: u64 = 5;
+
+/// Above this many rounds times shards, a table takes too long to run several times unasked.
+const LARGE_TABLE_LOADS: u64 = 2_000_000;
+
+/// Qualifies the verdict on a table that ran with one seed.
+const SINGLE_SEED: &str = " This may be chance, because only one first assignment was tried; \
+                           check it with --seeds 5.";
 
 /// The scenario and the runs to compare.
 #[derive(Debug)]
 pub(super) struct CompareInput<'a> {
     pub(super) path: &'a Path,
+    pub(super) table: &'a TableFlags,
     /// The number of seeds.
     pub(super) seeds: u64,
     /// The number of rounds; none is that of the scenario.
@@ -87,7 +96,7 @@ impl Compare {
         let bar = progress(u64::from(loaded.scenario.rounds.max) * runs.len() as u64);
         let keep = |run: FastRun, end| Some((run.ideal(), (run.finish(), end)));
         let executed = run_all(
-            (&loaded.scenario, loaded.reference),
+            &loaded.setup(),
             &variants,
             &runs,
             &bar,
@@ -154,7 +163,10 @@ impl Compare {
             ))
         });
         let outputs: Vec<VariantOutput> = outputs.collect();
-        let (verdict, best) = judge(&outputs);
+        let (mut verdict, best) = judge(&outputs);
+        if loaded.is_trace && comparable.seeds.len() == 1 && outputs.len() > 1 {
+            verdict.push_str(SINGLE_SEED);
+        }
         let best = best.and_then(|place| outputs.get(place));
         let events = histories
             .first()
@@ -222,10 +234,17 @@ impl Compare {
             // Quoting fails only for a zero byte, which no path has.
             shlex::try_quote(&path).unwrap_or_default().into_owned()
         };
+        let columns = asked.table.columns.as_deref();
+        let columns = columns.and_then(|names| shlex::try_quote(names).ok());
         let flags = [
             (
                 "broker-conf",
                 joined(conf.map(|file| quoted(file.path())), ""),
+            ),
+            ("columns", joined(columns, "")),
+            (
+                "values",
+                joined(asked.table.values.map(|values| values.name()), ""),
             ),
             ("seed", seed.to_string()),
             ("seeds", asked.seeds.to_string()),
@@ -246,6 +265,16 @@ impl Compare {
             command.push_str(&format!(" --{flag} {value}"));
         }
         command
+    }
+}
+
+pub(super) fn default_seeds(loaded: &Loaded) -> u64 {
+    let shards = loaded.scenario.owners.values().flatten().count() as u64;
+    let loads = shards * u64::from(loaded.scenario.rounds.max);
+    if loaded.is_trace && loads > LARGE_TABLE_LOADS {
+        1
+    } else {
+        SEEDS
     }
 }
 

@@ -1,0 +1,125 @@
+//! Recognises running totals, and converts them to rates.
+
+use super::headings::words;
+use super::samples::{Samples, Series};
+use super::some_shards;
+use crate::text::count;
+use clap::ValueEnum;
+
+/// A counter rises at least this often for each reset. A rate falls about as often as it rises.
+const RISES_PER_RESET_MIN: usize = 10;
+
+/// What the values of a table are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Values {
+    Rates,
+    Counters,
+}
+
+/// How often a series rises and falls.
+#[derive(Clone, Copy, Default)]
+struct Trend {
+    rises: usize,
+    falls: usize,
+}
+
+impl Values {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Rates => "rates",
+            Self::Counters => "counters",
+        }
+    }
+}
+
+impl Trend {
+    fn of(series: &Series) -> Self {
+        let mut trend = Self::default();
+        let mut previous = f64::NAN;
+        for sample in &series.samples {
+            if !sample.load.is_nan() {
+                trend.rises += usize::from(sample.load > previous);
+                trend.falls += usize::from(sample.load < previous);
+                previous = sample.load;
+            }
+        }
+        trend
+    }
+
+    fn is_counter(&self) -> bool {
+        self.rises >= self.falls.max(1) * RISES_PER_RESET_MIN
+    }
+
+    /// A series that hardly changes is neither this nor a counter.
+    const fn is_rate(&self) -> bool {
+        self.falls >= 3 && self.falls * 2 > self.rises
+    }
+}
+
+/// Converts the table if it is `stated` to hold counters, or clearly does. Doubt gets a note.
+pub(super) fn convert(samples: &mut Samples, stated: Option<Values>, load_heading: &str) {
+    let values = stated.unwrap_or_else(|| infer(samples, load_heading));
+    if values == Values::Rates {
+        return;
+    }
+    let resets: usize = samples.shards.iter_mut().map(differentiate).sum();
+    samples.is_continuous = true;
+    samples.notes.push(format!(
+        "read the values as counters with {}, and converted them to rates; --values rates reads \
+         them as they are",
+        count(resets, "reset")
+    ));
+}
+
+fn infer(samples: &mut Samples, load_heading: &str) -> Values {
+    let trends = Vec::from_iter(samples.shards.iter().map(Trend::of));
+    let overall = Trend {
+        rises: trends.iter().map(|trend| trend.rises).sum(),
+        falls: trends.iter().map(|trend| trend.falls).sum(),
+    };
+    // A load that grows steadily looks like a counter, so a heading that says otherwise is believed.
+    let is_called_rate = words(load_heading)
+        .iter()
+        .any(|word| matches!(word.as_str(), "load" | "rate" | "per"));
+    let are_counters = overall.is_counter()
+        && trends.iter().any(Trend::is_counter)
+        && !trends.iter().any(Trend::is_rate);
+    if are_counters && !is_called_rate {
+        return Values::Counters;
+    }
+
+    // This also covers short tables, and counters that are reset often.
+    let mostly_rises = overall.rises >= overall.falls * 3;
+    let mut suspects = Vec::new();
+    for (series, trend) in samples.shards.iter().zip(trends) {
+        if trend.is_counter() || (mostly_rises && trend.rises >= 3 && !trend.is_rate()) {
+            suspects.push(&series.name);
+        }
+    }
+    if let Some(shards) = some_shards(&suspects) {
+        samples.notes.push(format!(
+            "the values of {shards} keep rising like counters, but were read as rates; --values \
+             counters converts all shards"
+        ));
+    }
+    Values::Rates
+}
+
+/// Replaces each value with the rate until the next one. Returns the number of resets.
+fn differentiate(series: &mut Series) -> usize {
+    series.samples.retain(|sample| !sample.load.is_nan());
+    let pairs = series.samples.iter().zip(series.samples.iter().skip(1));
+    let rates = pairs.map(|(earlier, later)| {
+        let seconds = (later.at - earlier.at) as f64 / 1000.0;
+        // A sum of counters does not restart at zero, so the increase across a reset is unknown.
+        (later.load >= earlier.load).then(|| (later.load - earlier.load) / seconds)
+    });
+    let rates = Vec::from_iter(rates);
+
+    let mut rate = rates.iter().find_map(|rate| *rate).unwrap_or(0.0);
+    for (index, sample) in series.samples.iter_mut().enumerate() {
+        rate = rates.get(index).copied().flatten().unwrap_or(rate);
+        sample.load = rate;
+    }
+    rates.iter().filter(|rate| rate.is_none()).count()
+}

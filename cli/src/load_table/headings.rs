@@ -1,0 +1,61 @@
+//! Conventional headings. They choose among the columns that the cells leave possible.
+
+/// What a column is for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Role {
+    Time,
+    Shard,
+    Load,
+}
+
+/// How well a heading names a role, from worst to best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Match {
+    None,
+    /// As in `request_count`.
+    LaterWord,
+    /// As in `cpu_usage`, but also in `rate_limit`.
+    FirstWord,
+    /// As in `CPU %`.
+    Synonym,
+    /// `time`, `shard` or `load`.
+    Exact,
+}
+
+impl Role {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Time => "time",
+            Self::Shard => "shard",
+            Self::Load => "load",
+        }
+    }
+
+    /// Tables with several possible columns rely on these words, so none can be removed.
+    const fn synonyms(self) -> &'static [&'static str] {
+        match self {
+            Self::Time => &["timestamp", "ts", "date", "datetime", "seconds", "minute"],
+            Self::Shard => &["bundle", "partition", "topic", "key", "tenant"],
+            Self::Load => &["value", "rate", "cpu", "requests", "messages", "count"],
+        }
+    }
+
+    pub(super) fn matches(self, heading: &str) -> Match {
+        let is_known =
+            |word: &String| word == self.name() || self.synonyms().contains(&word.as_str());
+        match words(heading).as_slice() {
+            [word] if word == self.name() => Match::Exact,
+            [word] if is_known(word) => Match::Synonym,
+            [word, ..] if is_known(word) => Match::FirstWord,
+            words if words.iter().any(is_known) => Match::LaterWord,
+            _ => Match::None,
+        }
+    }
+}
+
+/// The words of a heading, in lower case.
+pub(super) fn words(heading: &str) -> Vec<String> {
+    let words = heading.split(|c: char| !c.is_alphanumeric());
+    let words = words.filter(|word| !word.is_empty());
+    words.map(str::to_lowercase).collect()
+}
