@@ -354,6 +354,15 @@ fn names_are_judged_as_by_psql() {
         "&host=&sslmode=verify-ca",
         BothAccept,
     );
+    for server in [
+        leaf(&["subjectAltName=DNS:db.shop.test."]),
+        leaf(&["subjectAltName=DNS:*.shop.test."]),
+        COMMON_NAME_ONLY.named("db.shop.test."),
+    ] {
+        both.refuse("final dot only in the certificate", &[AUTHORITY, server]);
+        both.connect("final dot in both", "&host=db.shop.test.", BothAccept);
+        both.connect("final dot, other host", "&host=db.hop.test.", BothRefuse);
+    }
     let other = leaf(&["subjectAltName=DNS:other.test"]);
     both.refuse("common name beside another DNS name", &[AUTHORITY, other]);
     both.connect("another name, verify-ca", "&sslmode=verify-ca", BothAccept);
