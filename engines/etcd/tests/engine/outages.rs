@@ -1,9 +1,9 @@
 //! Brokers while etcd servers are down or cut off.
 
-use deedbook::channel::Channel;
+use deedbook::channel::{Channel, Follower};
 use deedbook_etcd::{Error, EtcdCluster, Options};
 use deedbook_test_support::etcd::{Etcd, endpoint, patient};
-use deedbook_test_support::{Proxy, TIMEOUT, sleep};
+use deedbook_test_support::{Proxy, TIMEOUT, sleep, until};
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -54,4 +54,19 @@ fn connect_can_wait_for_a_restarting_server() {
     // The server opens its port only some time after its process has started.
     etcd.run(0);
     connect(TIMEOUT).unwrap();
+}
+
+/// A frozen server closes no connection, so the follower sees only silence.
+#[test]
+fn follower_reports_a_frozen_server_and_its_return() {
+    let etcd = Etcd::one();
+    let follower = Follower::open(&etcd.connect(patient()).into()).unwrap();
+    assert!(follower.wait_ready(TIMEOUT));
+    until("it is connected", || follower.is_connected());
+
+    etcd.signal(0, "STOP");
+    until("it has lost etcd", || !follower.is_connected());
+    etcd.signal(0, "CONT");
+    until("it has reconnected", || follower.is_connected());
+    assert_eq!(follower.error(), None);
 }

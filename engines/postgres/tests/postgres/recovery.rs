@@ -163,3 +163,17 @@ fn standby_is_not_read() {
     let is_named = matches!(refused, Err(Error::Refused { kind, .. }) if kind == read_only);
     assert!(is_named, "{refused:?}");
 }
+
+#[test]
+fn follower_reports_a_stopped_server_and_its_return() {
+    let server = Postgres::start();
+    let follower = Follower::follow(server.connect(options()).log()).unwrap();
+    assert!(follower.wait_ready(TIMEOUT));
+    until("it is connected", || follower.is_connected());
+
+    server.stop();
+    until("it has lost the server", || !follower.is_connected());
+    server.run();
+    until("it has reconnected", || follower.is_connected());
+    assert_eq!(follower.error(), None);
+}
