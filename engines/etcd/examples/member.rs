@@ -54,13 +54,14 @@ fn main() -> Result<(), Box<dyn Error>> {
         return Err(USAGE.into());
     };
     let (address, percent): (Address, f64) = (address.parse()?, percent.parse()?);
+    let namespace: Namespace = "acme/orders".parse()?;
     let broker = Channel::join(address.connect(Options::default())?, name.parse()?)
+        .serves([namespace.clone()])
         .balance(Strategy::Avg)
         .start()?;
     if !broker.wait_ready(LIMIT) {
         return Err("timed out waiting for the broker to become ready".into());
     }
-    let namespace: Namespace = "acme/orders".parse()?;
     let twelve = Cuts::even(KeyRange::FULL, 12);
     broker.ensure_namespace(&namespace, twelve).wait_result()?;
     loop {

@@ -106,13 +106,15 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let (name, etcd) = (env::var("NAME")?.parse()?, env::var("ETCD")?);
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
-    let (names, cuts) = ("game/rooms".parse()?, Cuts::even(KeyRange::FULL, 16));
+    let names = Namespace::new("game/rooms")?;
+    let cuts = Cuts::even(KeyRange::FULL, 16);
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
     // Before it joins, so that a second copy fails without taking the name of the first.
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
     let address = listener.local_addr()?;
 
     let builder = Channel::join(EtcdCluster::connect([etcd], options)?, name).address(address);
+    let builder = builder.serves([names.clone()]);
     let builder = builder.async_handler(Open, Handle::current());
     let node = builder.balance_by(|rooms| rooms.connections()).start()?;
     node.ready().await?;

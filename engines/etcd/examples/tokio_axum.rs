@@ -52,12 +52,14 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     socket.bind(local)?;
     let options = Options::default().wait_for_servers(Duration::from_secs(120));
     let cluster = EtcdCluster::connect_on(Handle::current(), [etcd], options);
+    let names = Namespace::new("shop/counts")?;
     let broker = Channel::join(cluster.result().await?, address.parse()?)
+        .serves([names.clone()])
         .async_handler(Counters, Handle::current())
         .balance(ByCount::default())
         .start()?;
     broker.ready().await?;
-    let (names, parts) = ("shop/counts".parse()?, Cuts::even(KeyRange::FULL, 16));
+    let parts = Cuts::even(KeyRange::FULL, 16);
     broker.ensure_namespace(&names, parts).result().await?;
 
     let serving = broker.clone();

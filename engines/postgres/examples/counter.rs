@@ -75,10 +75,11 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
 
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
     let store = FencedStore::connect(&url, options).await?;
-    let builder = store.join(address.parse()?).await?;
+    let names = Namespace::new("shop/counters")?;
+    let builder = store.join(address.parse()?).await?.serves([names.clone()]);
     let broker = builder.balance(ByCount::default()).start()?;
     broker.ready().await?;
-    let (names, cuts) = ("shop/counters".parse()?, Cuts::even(KeyRange::FULL, 16));
+    let cuts = Cuts::even(KeyRange::FULL, 16);
     broker.ensure_namespace(&names, cuts).result().await?;
 
     store.connection().await?.batch_execute(CREATE).await?;

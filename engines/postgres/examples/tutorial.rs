@@ -73,9 +73,11 @@ async fn main() -> Result<(), Error> {
     store.connection().await?.batch_execute(CREATE).await?;
 
     // The broker's name is its address, so that others can redirect clients to it.
-    let channel = store.join(address.parse()?).await?.start()?;
-    channel.ready().await?;
+    let builder = store.join(address.parse()?).await?;
+    // Other services may share the database, so take only the bundles of this namespace.
     let namespace = Namespace::new("postbox/topics")?;
+    let channel = builder.serves([namespace.clone()]).start()?;
+    channel.ready().await?;
     let cuts = Cuts::even(KeyRange::FULL, 4);
     channel.ensure_namespace(&namespace, cuts).result().await?;
 
