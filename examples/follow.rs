@@ -27,7 +27,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     broker.create_namespace(&namespace, None).wait_result()?;
     let topic = "persistent://acme/orders/eu".parse()?;
     broker.locate(&topic, limit).wait_result()?;
-    broker.close(limit).wait()?;
+    broker.close(limit).wait()?.into_result()?;
 
     // Ends after a second without a change.
     while let Some(update) = changes.next_for(Duration::from_secs(1))? {

@@ -39,6 +39,6 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
         Route::NotYet { why, .. } => println!("try again later: {why}"),
     }
 
-    channel.close(timeout).await?;
+    channel.close(timeout).await?.into_result()?;
     Ok(())
 }

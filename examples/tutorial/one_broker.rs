@@ -15,6 +15,6 @@ async fn main() -> Result<(), Error> {
     publish(&red, &orders, "apples").await;
     publish(&red, &orders, "pears").await;
 
-    red.close(TIMEOUT).await?;
+    red.close(TIMEOUT).await?.into_result()?;
     Ok(())
 }

@@ -30,6 +30,6 @@ async fn main() -> Result<(), Error> {
     owner.moved().await?;
     publish(&red, &orders, "plums").await;
 
-    red.close(TIMEOUT).await?;
+    red.close(TIMEOUT).await?.into_result()?;
     Ok(())
 }

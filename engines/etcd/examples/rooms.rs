@@ -130,6 +130,6 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         }
     });
     terminated.recv().await;
-    node.close(Duration::from_secs(10)).await?; // hands its bundles over first
+    node.close(Duration::from_secs(10)).await?.into_result()?; // hands its bundles over first
     Ok(())
 }

@@ -65,9 +65,14 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let serving = broker.clone();
     let service = axum::Router::new().fallback(move |uri| count(serving, names, uri));
     let server = axum::serve(socket.listen(1024)?, service);
-    let closed = async move {
-        terminated.recv().await;
-        let _ = broker.close(Duration::from_secs(10)).await; // clients are sent on meanwhile
-    };
-    Ok(server.with_graceful_shutdown(closed).await?)
+    let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+    let server = server.with_graceful_shutdown(async { _ = stopped.await });
+    let server = tokio::spawn(server.into_future());
+
+    // The server keeps running during `close`, and redirects clients to the next owners.
+    terminated.recv().await;
+    let report = broker.close(Duration::from_secs(10)).await;
+    drop(stop);
+    server.await??;
+    Ok(report?.into_result()?)
 }

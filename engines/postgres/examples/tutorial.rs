@@ -95,6 +95,6 @@ async fn main() -> Result<(), Error> {
 
     // The server keeps running during `close`, and redirects clients to the next owners.
     tokio::signal::ctrl_c().await?;
-    channel.close(TIMEOUT).await?;
+    channel.close(TIMEOUT).await?.into_result()?;
     Ok(())
 }
