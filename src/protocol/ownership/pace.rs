@@ -2,7 +2,7 @@
 //!
 //! If all bundles stopped together, their hooks would queue for connections or disks while their keys
 //! are unserved. The right number depends on the hooks, so it is measured. Moves are counted in
-//! rounds, and after each round the limit is scaled by the ratio of an acceptable pause to the longest
+//! rounds, and after each round the limit is scaled by how far the pauses were from an acceptable
 //! one. It grows while hooks are instant or run in parallel, and settles where they start to queue.
 //!
 //! A round ends only when all its moves have ended. If each quick move raised the limit, the bundles
@@ -20,12 +20,12 @@ pub(super) const MOVES_MIN: usize = 8;
 const MOVES_MAX: usize = 500;
 
 /// The most that one round multiplies the limit by.
-const GROWTH_MAX: f64 = 4.0;
+const GROWTH_MAX: f64 = 8.0;
 
-/// A pause this short is acceptable even if most of it is spent in a queue.
+/// Hooks may always take this long plus twice the time in the log, even if they spend it in a queue.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
 
-/// A longer pause is acceptable up to this multiple of that in the quickest round.
+/// Slower hooks may take this multiple of their time in the quickest round.
 const SLOWDOWN_MAX: f64 = 1.5;
 
 /// `Releasing`, `Assigning` and `Owned`.
@@ -59,17 +59,21 @@ struct Source {
     /// When the last move ended, or the first one started.
     progress_at: Tick,
     round: Round,
-    /// The longest pause of the quickest round so far.
-    baseline: Duration,
+    /// The [time in hooks](Round::hook_time) of the quickest round so far.
+    baseline: f64,
     waiting: WaitList,
 }
 
-#[derive(Debug)]
+/// Moves that are measured together. Times are sums over those that have ended, in seconds.
+#[derive(Debug, Default)]
 struct Round {
     /// The number of the first move that is not part of it.
     end: usize,
-    unfinished: usize,
-    longest_pause: Duration,
+    size: usize,
+    ended: usize,
+    in_log: f64,
+    in_hooks: f64,
+    in_hooks_squared: f64,
 }
 
 impl Pace {
@@ -147,13 +151,6 @@ impl Slot {
     pub(super) fn on_entry(&mut self, now: Tick) {
         self.round_trip.get_or_insert(now.since(self.since));
     }
-
-    /// The pause without the time in the log. Changes share entries, so fewer moves would not shorten
-    /// that part.
-    fn pause(&self, now: Tick) -> Duration {
-        let in_log = self.round_trip.unwrap_or_default() * ENTRIES_PER_MOVE;
-        now.since(self.since).saturating_sub(in_log)
-    }
 }
 
 impl Source {
@@ -166,10 +163,10 @@ impl Source {
             progress_at: now,
             round: Round {
                 end: limit,
-                unfinished: limit,
-                longest_pause: Duration::ZERO,
+                size: limit,
+                ..Round::default()
             },
-            baseline: Duration::MAX,
+            baseline: f64::INFINITY,
             waiting: WaitList::default(),
         }
     }
@@ -177,12 +174,10 @@ impl Source {
     fn end(&mut self, now: Tick, slot: &Slot) {
         self.moving -= 1;
         self.progress_at = now;
-        let round = &mut self.round;
-        if slot.number < round.end {
-            round.unfinished -= 1;
-            round.longest_pause = round.longest_pause.max(slot.pause(now));
+        if slot.number < self.round.end {
+            self.round.add(now, slot);
         }
-        if round.unfinished == 0 {
+        if self.round.ended == self.round.size {
             self.begin_round();
         }
     }
@@ -190,18 +185,52 @@ impl Source {
     /// Adjusts the limit. The next round consists of the moves in flight, and of those that fill the
     /// new limit.
     fn begin_round(&mut self) {
-        let pause = self.round.longest_pause;
-        self.baseline = self.baseline.min(pause);
-        let acceptable = self.baseline.mul_f64(SLOWDOWN_MAX).max(SHORT_PAUSE);
-        let factor = acceptable.div_duration_f64(pause).min(GROWTH_MAX);
+        let hook_time = self.round.hook_time();
+        self.baseline = self.baseline.min(hook_time);
+        // Changes share entries, so a slow log calls for more moves at once, and not for fewer.
+        let short = SHORT_PAUSE.as_secs_f64() + 2.0 * self.round.log_time();
+        let acceptable = short.max(self.baseline * SLOWDOWN_MAX);
+        let ratio = acceptable / hook_time;
+        let factor = if ratio > 1.0 {
+            // The limit doubles if hooks have not slowed down at all.
+            let growth = (ratio - 1.0) / (SLOWDOWN_MAX - 1.0);
+            GROWTH_MAX.min(1.0 + growth)
+        } else {
+            ratio
+        };
         let scaled = (self.limit as f64 * factor).round() as usize;
         self.limit = scaled.clamp(self.limit_min, MOVES_MAX);
 
         let free = self.limit.saturating_sub(self.moving);
         self.round = Round {
             end: self.started + free,
-            unfinished: self.moving + free,
-            longest_pause: Duration::ZERO,
+            size: self.moving + free,
+            ..Round::default()
         };
+    }
+}
+
+impl Round {
+    /// The mean time that a move has spent in the log.
+    fn log_time(&self) -> f64 {
+        self.in_log / self.size as f64
+    }
+
+    /// The mean time that a move has spent in hooks, weighted by that time, so that bundles with
+    /// nothing to flush do not hide a queue.
+    fn hook_time(&self) -> f64 {
+        if self.in_hooks == 0.0 {
+            return 0.0;
+        }
+        self.in_hooks_squared / self.in_hooks
+    }
+
+    fn add(&mut self, now: Tick, slot: &Slot) {
+        let in_log = slot.round_trip.unwrap_or_default() * ENTRIES_PER_MOVE;
+        let in_hooks = now.since(slot.since).saturating_sub(in_log).as_secs_f64();
+        self.ended += 1;
+        self.in_log += in_log.as_secs_f64();
+        self.in_hooks += in_hooks;
+        self.in_hooks_squared += in_hooks * in_hooks;
     }
 }
