@@ -51,10 +51,6 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 
 /// Runs a target over each of its files, and says which one it is if it fails.
 fn replay(name: &str) {
-    if !fuzz_dir().is_dir() {
-        println!("there is no {}: nothing to replay", fuzz_dir().display());
-        return;
-    }
     let (_, check) = TARGETS
         .into_iter()
         .find(|(known, _)| *known == name)
@@ -122,10 +118,6 @@ fn all() -> Vec<&'static str> {
 
 #[test]
 fn every_target_is_replayed() {
-    if !fuzz_dir().is_dir() {
-        println!("there is no {}: nothing to replay", fuzz_dir().display());
-        return;
-    }
     let names = |folder: &str| -> Vec<String> {
         let files = files(&fuzz_dir().join(folder)).into_iter();
         files
@@ -139,10 +131,6 @@ fn every_target_is_replayed() {
 
 #[test]
 fn corpus_is_within_its_size_limit() {
-    if !fuzz_dir().is_dir() {
-        println!("there is no {}: nothing to measure", fuzz_dir().display());
-        return;
-    }
     let names = all().into_iter();
     let files = names.flat_map(|name| files(&fuzz_dir().join("corpus").join(name)));
     let bytes: usize = files.map(|file| fs::read(file).unwrap().len()).sum();

@@ -303,16 +303,18 @@ fn who_finds_the_owner_at_a_past_time() {
     );
 }
 
-/// Wherever the names of time zones are installed.
 #[test]
 fn times_use_the_local_time_zone() {
-    if !Path::new("/usr/share/zoneinfo/Europe/Berlin").exists() {
-        return;
-    }
+    // Without a time zone database, the same zone is given by its POSIX rule.
+    let zone = if Path::new("/usr/share/zoneinfo/Europe/Berlin").exists() {
+        "Europe/Berlin"
+    } else {
+        "CET-1CEST,M3.5.0,M10.5.0/3"
+    };
     let (day, ..) = afternoon();
     let who = ["who", LOWER, "--at", "2025-06-01 16:03"];
     let run = deedbook().args(["cluster", &day.dir()]).args(who);
-    let run = run.env("TZ", "Europe/Berlin").assert().code(0);
+    let run = run.env("TZ", zone).assert().code(0);
     let said = String::from_utf8(run.get_output().stdout.clone()).unwrap();
     let expected = format!(
         "At 2025-06-01 16:03:00: a:1 served {LOWER} since 2025-06-01 16:01:01, with fence 7.\n"

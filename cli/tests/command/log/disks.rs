@@ -4,8 +4,8 @@ use std::path::Path;
 use std::process::Command;
 
 /// Runs a script in which `$1` is the command and `$2` a folder where a disk of 4 MiB can be
-/// mounted, in its own mount namespace. None if this machine does not allow that.
-fn on_a_small_disk(script: &str) -> Option<String> {
+/// mounted, in its own mount namespace.
+fn on_a_small_disk(script: &str) -> String {
     let folder = tempfile::tempdir().unwrap();
     let mount = "mount -t tmpfs -o size=4m tmpfs \"$2\" || exit 99\n";
     let run = Command::new("unshare")
@@ -13,15 +13,10 @@ fn on_a_small_disk(script: &str) -> Option<String> {
         .arg(format!("{mount}{script}"))
         .args(["sh", env!("CARGO_BIN_EXE_deedbook")])
         .arg(folder.path())
-        .output();
-    let run = run
-        .ok()
-        .filter(|run| run.stderr.is_empty() || run.status.code() != Some(1));
-    let Some(run) = run.filter(|run| run.status.code() != Some(99)) else {
-        eprintln!("left out: no disk can be mounted here");
-        return None;
-    };
-    Some(String::from_utf8(run.stdout).unwrap())
+        .output()
+        .expect("`unshare` is installed");
+    assert!(run.status.success(), "{run:?}");
+    String::from_utf8(run.stdout).unwrap()
 }
 
 /// A small log of a simulation, on a disk that is nearly full.
@@ -30,10 +25,11 @@ const LOG: &str = r#"
 "#;
 
 #[test]
+#[ignore = "mounts a file system; part of scripts/verify disks"]
 fn full_disk_is_reported_and_commands_recover() {
     let script = format!(
         r#"cd "{}"{LOG}
-        # Half a spare segment would be given up for the room that it takes.
+        # Otherwise the command would delete the spare segment to free its space.
         rm -f "$2"/log/spare.*
         dd if=/dev/zero of="$2/ballast" bs=1k 2>/dev/null
         "$1" log compact "$2/log" 2>&1; echo "status $?"
@@ -43,19 +39,18 @@ fn full_disk_is_reported_and_commands_recover() {
         "$1" log verify "$2/log" | tail -n 1"#,
         root()
     );
-    let Some(said) = on_a_small_disk(&script) else {
-        return;
-    };
-    let lines: Vec<_> = said.lines().collect();
-    assert_eq!(lines[0], "simulated", "{said}");
-    assert!(lines[1].contains("no space"), "{said}");
-    assert_eq!(lines[2], "status 2", "{said}");
-    assert!(lines[3].ends_with("no damage"), "{said}");
-    assert_eq!(lines[4], "status 0", "{said}");
-    assert!(lines[5].ends_with("no damage"), "{said}");
+    let output = on_a_small_disk(&script);
+    let lines: Vec<_> = output.lines().collect();
+    assert_eq!(lines[0], "simulated", "{output}");
+    assert!(lines[1].contains("no space"), "{output}");
+    assert_eq!(lines[2], "status 2", "{output}");
+    assert!(lines[3].ends_with("no damage"), "{output}");
+    assert_eq!(lines[4], "status 0", "{output}");
+    assert!(lines[5].ends_with("no damage"), "{output}");
 }
 
 #[test]
+#[ignore = "mounts a file system; part of scripts/verify disks"]
 fn read_only_disk_can_be_read_and_is_reported() {
     let script = format!(
         r#"cd "{}"{LOG}
@@ -65,17 +60,16 @@ fn read_only_disk_can_be_read_and_is_reported() {
         "$1" log stat "$2/log" >/dev/null; echo "status $?""#,
         root()
     );
-    let Some(said) = on_a_small_disk(&script) else {
-        return;
-    };
-    let lines: Vec<_> = said.lines().collect();
-    assert!(lines[1].contains("read-only"), "{said}");
-    assert_eq!(lines[2], "status 2", "{said}");
-    assert!(lines[3].ends_with("no damage"), "{said}");
-    assert_eq!(lines[4], "status 0", "{said}");
+    let output = on_a_small_disk(&script);
+    let lines: Vec<_> = output.lines().collect();
+    assert!(lines[1].contains("read-only"), "{output}");
+    assert_eq!(lines[2], "status 2", "{output}");
+    assert!(lines[3].ends_with("no damage"), "{output}");
+    assert_eq!(lines[4], "status 0", "{output}");
 }
 
 #[test]
+#[ignore = "mounts a file system; part of scripts/verify disks"]
 fn mount_point_is_restored_and_repaired_and_keeps_the_damaged_files() {
     let fixture = super::Fixture::trimmed();
     let script = format!(
@@ -87,9 +81,8 @@ fn mount_point_is_restored_and_repaired_and_keeps_the_damaged_files() {
         "$1" log verify "$2/damaged-1" >/dev/null; echo "original $?""#,
         fixture.dir()
     );
-    if let Some(said) = on_a_small_disk(&script) {
-        assert_eq!(said, "restore 0\nrepair 0\nrepaired 0\noriginal 1\n");
-    }
+    let output = on_a_small_disk(&script);
+    assert_eq!(output, "restore 0\nrepair 0\nrepaired 0\noriginal 1\n");
 }
 
 /// Runs a script in which `$1` is the command and `$2` an empty folder.
@@ -116,15 +109,15 @@ fn partial_write_is_reported_and_leaves_no_file() {
         "$1" log verify "$2/log" | tail -n 1"#,
         root()
     );
-    let said = String::from_utf8(run(&script).stdout).unwrap();
-    let lines: Vec<_> = said.lines().collect();
-    assert!(lines[0].contains("file too large"), "{said}");
-    assert!(lines[0].contains(".part cannot be accessed"), "{said}");
-    assert_eq!(lines[1], "status 2", "{said}");
-    assert_eq!(lines[2], "0", "{said}");
-    assert!(lines[3].ends_with("no damage"), "{said}");
-    assert_eq!(lines[4], "status 0", "{said}");
-    assert!(lines[5].ends_with("no damage"), "{said}");
+    let output = String::from_utf8(run(&script).stdout).unwrap();
+    let lines: Vec<_> = output.lines().collect();
+    assert!(lines[0].contains("file too large"), "{output}");
+    assert!(lines[0].contains(".part cannot be accessed"), "{output}");
+    assert_eq!(lines[1], "status 2", "{output}");
+    assert_eq!(lines[2], "0", "{output}");
+    assert!(lines[3].ends_with("no damage"), "{output}");
+    assert_eq!(lines[4], "status 0", "{output}");
+    assert!(lines[5].ends_with("no damage"), "{output}");
 }
 
 #[test]
@@ -134,23 +127,20 @@ fn log_of_another_user_can_be_read_but_not_written() {
         chmod 755 "$2"; chmod 555 "$2/log"; chmod 444 "$2"/log/*
         other=""
         if [ "$(id -u)" = 0 ]; then other="setpriv --reuid 65534 --regid 65534 --clear-groups"; fi
-        $other "$1" --version >/dev/null || exit 99
-        $other "$1" log compact "$2/log" 2>&1; echo "status $?"
-        $other "$1" log verify "$2/log" | tail -n 1
+        # The other user may have no access to the build directory.
+        install -m 755 "$1" "$2/deedbook"
+        $other "$2/deedbook" log compact "$2/log" 2>&1; echo "status $?"
+        $other "$2/deedbook" log verify "$2/log" | tail -n 1
         chmod 755 "$2/log""#,
         root()
     );
     let run = run(&script);
-    if run.status.code() == Some(99) {
-        eprintln!("skipped: only root can run the command here");
-        return;
-    }
-    let said = String::from_utf8(run.stdout).unwrap();
-    let lines: Vec<_> = said.lines().collect();
-    assert!(lines[1].contains("permission denied for"), "{said}");
-    assert!(lines[1].contains("check its owner"), "{said}");
-    assert_eq!(lines[2], "status 2", "{said}");
-    assert!(lines[3].ends_with("no damage"), "{said}");
+    let output = String::from_utf8(run.stdout).unwrap();
+    let lines: Vec<_> = output.lines().collect();
+    assert!(lines[1].contains("permission denied for"), "{output}");
+    assert!(lines[1].contains("check its owner"), "{output}");
+    assert_eq!(lines[2], "status 2", "{output}");
+    assert!(lines[3].ends_with("no damage"), "{output}");
 }
 
 fn root() -> String {
