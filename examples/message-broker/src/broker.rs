@@ -1,10 +1,10 @@
 //! The life of one broker: it joins the cluster, serves HTTP, and hands its topics over at the end.
 
+use super::Error;
 use super::http::{self, App};
 use super::settings::Settings;
 use super::store::Store;
 use super::topics::Hooks;
-use super::{Error, speedup};
 use deedbook::pending::Pending;
 use deedbook::planner::LoadReport;
 use deedbook::receive::MemoryLimit;
@@ -55,7 +55,7 @@ impl Broker {
             .async_handler(Hooks { store }, Handle::current())
             .balance_by_traffic();
         if let Some(factor) = settings.speedup {
-            builder = builder.balance(speedup::balancer(factor)?);
+            builder = builder.speed_up_balancing(factor);
         }
         let channel = builder.start()?;
         channel.report(capacity(settings));
@@ -100,10 +100,7 @@ impl Broker {
         // A client that has stopped reading must not keep the process alive.
         let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, self.server).await;
 
-        match report.left.len() {
-            0 => Ok(()),
-            count => Err(format!("{count} of the bundles could not be handed over").into()),
-        }
+        Ok(report.into_result()?)
     }
 }
 

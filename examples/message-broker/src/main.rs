@@ -21,7 +21,6 @@ mod consumer;
 mod http;
 mod metrics;
 mod settings;
-mod speedup;
 mod store;
 mod topics;
 
