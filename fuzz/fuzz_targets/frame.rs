@@ -1,10 +1,6 @@
 //! Fuzzes the files of a log.
 #![no_main]
-#![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 
-#[path = "../../tests/corpus/entries/bytes.rs"]
-mod bytes;
-#[path = "../../tests/corpus/entries/frame.rs"]
-mod frame;
+use deedbook_test_support::fuzz::frame;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| frame::check(data));

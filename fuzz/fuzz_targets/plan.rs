@@ -1,10 +1,6 @@
 //! Fuzzes the planner.
 #![no_main]
-#![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 
-#[path = "../../tests/corpus/entries/bytes.rs"]
-mod bytes;
-#[path = "../../tests/corpus/entries/plan.rs"]
-mod plan;
+use deedbook_test_support::fuzz::plan;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| plan::check(data));

@@ -2,7 +2,7 @@
 #![no_main]
 #![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 
-#[path = "../../tests/corpus/entries/scenario.rs"]
+#[path = "../../cli/tests/command/corpus/scenario.rs"]
 mod scenario;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| scenario::check(data));

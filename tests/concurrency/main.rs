@@ -10,8 +10,6 @@
 
 mod channel;
 mod receive;
-#[path = "../support/mod.rs"]
-mod support;
 
 use deedbook::clock::ManualClock;
 use deedbook::ids::Position;
@@ -19,6 +17,7 @@ use deedbook::log::file::{Durability, FileLog, FileLogBuilder};
 use deedbook::log::{AppendError, AppendResult, Refusal};
 use deedbook::pending;
 use deedbook::storage::MemoryStorage;
+use deedbook_test_support::fixtures as support;
 use shuttle::scheduler::{PctScheduler, RandomScheduler};
 use shuttle::{Config, Runner, thread};
 use std::collections::BTreeSet;

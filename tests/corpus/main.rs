@@ -2,8 +2,7 @@
 //! corpus as regression tests.
 #![cfg(test)]
 
-mod entries;
-
+use deedbook_test_support::fuzz;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -11,17 +10,17 @@ type Target = fn(&[u8]);
 
 /// The targets by name.
 const TARGETS: [(&str, Target); 8] = [
-    ("entry", entries::entry::check),
-    ("frame", entries::frame::check),
-    ("import", entries::import::check),
-    ("load_report", entries::load_report::check),
-    ("plan", entries::plan::check),
-    ("protocol", entries::protocol::check),
-    ("snapshot", entries::snapshot::check),
-    ("table_apply", entries::table_apply::check),
+    ("entry", fuzz::entry::check),
+    ("frame", fuzz::frame::check),
+    ("import", fuzz::import::check),
+    ("load_report", fuzz::load_report::check),
+    ("plan", fuzz::plan::check),
+    ("protocol", fuzz::protocol::check),
+    ("snapshot", fuzz::snapshot::check),
+    ("table_apply", fuzz::table_apply::check),
 ];
 
-/// The targets of the command's readers; `cli/tests/command/corpus.rs` replays them.
+/// The targets of the command's readers; `cli/tests/command/corpus` replays them.
 const CLI_TARGETS: [&str; 7] = [
     "broker_conf",
     "event_files",

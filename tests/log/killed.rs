@@ -15,12 +15,13 @@ use deedbook::log::{AppendResult, EventLog, Member, MemberLog, Payload, ReadErro
 use deedbook::pending::Pending;
 use deedbook::state::{Body, Change, Entry, Record};
 use deedbook::table::{Reader, ReaderEvent, Table};
+use deedbook_test_support::{Process, child_test, required_env};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::thread;
 
@@ -132,9 +133,7 @@ impl Script {
 #[test]
 #[ignore = "a child process that another test starts and kills"]
 fn victim() {
-    let Some(dir) = std::env::var_os(DIR) else {
-        return;
-    };
+    let dir = required_env(DIR);
     let kept = std::env::var(KEPT).unwrap().parse().unwrap();
     let log = open(
         Path::new(&dir),
@@ -274,15 +273,14 @@ fn killed_process_loses_no_acknowledged_entry() {
 
 /// Lets a process work, and kills it after this many lines.
 fn run_and_kill(dir: &Path, kept: usize, lines: u64, output: &mut ChildOutput) {
-    let mut process = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "killed::victim", "--nocapture"])
+    let mut command = child_test("killed::victim");
+    command
         .env(DIR, dir)
         .env(DIRECT, lines.is_multiple_of(2).to_string())
         .env(KEPT, kept.to_string())
         .stdout(Stdio::null())
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+        .stderr(Stdio::piped());
+    let mut process = Process::spawn(&mut command);
     let mut stderr_lines = BufReader::new(process.stderr.take().unwrap()).lines();
     for line in stderr_lines.by_ref().take(usize::try_from(lines).unwrap()) {
         output.parse_line(&line.unwrap());

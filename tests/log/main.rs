@@ -21,5 +21,5 @@ mod opening;
 mod real_disks;
 mod replay;
 mod snapshot_memory;
-#[path = "../support/mod.rs"]
-mod support;
+
+use deedbook_test_support::fixtures as support;

@@ -8,8 +8,8 @@ use deedbook::log::file::FileLog;
 use deedbook::log::{EventLog, Member, MemberLog};
 use deedbook::snapshot::{BLOCK_BYTES, Snapshot, Writer};
 use deedbook::state::{Facts, Phase, Record, Row};
+use deedbook_test_support::child_test;
 use std::fs;
-use std::process::Command;
 
 /// This many rows make a snapshot of 27 MiB.
 const ROWS: u32 = 1_000_000;
@@ -19,13 +19,7 @@ const MEMORY_KIB_MAX: u64 = 4 << 10;
 
 #[test]
 fn snapshot_memory_is_independent_of_its_size() {
-    let run = Command::new(std::env::current_exe().unwrap())
-        .args([
-            "--ignored",
-            "--exact",
-            "snapshot_memory::write_and_read",
-            "--nocapture",
-        ])
+    let run = child_test("snapshot_memory::write_and_read")
         .output()
         .unwrap();
     let report = String::from_utf8_lossy(&run.stdout);

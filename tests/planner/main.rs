@@ -20,10 +20,9 @@ mod safe_modes;
 mod safe_shedders;
 mod smoothed_loads;
 mod splits;
-#[path = "../support/mod.rs"]
-mod support;
 
 use deedbook::planner::Strategy;
+use deedbook_test_support::fixtures as support;
 
 fn every_strategy() -> impl Iterator<Item = Strategy> {
     Strategy::all().chain([Strategy::Count])

@@ -86,10 +86,10 @@ mod splitting;
 mod stale_members;
 mod stalled_offers;
 mod stepping_aside;
-#[path = "../support/mod.rs"]
-mod support;
 mod system;
 mod takeover;
 mod transfer;
 mod versions;
 mod windows;
+
+use deedbook_test_support::fixtures as support;

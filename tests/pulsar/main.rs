@@ -7,10 +7,9 @@ mod ownership_logs;
 mod recorded_decisions;
 mod reports;
 mod rules;
-#[path = "../support/mod.rs"]
-mod support;
 mod vectors;
 
+use deedbook_test_support::fixtures as support;
 use std::path::{Path, PathBuf};
 
 /// The directory of the recorded decisions.

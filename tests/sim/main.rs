@@ -2,8 +2,6 @@
 #![cfg(test)]
 
 mod async_hooks;
-#[path = "../support/cases.rs"]
-mod cases;
 mod cluster_run;
 mod deploys;
 mod exhaustive;
@@ -15,3 +13,5 @@ mod simulation;
 mod slow_moves;
 mod tail_loss;
 mod testing_cluster;
+
+use deedbook_test_support::fixtures::cases;

@@ -11,6 +11,6 @@ mod model;
 mod notices;
 mod ownership_log;
 mod rejections;
-#[path = "../support/mod.rs"]
-mod support;
 mod transitions;
+
+use deedbook_test_support::fixtures as support;

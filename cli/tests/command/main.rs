@@ -5,8 +5,6 @@ mod admin_commands;
 mod advice;
 mod advice_names;
 mod broker_conf;
-#[path = "../../../tests/support/cases.rs"]
-mod cases;
 mod chaos;
 mod cluster;
 mod compare;
@@ -44,6 +42,7 @@ mod splits;
 mod terminal;
 mod verdicts;
 
+use deedbook_test_support::fixtures::cases;
 use serde_json::Value;
 use snapbox::cmd::Command;
 use std::path::{Path, PathBuf};

@@ -10,10 +10,11 @@ use deedbook::log::file::{Durability, FileLog};
 use deedbook::log::{Append, EventLog, Guard, Member, MemberLog};
 use deedbook::state::{Body, Change, Entry, Record, Row};
 use deedbook::table::{Reader, ReaderEvent, RowChange};
+use deedbook_test_support::{Process, child_test, required_env};
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Write};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,9 +32,7 @@ const ENTRIES_PER_ROUND: usize = 40;
 #[test]
 #[ignore = "a child process that another test starts"]
 fn follower_child_process() {
-    let Some(dir) = std::env::var_os(DIR) else {
-        return;
-    };
+    let dir = required_env(DIR);
     let log = FileLog::open_read_only(Path::new(&dir)).unwrap();
     let mut reader = Reader::new(Arc::new(log));
     let end = namespace("t/end");
@@ -179,26 +178,20 @@ impl Writer {
 
 /// A follower process and its reports: the kind of event, the position, and what it saw.
 struct Follower {
-    process: Child,
+    process: Process,
     reports: Vec<(String, u64, String)>,
     output: BufReader<std::process::ChildStderr>,
 }
 
 impl Follower {
     fn start(dir: &Path) -> Self {
-        let mut process = Command::new(std::env::current_exe().unwrap())
-            .args([
-                "--ignored",
-                "--exact",
-                "followers::processes::follower_child_process",
-                "--nocapture",
-            ])
+        let mut command = child_test("followers::processes::follower_child_process");
+        command
             .env(DIR, dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+            .stderr(Stdio::piped());
+        let mut process = Process::spawn(&mut command);
         let output = BufReader::new(process.stderr.take().unwrap());
         Self {
             process,

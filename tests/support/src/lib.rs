@@ -14,6 +14,8 @@ pub mod cluster;
 pub mod etcd;
 #[cfg(all(feature = "postgres", target_os = "linux"))]
 pub mod failover;
+pub mod fixtures;
+pub mod fuzz;
 mod ports;
 #[cfg(all(feature = "postgres", unix))]
 pub mod postgres;

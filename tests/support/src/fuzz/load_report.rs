@@ -13,7 +13,7 @@ const SEPARATOR: u8 = 0x1e;
 const NOTE_BYTES_MAX: usize = 4096;
 
 /// The bytes as the reports of a cluster.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let pieces = data.split(|&byte| byte == SEPARATOR);
     let readings: Vec<_> = pieces.filter_map(read_one).collect();
     for reading in &readings {

@@ -4,7 +4,7 @@
 use super::blocks::{load, write};
 use super::bytes::Bytes;
 use super::drafts::{BROKERS, broker, draft};
-use super::model::{Model, reason_of};
+use crate::fixtures::model::{Model, reason_of};
 use deedbook::ids::Position;
 use deedbook::state::{Entry, Row, State};
 use deedbook::table::{RowChange, Table};
@@ -14,7 +14,7 @@ const STEPS_MAX: usize = 120;
 const SNAPSHOT_READERS_MAX: usize = 3;
 
 /// The bytes as a history. Now and then it is compacted, and one more reader starts from there.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let mut readers = Readers::default();
     for _ in 0..STEPS_MAX {

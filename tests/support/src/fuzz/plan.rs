@@ -36,7 +36,7 @@ const NUMBERS: [f64; 16] = [
 ];
 
 /// The bytes as some rounds of a cluster's load. Two shedders that see the same must plan the same.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let settings = settings(&mut bytes);
     let mut shedder = settings.clone().build().expect("the settings are valid");

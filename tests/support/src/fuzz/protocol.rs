@@ -18,7 +18,7 @@ use std::time::Duration;
 const STEPS_MAX: usize = 200;
 
 /// Runs the bytes as inputs of a broker.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let mut driver = Driver::start();
     for _ in 0..STEPS_MAX {

@@ -5,7 +5,7 @@ use deedbook::log::codec::{self, Dictionary};
 
 /// Decodes the bytes as one standalone payload, and as a sequence of payloads that share a
 /// dictionary, each with a two-byte length prefix.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     if let Ok(payload) = codec::decode(data) {
         assert_eq!(
             codec::encode(&payload).as_deref(),

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 const ROUNDS: usize = 4;
 
 /// The bytes as the lines of a file.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let lines = data.split(|&byte| byte == b'\n');
     let events: Vec<_> = lines.filter_map(read_one).collect();
     for rules in RuleSet::ALL {

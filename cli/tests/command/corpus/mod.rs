@@ -4,19 +4,13 @@ use super::root;
 use std::fs;
 use std::path::PathBuf;
 
-#[path = "../../../tests/corpus/entries/broker_conf.rs"]
 mod broker_conf;
-#[path = "../../../tests/corpus/entries/event_files.rs"]
 mod event_files;
-#[path = "../../../tests/corpus/entries/load_files.rs"]
 mod load_files;
-#[path = "../../../tests/corpus/entries/load_table.rs"]
+#[path = "../../../../tests/corpus/entries/load_table.rs"]
 mod load_table;
-#[path = "../../../tests/corpus/entries/postgres_address.rs"]
 mod postgres_address;
-#[path = "../../../tests/corpus/entries/postgres_passfile.rs"]
 mod postgres_passfile;
-#[path = "../../../tests/corpus/entries/scenario.rs"]
 mod scenario;
 
 fn replay(target: &str, check: fn(&[u8])) {

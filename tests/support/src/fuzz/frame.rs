@@ -15,7 +15,7 @@ const LOG: LogId = LogId::new(7);
 const SEGMENT_BYTES: u64 = 256;
 
 /// The first byte selects how the others are used.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     match bytes.below(4) {
         0 => check_raw(&mut bytes),

@@ -11,7 +11,7 @@ use deedbook::table::Table;
 const MAGIC: [u8; 8] = *b"deedsnap";
 
 /// The first byte selects how the others are used.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     match bytes.below(3) {
         0 => check_raw(&mut bytes),
