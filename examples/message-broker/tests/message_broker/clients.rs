@@ -155,7 +155,7 @@ fn shutdown_fails_if_bundles_cannot_be_handed_over() {
     broker.running.process.signal("TERM");
     assert!(!broker.running.succeeds());
     let output = broker.running.output();
-    assert!(output.contains("could not be handed over"), "{output}");
+    assert!(output.contains("not handed over"), "{output}");
 }
 
 #[test]
