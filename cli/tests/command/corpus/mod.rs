@@ -7,7 +7,6 @@ use std::path::PathBuf;
 mod broker_conf;
 mod event_files;
 mod load_files;
-#[path = "../../../../tests/corpus/entries/load_table.rs"]
 mod load_table;
 mod postgres_address;
 mod postgres_passfile;
