@@ -66,6 +66,14 @@ impl PostgresCluster {
         }))
     }
 
+    /// Opens the connection that otherwise opens when a broker registers.
+    pub(crate) async fn connect_heartbeats(&self, options: Options) -> Result<(), Error> {
+        let link = &self.log.link;
+        let database = Arc::clone(&link.database);
+        let connect = async move { database.connect_heartbeats(&options).await };
+        link.thread.run(connect).result().await
+    }
+
     /// The log. Its calls block the thread, except `append`.
     #[must_use]
     pub fn log(&self) -> Arc<dyn EventLog> {

@@ -13,7 +13,7 @@ use std::future::poll_fn;
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
@@ -48,12 +48,19 @@ pub(crate) struct Connector {
 /// An open connection.
 pub(crate) struct Open {
     pub(crate) client: Client,
-    pub(crate) generation: u64,
+    /// The generation of the primary in which it may be reused.
+    pub(crate) generation: AtomicU64,
     /// Dropping them closes the socket, even if the server does not answer.
-    pub(crate) tasks: JoinSet<()>,
+    _tasks: JoinSet<()>,
     pub(crate) canceller: Canceller,
     /// Guards whether the guard is prepared on it. None before its first guarded transaction.
     pub(crate) has_guard: Mutex<Option<bool>>,
+}
+
+impl Open {
+    pub(crate) fn is_current(&self, primary: &Primary) -> bool {
+        self.generation.load(Ordering::Acquire) == primary.generation()
+    }
 }
 
 impl Connector {
@@ -250,8 +257,8 @@ impl Connector {
         let (token, host) = (client.cancel_token(), host.clone());
         Ok(Open {
             client,
-            generation: self.primary.generation(),
-            tasks,
+            generation: self.primary.generation().into(),
+            _tasks: tasks,
             canceller: Canceller { token, host, tls },
             has_guard: Mutex::default(),
         })

@@ -9,16 +9,24 @@ use tokio_postgres::error::{Severity, SqlState};
 
 /// The SQLSTATE codes that the engine handles. Those of class DB come from its own functions.
 pub(crate) mod code {
+    /// PgBouncer uses it for all its own errors.
+    pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
     pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const NO_STATEMENT: &str = "26000";
     pub(crate) const DENIED: &str = "42501";
     pub(crate) const NO_FUNCTION: &str = "42883";
+    pub(crate) const TOO_MANY_CONNECTIONS: &str = "53300";
     pub(crate) const LOCK_TIMEOUT: &str = "55P03";
     pub(crate) const FENCED: &str = "DB001";
     pub(crate) const OTHER_LOG: &str = "DB002";
     pub(crate) const INTERRUPTED: &str = "DB003";
     pub(crate) const RECOVERING: &str = "DB004";
 }
+
+/// What to do about a server that has no connection left.
+const FULL_SERVER_ADVICE: &str = "a broker needs 2 connections, or 4 with a FencedStore: raise \
+    max_connections or the CONNECTION LIMIT of the role or database, or lower \
+    Options::connections on the running brokers";
 
 /// Why a call to PostgreSQL failed. No message contains the password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -125,12 +133,17 @@ impl Error {
             Some(code::READ_ONLY) => ErrorKind::ReadOnlyFilesystem,
             Some("28000" | "28P01" | code::DENIED) => ErrorKind::PermissionDenied,
             Some("3D000" | "3F000" | "42P01" | "42883") => ErrorKind::NotFound,
-            Some("53300" | "55P03" | "57P03" | code::RECOVERING) => ErrorKind::ResourceBusy,
+            Some(code::TOO_MANY_CONNECTIONS | "55P03" | "57P03" | code::RECOVERING) => {
+                ErrorKind::ResourceBusy
+            }
             None if lacks_password => ErrorKind::PermissionDenied,
             None if error.is_closed() => ErrorKind::ConnectionAborted,
             _ => io.map_or(ErrorKind::Other, io::Error::kind),
         };
         let message = match (error.as_db_error(), cause) {
+            (Some(error), _) if code == Some(code::TOO_MANY_CONNECTIONS) => {
+                format!("{}; {FULL_SERVER_ADVICE}", error.message())
+            }
             (Some(error), _) => error.message().to_owned(),
             _ if lacks_password => {
                 "password missing; put it into the address, PGPASSWORD or ~/.pgpass".to_owned()
@@ -175,13 +188,21 @@ impl Error {
         self.code() == Some(wanted)
     }
 
+    /// Whether a running server or pooler has refused a new connection, because it is full or does
+    /// not accept the credentials. Open connections are not affected.
+    pub(crate) fn is_login_refusal(&self) -> bool {
+        matches!(self, Self::Refused { kind, .. } if *kind == ErrorKind::PermissionDenied)
+            || self.has_code(code::TOO_MANY_CONNECTIONS)
+            || self.has_code(code::PROTOCOL_VIOLATION)
+    }
+
     /// Whether it is typical of a server that is down, starting, or being replaced.
     pub(crate) fn is_transient(&self) -> bool {
         match self {
             Self::Refused {
                 code: Some(code), ..
             } => {
-                matches!(&**code, "53300" | code::READ_ONLY)
+                matches!(&**code, code::TOO_MANY_CONNECTIONS | code::READ_ONLY)
                     || code.starts_with("57")
                     || code.starts_with("08")
             }

@@ -36,6 +36,7 @@ mod schema;
 mod snapshot;
 mod sql;
 mod store;
+mod supply;
 mod tail;
 mod tls;
 mod tools;

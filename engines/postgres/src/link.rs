@@ -8,6 +8,7 @@ use crate::options::Options;
 use crate::pool::Pool;
 use crate::schema;
 use crate::sql::{self, Row};
+use crate::supply::Purpose;
 use deedbook::clock::Tick;
 use deedbook::ids::{LogId, Position};
 use deedbook::pending::{self, Abandoned, Pending};
@@ -20,15 +21,11 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
 /// The most writes in flight: an append, a change of membership, a snapshot and its cleanup.
 const WRITES_MAX: usize = 4;
 
-/// How long a call waits for a busy connection before it opens another, which takes longer.
-const REUSE_WAIT: Duration = Duration::from_millis(5);
-
-/// What a call may wait for. No lane can keep another one from getting a connection.
+/// What a call may wait for. No lane can keep another one from opening a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
     /// On a connection of its own.
@@ -60,8 +57,6 @@ pub(crate) struct Database {
     heartbeats: Arc<Pool>,
     quick_turns: Semaphore,
     write_turns: Semaphore,
-    /// Held by one of the calls in `pool`, so that others can wait for its connection.
-    first_turn: Semaphore,
     pub(crate) only_reads: bool,
     pub(crate) log: LogId,
     /// The highest position that this process has read or written. A server that lacks it has
@@ -74,10 +69,10 @@ pub(crate) struct Database {
 
 impl Database {
     pub(crate) async fn open(connector: &Arc<Connector>, options: &Options) -> Result<Self, Error> {
-        let pool = Pool::new(connector, 1 + WRITES_MAX);
+        let pool = Pool::new(connector, Purpose::Log, 1 + WRITES_MAX);
         let log = schema::open(&pool, options).await?;
         let hints = Hints::new(log);
-        let heartbeats = Pool::reserved(connector.listening(&hints));
+        let heartbeats = Pool::new(&connector.listening(&hints), Purpose::Heartbeats, 1);
         tokio::spawn(send_notifications(
             Arc::clone(&hints),
             Arc::clone(&heartbeats),
@@ -88,12 +83,17 @@ impl Database {
             heartbeats,
             quick_turns: Semaphore::new(1),
             write_turns: Semaphore::new(WRITES_MAX),
-            first_turn: Semaphore::new(1),
             only_reads: options.only_reads,
             seen: AtomicU64::new(0),
             hints,
             last_batch: Mutex::default(),
         })
+    }
+
+    /// Opens the connection for heartbeats, and waits for the server as far as the options allow.
+    pub(crate) async fn connect_heartbeats(&self, options: &Options) -> Result<(), Error> {
+        let options = options.clone().existing();
+        schema::open(&self.heartbeats, &options).await.map(drop)
     }
 
     pub(crate) fn address(&self) -> &Address {
@@ -111,11 +111,6 @@ impl Database {
             Lane::Heartbeat => (&self.heartbeats, None),
             Lane::Quick => (&self.pool, self.quick_turns.acquire().await.ok()),
             Lane::Write => (&self.pool, self.write_turns.acquire().await.ok()),
-        };
-        let _first_turn = match lane {
-            Lane::Heartbeat => None,
-            _ if pool.has_idle() => self.first_turn.try_acquire().ok(),
-            _ => (timeout(REUSE_WAIT, self.first_turn.acquire()).await.ok()).and_then(Result::ok),
         };
         let (schema, log) = (self.schema(), self.log.get());
         if self.only_reads {

@@ -73,6 +73,8 @@ impl Options {
     /// How long to wait for a connection, and for the answer to each call that this crate makes.
     /// A call that takes longer is cancelled. Your own statements have no timeout, and are
     /// cancelled when you drop their connection. Default: 5 seconds.
+    ///
+    /// A caller that queues for a busy pool fails only if no connection is returned for this long.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -80,7 +82,8 @@ impl Options {
     }
 
     /// The most connections that a [`FencedStore`](crate::FencedStore) opens for your statements, at
-    /// least 1. It opens up to 4 more for claims, and 1 while the server is silent. Default: 10.
+    /// least 1. It opens up to 4 more for claims, and 1 while the server is silent. One for your
+    /// statements and one for claims stay open. Default: 10.
     #[must_use]
     pub fn connections(mut self, count: u16) -> Self {
         self.connections = usize::from(count.max(1));

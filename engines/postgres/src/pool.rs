@@ -4,22 +4,22 @@ use crate::address::Address;
 use crate::connector::{Connector, Open};
 use crate::error::{Error, code};
 use crate::sql::{self, Row};
+use crate::supply::{Checkout, IDLE_MAX, Purpose, Supply};
 use deedbook::clock::{BootClock, Clock, Tick};
-use parking_lot::Mutex;
+use deedbook::pending::Abandoned;
 use std::fmt;
 use std::io::ErrorKind;
 use std::ops::Deref;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::error::Severity;
 
-/// How long an unused connection stays open, and how often that is checked.
-const IDLE_MAX: Duration = Duration::from_secs(9);
+/// How often a pool looks for unused connections.
 const IDLE_CHECK: Duration = Duration::from_secs(1);
 
 /// How long a rollback may take before the statement ahead of it is cancelled, and how long the
@@ -31,14 +31,14 @@ const CANCEL_FOR: Duration = Duration::from_secs(30);
 /// transaction BEGIN fails, and the connection is closed.
 pub(crate) const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
 
-/// Connections to one address, opened on demand on the runtime of the caller.
+/// Connections to one address, opened on demand on the runtime of the caller. The last one stays
+/// open, so that a handover needs no new connection.
 pub(crate) struct Pool {
     pub(crate) connector: Arc<Connector>,
     permits: Arc<Semaphore>,
-    /// Its connection is closed only by a failure of its own, or by a new primary.
-    is_reserved: bool,
-    /// Guards the unused connections, with the time of their last use. Never held during a call.
-    idle: Mutex<Vec<(Arc<Open>, Tick)>>,
+    /// Serves the holders of permits in order, when there are fewer connections than permits.
+    queue: Mutex<()>,
+    supply: Arc<Supply>,
 }
 
 /// A pooled connection. It dereferences to a [`tokio_postgres::Client`], and returns to the pool
@@ -55,41 +55,52 @@ pub struct Connection {
 }
 
 impl Pool {
-    pub(crate) fn new(connector: &Arc<Connector>, size: usize) -> Arc<Self> {
-        Arc::new(Self {
+    pub(crate) fn new(connector: &Arc<Connector>, purpose: Purpose, size: usize) -> Arc<Self> {
+        let pool = Arc::new(Self {
             connector: Arc::clone(connector),
             permits: Arc::new(Semaphore::new(size)),
-            is_reserved: false,
-            idle: Mutex::default(),
-        })
-    }
-
-    /// One connection that stays open, so that a full server cannot lock it out.
-    pub(crate) fn reserved(connector: Arc<Connector>) -> Arc<Self> {
-        Arc::new(Self {
-            connector,
-            permits: Arc::new(Semaphore::new(1)),
-            is_reserved: true,
-            idle: Mutex::default(),
-        })
-    }
-
-    pub(crate) fn has_idle(&self) -> bool {
-        !self.idle.lock().is_empty()
+            queue: Mutex::default(),
+            supply: Supply::new(connector, purpose, size),
+        });
+        if purpose != Purpose::Heartbeats {
+            tokio::spawn(maintain(Arc::downgrade(&pool), purpose));
+        }
+        pool
     }
 
     pub(crate) fn address(&self) -> &Address {
         &self.connector.address
     }
 
-    /// A connection for the application, which may keep the others for any time.
+    /// A connection for the application, which may keep the others for any time. A queue that moves
+    /// is no failure: the wait ends only when no connection has been returned for `patience`.
     pub(crate) async fn lend(
         self: &Arc<Self>,
         rollback: &'static str,
+        patience: Duration,
     ) -> Result<Connection, Error> {
-        let mut connection = self.get(self.connector.timeout).await?;
-        connection.cleanup = Some((Handle::current(), rollback));
-        Ok(connection)
+        let began = BootClock.now();
+        let mut acquire = pin!(self.acquire());
+        let mut left = patience;
+        while !left.is_zero() {
+            if let Ok(connection) = timeout(left, &mut acquire).await {
+                let mut connection = connection?;
+                connection.cleanup = Some((Handle::current(), rollback));
+                return Ok(connection);
+            }
+            left = patience.saturating_sub(BootClock.now().since(self.supply.returned_at()));
+        }
+        Err(self.why_unavailable(began))
+    }
+
+    fn why_unavailable(&self, since: Tick) -> Error {
+        let message = if self.supply.is_in_use() {
+            "timed out: all connections are in use"
+        } else {
+            "timed out while connecting"
+        };
+        let timed_out = || self.connector.refused(ErrorKind::TimedOut, message);
+        self.supply.failure_since(since).unwrap_or_else(timed_out)
     }
 
     /// Runs statements as one READ COMMITTED transaction, and returns the rows of the last one.
@@ -109,7 +120,15 @@ impl Pool {
 
     /// A connection for one call. Each call ahead has a timeout, so a long queue is no failure.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<Connection, Error> {
-        self.get(Duration::MAX).await
+        let permit = Arc::clone(&self.permits).acquire_owned();
+        let permit = self.connector.watch(permit).await.map_err(|_| Abandoned)?;
+        Ok(Connection {
+            open: self.check_out().await?,
+            pool: Arc::clone(self),
+            is_reusable: true,
+            cleanup: None,
+            permit: Arc::new(permit),
+        })
     }
 
     fn transaction(&self, statements: &str) -> String {
@@ -120,45 +139,41 @@ impl Pool {
         )
     }
 
-    async fn get(self: &Arc<Self>, wait: Duration) -> Result<Connection, Error> {
-        let permit = self
-            .connector
-            .watch(Arc::clone(&self.permits).acquire_owned());
-        let Ok(Ok(permit)) = timeout(wait, permit).await else {
-            let message = "timed out: all connections are in use";
-            return Err(self.connector.refused(ErrorKind::TimedOut, message));
-        };
-        self.close_unfit();
-        let idle = self.idle.lock().pop();
-        let open = match idle {
-            Some((open, _)) => open,
-            None => self.connect().await?,
-        };
-        Ok(Connection {
-            open,
-            pool: Arc::clone(self),
-            is_reusable: true,
-            cleanup: None,
-            permit: Arc::new(permit),
-        })
-    }
-
-    async fn connect(self: &Arc<Self>) -> Result<Arc<Open>, Error> {
-        let (mut open, pool) = (self.connector.connect().await?, Arc::downgrade(self));
-        open.tasks.spawn(async move {
-            while pool.upgrade().map(|pool| pool.close_unfit()).is_some() {
-                sleep(IDLE_CHECK).await;
+    async fn check_out(&self) -> Result<Arc<Open>, Error> {
+        let began = BootClock.now();
+        // The first caller in the queue opens connections for those behind it.
+        self.supply.changed.notify_one();
+        let _first = self.queue.lock().await;
+        loop {
+            let demand = self.supply.size - self.permits.available_permits();
+            match self.supply.check_out(began, demand) {
+                Checkout::Ready(open) => return Ok(open),
+                Checkout::Failed(error) => return Err(error),
+                Checkout::Wait(time) => _ = timeout(time, self.supply.changed.notified()).await,
             }
-        });
-        Ok(Arc::new(open))
+        }
     }
+}
 
-    fn close_unfit(&self) {
-        let (generation, now) = (self.connector.primary.generation(), BootClock.now());
-        self.idle.lock().retain(|(open, used_at)| {
-            let is_fresh = open.generation == generation && now.since(*used_at) < IDLE_MAX;
-            (is_fresh || self.is_reserved) && !open.client.is_closed()
-        });
+/// Closes unused connections. A store's pool may be unused for days, so this also pings its last
+/// connection. That keeps idle timeouts from closing it, and replaces it if it has broken.
+async fn maintain(pool: Weak<Pool>, purpose: Purpose) {
+    let mut pinged_at = BootClock.now();
+    loop {
+        sleep(IDLE_CHECK).await;
+        let Some(pool) = pool.upgrade() else {
+            return;
+        };
+        pool.supply.close_unfit();
+        let used_at = pool.supply.returned_at().max(pinged_at);
+        let is_unused = BootClock.now().since(used_at) >= IDLE_MAX && !pool.supply.is_in_use();
+        if purpose == Purpose::Store && is_unused {
+            // After a failure the next caller connects, and gets the error if that fails too.
+            if let Ok(mut connection) = pool.acquire().await {
+                let _ = connection.send("select").await;
+            }
+            pinged_at = BootClock.now();
+        }
     }
 }
 
@@ -197,7 +212,7 @@ impl Connection {
         // this one is outdated, that is known already.
         if self.is_reusable {
             primary.note_answer();
-        } else if self.open.generation == primary.generation() {
+        } else if self.open.is_current(primary) {
             primary.suspect();
         }
         answer
@@ -254,9 +269,9 @@ impl Drop for Connection {
                 permit: Arc::clone(&self.permit),
             };
             runtime.spawn(connection.roll_back(rollback));
-        } else if self.is_reusable {
-            let unused = (Arc::clone(&self.open), BootClock.now());
-            self.pool.idle.lock().push(unused);
+        } else {
+            let reusable = self.is_reusable.then(|| Arc::clone(&self.open));
+            self.pool.supply.give_back(reusable);
         }
     }
 }

@@ -248,6 +248,10 @@ impl Registry for PostgresRegistry {
         registration: Registration,
         metadata: &str,
     ) -> Result<SessionToken, registry::Error> {
+        if !registration.is_guest {
+            // A broker without a connection for heartbeats would take bundles, and then lose them.
+            self.link().run(Lane::Heartbeat, String::new())?;
+        }
         let listing = self.expire_and_list()?;
         if let Some(over) = listing
             .recovery

@@ -8,16 +8,22 @@ use crate::error::{Error, code};
 use crate::options::Options;
 use crate::ownerships::Ownerships;
 use crate::pool::{Connection, Pool, ROLL_BACK_IF_OPEN};
+use crate::supply::Purpose;
 use crate::transaction::Transaction;
 use crate::{guard, schema, sql};
 use deedbook::channel::Builder;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::runtime::Handle;
 
 /// The most connections for claims and for settling commits.
 const CLAIM_CONNECTIONS_MAX: usize = 4;
+
+/// How long a flush waits for a pool in which no connection is returned: the default timeout of a
+/// hook. Without a limit, flushes that each need two connections could block the pool forever.
+const FLUSH_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
@@ -81,17 +87,20 @@ impl FencedStore {
         let engine = options.engine_address.as_ref().unwrap_or(&address);
         let claims = Pool::new(
             &Connector::new(engine.clone(), &options),
+            Purpose::Store,
             CLAIM_CONNECTIONS_MAX,
         );
-        let pool = Pool::new(&Connector::new(address, &options), options.connections);
+        let pool = Pool::new(
+            &Connector::new(address, &options),
+            Purpose::Store,
+            options.connections,
+        );
         let log = schema::open(&pool, &options).await?;
-        if options.engine_address.is_some() {
-            let found = schema::open(&claims, &options.clone().existing()).await?;
-            if found != log {
-                return Err(Error::address(
-                    "the engine's address must lead to the same database and schema",
-                ));
-            }
+        // This also opens the connection for claims, before any key waits for it.
+        if schema::open(&claims, &options.clone().existing()).await? != log {
+            return Err(Error::address(
+                "the engine's address must lead to the same database and schema",
+            ));
         }
         Ok(Self {
             ownerships: pool.connector.primary.ownerships(log),
@@ -112,7 +121,9 @@ impl FencedStore {
         T: Default + Send + Sync + 'static,
     {
         let cluster = PostgresCluster::start(self.pool.address().clone(), self.options.clone())?;
-        let builder = Channel::join(cluster.result().await?, broker);
+        let cluster = cluster.result().await?;
+        cluster.connect_heartbeats(self.options.clone()).await?;
+        let builder = Channel::join(cluster, broker);
         let (hooks, runtime) = (Claiming(self.clone(), PhantomData), Handle::current());
         let store = self.clone();
         let builder = builder.claim_with(move |bundle, fence| {
@@ -155,6 +166,9 @@ impl FencedStore {
     /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
     /// them.
     ///
+    /// If the pool is busy, it waits for its turn. It gives up if no connection is returned for
+    /// [`Options::timeout`], or for a minute when it is called from `release`.
+    ///
     /// # Errors
     ///
     /// [`Error::Fenced`] if a later owner has claimed keys of the bundle, the server may have lost
@@ -168,7 +182,7 @@ impl FencedStore {
         let settle = || self.settle(bundle, fence);
         // The commit in doubt may hold the last connection, and another may arise during the wait.
         self.ownerships.resolve(bundle, fence, settle).await?;
-        let mut connection = self.pool.lend("rollback").await?;
+        let mut connection = self.pool.lend("rollback", self.patience(served)).await?;
         self.ownerships.resolve(bundle, fence, settle).await?;
         let begun = guard::begin(&mut connection, schema, &arguments).await;
         let begun = begun.map_err(fenced(bundle, fence));
@@ -182,6 +196,16 @@ impl FencedStore {
             bundle: bundle.clone(),
             fence,
         })
+    }
+
+    /// Once an ownership has ended, its transaction is the last chance to save cached writes.
+    fn patience<T>(&self, served: &Served<T>) -> Duration {
+        let has_ended = served.regained().get() == Some(Ok(false));
+        if has_ended {
+            self.options.timeout.max(FLUSH_PATIENCE)
+        } else {
+            self.options.timeout
+        }
     }
 
     async fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
@@ -208,7 +232,9 @@ impl FencedStore {
     ///
     /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
-        self.pool.lend(ROLL_BACK_IF_OPEN).await
+        self.pool
+            .lend(ROLL_BACK_IF_OPEN, self.options.timeout)
+            .await
     }
 }
 

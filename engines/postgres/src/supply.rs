@@ -1,0 +1,224 @@
+//! The connections of a pool: which are idle, and when to open or close one.
+//!
+//! Connections are opened in the background, and a caller takes whichever becomes available first.
+//! So a server that is distant, or refuses new connections, never holds up a caller that an open
+//! connection can serve.
+
+use crate::connector::{Connector, Open};
+use crate::error::Error;
+use deedbook::clock::{BootClock, Clock, Tick};
+use parking_lot::Mutex;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// How long an unused connection stays open, unless it is the last of its pool.
+pub(crate) const IDLE_MAX: Duration = Duration::from_secs(9);
+
+/// How long a pool makes do with its open connections after it has failed to open another.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// How often a waiting caller checks for a new primary, or for the end of `RETRY_AFTER`.
+const RECHECK: Duration = Duration::from_millis(250);
+
+/// What a pool is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// Its connection is replaced only after a failure of its own, or for a new primary.
+    Heartbeats,
+    /// Its calls usually take one round trip. So it opens another connection only for a caller
+    /// that has already waited for as long as connecting takes.
+    Log,
+    /// Claims or the application's statements. It grows as soon as all connections are busy.
+    Store,
+}
+
+/// The open connections of a pool, and those that are being opened.
+pub(crate) struct Supply {
+    connector: Arc<Connector>,
+    purpose: Purpose,
+    pub(crate) size: usize,
+    /// Guards the connections and their counts. Never held during a call.
+    state: Mutex<State>,
+    /// Wakes the first waiting caller.
+    pub(crate) changed: Notify,
+}
+
+#[derive(Default)]
+struct State {
+    /// The unused connections with the time of their last use, the most recent last.
+    idle: Vec<(Arc<Open>, Tick)>,
+    in_use: usize,
+    /// The generation in which each unfinished attempt to connect began.
+    attempts: Vec<u64>,
+    /// The last attempt that failed, and when it did.
+    failure: Option<(Error, Tick)>,
+    /// How long the last successful attempt took.
+    connect_time: Duration,
+    returned_at: Tick,
+}
+
+/// The answer to a caller that wants a connection.
+pub(crate) enum Checkout {
+    /// The caller must [give it back](Supply::give_back).
+    Ready(Arc<Open>),
+    Failed(Error),
+    /// Ask again after a change, or after this time.
+    Wait(Duration),
+}
+
+impl Supply {
+    pub(crate) fn new(connector: &Arc<Connector>, purpose: Purpose, size: usize) -> Arc<Self> {
+        Arc::new(Self {
+            connector: Arc::clone(connector),
+            purpose,
+            size,
+            state: Mutex::default(),
+            changed: Notify::new(),
+        })
+    }
+
+    /// Takes an idle connection for a caller that has waited since `began`, or starts to open more.
+    /// `demand` is the number of callers that have or want one.
+    pub(crate) fn check_out(self: &Arc<Self>, began: Tick, demand: usize) -> Checkout {
+        self.close_unfit();
+        let mut state = self.state.lock();
+        if let Some(index) = state.idle.iter().rposition(|(open, _)| self.trusts(open)) {
+            state.in_use += 1;
+            return Checkout::Ready(state.idle.remove(index).0);
+        }
+
+        let now = BootClock.now();
+        // An attempt from before a switchover may hang, so nobody relies on it.
+        let generation = self.connector.primary.generation();
+        let attempts = state.attempts.iter().filter(|it| **it == generation);
+        let expected = state.in_use + attempts.count();
+        if let Some((error, failed_at)) = &state.failure {
+            let has_failed = *failed_at > began;
+            if has_failed && expected == 0 {
+                return Checkout::Failed(error.clone());
+            }
+            let is_last_chance = has_failed && state.in_use == 0;
+            if is_last_chance || expected > 0 && now.since(*failed_at) < RETRY_AFTER {
+                return Checkout::Wait(RECHECK);
+            }
+        }
+        let grow_at = began.after(state.connect_time);
+        if self.purpose == Purpose::Log && state.in_use > 0 && now < grow_at {
+            return Checkout::Wait(grow_at.since(now));
+        }
+
+        let missing = demand.saturating_sub(expected);
+        state
+            .attempts
+            .extend(std::iter::repeat_n(generation, missing));
+        drop(state);
+        for _ in 0..missing {
+            let supply = Arc::clone(self);
+            tokio::spawn(Attempt { supply, generation }.connect());
+        }
+        Checkout::Wait(RECHECK)
+    }
+
+    /// Ends the use of a connection. `None` if it cannot be reused.
+    pub(crate) fn give_back(&self, reusable: Option<Arc<Open>>) {
+        let now = BootClock.now();
+        let mut state = self.state.lock();
+        state.in_use -= 1;
+        state.returned_at = now;
+        state.idle.extend(reusable.map(|open| (open, now)));
+        drop(state);
+        self.changed.notify_one();
+    }
+
+    /// When a connection was last given back.
+    pub(crate) fn returned_at(&self) -> Tick {
+        self.state.lock().returned_at
+    }
+
+    pub(crate) fn is_in_use(&self) -> bool {
+        self.state.lock().in_use > 0
+    }
+
+    /// Why no further connection could be opened, if an attempt has failed since `time`.
+    pub(crate) fn failure_since(&self, time: Tick) -> Option<Error> {
+        let (error, failed_at) = self.state.lock().failure.clone()?;
+        (failed_at > time).then_some(error)
+    }
+
+    /// Whether there has been no sign of a switchover since the connection was opened.
+    fn trusts(&self, open: &Open) -> bool {
+        self.purpose == Purpose::Heartbeats || open.is_current(&self.connector.primary)
+    }
+
+    /// Closes the idle connections that are old or suspect. The last one stays until it has a
+    /// replacement, because the server may refuse that.
+    pub(crate) fn close_unfit(&self) {
+        let now = BootClock.now();
+        let mut state = self.state.lock();
+        state.idle.retain(|(open, _)| !open.client.is_closed());
+        let is_unfit = |(open, used_at): &mut (Arc<Open>, Tick)| {
+            !self.trusts(open) || now.since(*used_at) >= IDLE_MAX
+        };
+        let newest_unfit = state.idle.extract_if(.., is_unfit).last();
+        if state.idle.is_empty() && state.in_use == 0 {
+            state.idle.extend(newest_unfit);
+        }
+    }
+
+    fn add(&self, open: Open, connect_time: Duration) {
+        let mut state = self.state.lock();
+        state.connect_time = connect_time;
+        state.idle.retain(|(open, _)| self.trusts(open));
+        if state.idle.len() + state.in_use < self.size {
+            state.idle.push((Arc::new(open), BootClock.now()));
+        }
+    }
+
+    fn note_failure(&self, error: Error) {
+        let mut state = self.state.lock();
+        if error.is_login_refusal() {
+            // The server is up, and a suspect connection is the only way to reach it.
+            let generation = self.connector.primary.generation();
+            for (open, _) in &state.idle {
+                open.generation.store(generation, Ordering::Release);
+            }
+        }
+        state.failure = Some((error, BootClock.now()));
+    }
+}
+
+/// An entry of `State::attempts`. It is removed even if its runtime shuts down.
+struct Attempt {
+    supply: Arc<Supply>,
+    generation: u64,
+}
+
+impl Attempt {
+    async fn connect(self) {
+        let began = BootClock.now();
+        match self.supply.connector.connect().await {
+            Ok(open) => self.supply.add(open, BootClock.now().since(began)),
+            Err(error) => self.supply.note_failure(error),
+        }
+    }
+}
+
+impl Drop for Attempt {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            // As with a panic in `password_from`. Without an error the caller would retry forever.
+            let message = "panicked while connecting";
+            let error = self.supply.connector.refused(ErrorKind::Other, message);
+            self.supply.note_failure(error);
+        }
+        let mut state = self.supply.state.lock();
+        if let Some(index) = state.attempts.iter().position(|it| *it == self.generation) {
+            state.attempts.swap_remove(index);
+        }
+        drop(state);
+        self.supply.changed.notify_one();
+    }
+}
