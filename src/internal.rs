@@ -2,5 +2,6 @@
 //!
 //! This module is not part of the API, and any release may change it. It only re-exports.
 
+pub use crate::channel::claim_first::claim_before_acquire;
 pub use crate::table::class::EntryClass;
 pub use crate::table::notice::decode_notice;

@@ -93,6 +93,7 @@ pub use commands::results::{
 pub(crate) use commands::results::{command_result, lookup_result};
 pub use handle::Channel;
 pub use hooks::async_handler::{AsyncHandler, HookError, HookTask, Spawn};
+pub(crate) use hooks::claim_first;
 #[cfg(feature = "sim")]
 pub(crate) use hooks::dispatch::Dispatch;
 pub use hooks::failed_hooks::FailedHook;

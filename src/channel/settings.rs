@@ -2,6 +2,7 @@
 
 use super::cluster::{Cluster, LogUse};
 use super::handle::Parts;
+use super::hooks::claim_first::WrapHandler;
 use super::hooks::dispatch::Dispatch;
 use super::hooks::handler::OwnershipHandler;
 use super::hooks::releases::Releases;
@@ -86,6 +87,7 @@ pub(super) struct Settings {
     pub(super) has_handler: bool,
     pub(super) jobs: Vec<Job>,
     pub(super) claims: Vec<Claim>,
+    pub(super) wrap_handler: Option<WrapHandler>,
 }
 
 impl Settings {
@@ -109,6 +111,7 @@ impl Settings {
             has_handler: false,
             jobs: Vec::new(),
             claims: Vec::new(),
+            wrap_handler: None,
         }
     }
 
@@ -291,6 +294,10 @@ impl Settings {
         open: Arc<dyn Ownerships>,
     ) -> Dispatch {
         let (jobs, claims) = (mem::take(&mut self.jobs), mem::take(&mut self.claims));
+        let handler = match self.wrap_handler.take() {
+            Some(wrap) => wrap(handler),
+            None => handler,
+        };
         Dispatch {
             handler,
             open,

@@ -121,6 +121,13 @@ impl Fence {
     }
 }
 
+/// The value for an SQL `bigint`. No engine issues a fence above [`i64::MAX`]; such a one saturates.
+impl From<Fence> for i64 {
+    fn from(fence: Fence) -> Self {
+        Self::try_from(fence.0).unwrap_or(Self::MAX)
+    }
+}
+
 impl SessionToken {
     /// The token of the registration at `position` in the log.
     #[must_use]
@@ -202,6 +209,12 @@ mod tests {
         assert_eq!(Position::new(7).to_string(), "7");
         assert!("-1".parse::<Epoch>().is_err());
         assert_eq!(format!("{:05}", Fence::new(42)), "00042");
+    }
+
+    #[test]
+    fn fence_converts_to_a_bigint_that_is_never_negative() {
+        assert_eq!(i64::from(Fence::new(1 << 53)), 1 << 53);
+        assert_eq!(i64::from(Fence::new(u64::MAX)), i64::MAX);
     }
 
     #[test]

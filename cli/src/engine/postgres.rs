@@ -4,7 +4,7 @@ use crate::Error;
 use deedbook::channel::Cluster;
 use deedbook::ids::Position;
 use deedbook::log::{EventLog, MemberLog};
-use deedbook_postgres::{Address, Options, PostgresCluster};
+use deedbook_postgres::{Address, Options, PostgresCluster, internal};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -55,6 +55,12 @@ impl Inspected {
     pub(super) const fn on_other_engine(cluster: Cluster) -> Self {
         let postgres = None;
         Self { cluster, postgres }
+    }
+
+    /// The other schemas of its database that hold a cluster.
+    pub(crate) fn other_schemas(&self) -> Result<Vec<String>, Error> {
+        let postgres = self.postgres.as_ref();
+        Ok(postgres.map_or(Ok(Vec::new()), internal::other_schemas)?)
     }
 
     /// Whether its server may have lost commits, and no broker has rejoined since.

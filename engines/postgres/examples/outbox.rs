@@ -24,7 +24,7 @@ const DELIVER: &str = "with batch as (select id from outbox where part = $1 orde
 
 /// Delivers the events of one partition. When the partition moves away, it finishes its batch.
 async fn deliver(pool: PgPool, index: u32, served: Served) -> Result<(), HookError> {
-    let fence = i64::try_from(served.fence().get())?;
+    let fence = i64::from(served.fence());
     while served.lost().get().is_none() {
         let mut transaction = pool.begin().await?;
         let guard = query(GUARD).bind(served.bundle().namespace().as_str());
@@ -51,7 +51,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     raw_sql(CREATE).execute(&pool).await?;
 
     let store = FencedStore::connect(&url, options).await?; // claims each partition's fence
-    let builder = store.join::<()>(name.parse()?).await?.serves([]);
+    let builder = store.broker(name.parse()?).await?;
     let task = move |index, served| deliver(pool.clone(), index, served);
     let builder = builder.run("shop/outbox", partitions, Handle::current(), task);
     let worker = builder.balance(ByCount::default()).start()?;

@@ -6,7 +6,7 @@
 //!   any engine.
 //!
 //! Both need PostgreSQL 13 or newer, no extension and no superuser, and work through PgBouncer in
-//! transaction mode. `examples/counter.rs` is a complete service, and `docs/postgres.md` covers
+//! transaction mode. `docs/tutorial.md` builds a complete service, and `docs/postgres.md` covers
 //! operations.
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -50,6 +50,12 @@ pub use pool::Connection;
 pub use store::FencedStore;
 pub use tokio_postgres;
 pub use transaction::Transaction;
+
+/// Internals that the command of the same release needs. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::tools::other_schemas;
+}
 
 /// The example in the manual is a test.
 #[cfg(doctest)]

@@ -5,7 +5,7 @@ use crate::error::Error;
 use deedbook::{BundleId, Fence};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::{OnceCell, watch};
 
 /// Set once the commits that were in doubt at its creation are settled.
@@ -18,6 +18,8 @@ pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, Ownership>>);
 #[derive(Debug)]
 struct Ownership {
     fence: Fence,
+    /// Alive while the `acquire` hook runs for which the broker has claimed.
+    acquiring: Weak<()>,
     doubt: Option<Doubt>,
     /// Whether each commit that continues in the background has ended.
     detached: Vec<watch::Receiver<bool>>,
@@ -38,6 +40,19 @@ impl Ownerships {
 
     pub(crate) fn note_claim(&self, bundle: &BundleId, fence: Fence) {
         self.update(bundle, fence, |_| {});
+    }
+
+    /// Marks a claimed ownership as being acquired, until the result is dropped.
+    pub(crate) fn note_acquiring(&self, bundle: &BundleId, fence: Fence) -> Arc<()> {
+        let guard = Arc::new(());
+        self.update(bundle, fence, |own| own.acquiring = Arc::downgrade(&guard));
+        guard
+    }
+
+    pub(crate) fn is_acquiring(&self, bundle: &BundleId, fence: Fence) -> bool {
+        let all = self.0.lock();
+        let own = all.get(bundle).filter(|known| known.fence == fence);
+        own.is_some_and(|own| own.acquiring.strong_count() > 0)
     }
 
     pub(crate) fn note_doubt(&self, bundle: &BundleId, fence: Fence) {
@@ -91,6 +106,7 @@ impl Ownerships {
     fn update(&self, bundle: &BundleId, fence: Fence, change: impl FnOnce(&mut Ownership)) {
         let new = || Ownership {
             fence,
+            acquiring: Weak::new(),
             doubt: None,
             detached: Vec::new(),
         };

@@ -11,7 +11,8 @@ use crate::pool::{Connection, Pool, ROLL_BACK_IF_OPEN};
 use crate::supply::Purpose;
 use crate::transaction::Transaction;
 use crate::{guard, schema, sql};
-use deedbook::channel::Builder;
+use deedbook::channel::{Builder, Spawn};
+use deedbook::internal::claim_before_acquire;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -27,25 +28,19 @@ const FLUSH_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
-/// Write through [`begin`](Self::begin). A broker from [`join`](Self::join) claims its bundles by
-/// itself. With hooks of your own, or a cluster on another engine, [`claim`](Self::claim) each
-/// bundle in `acquire` before reading it. To use another pool or language, call the SQL functions
-/// `claim` and `guard` directly (`docs/fencing.md`).
+/// Start a [`broker`](Self::broker), which claims its bundles by itself, and write through
+/// [`begin`](Self::begin). If the cluster is on another engine, [`claim`](Self::claim) each bundle in
+/// `acquire` before reading it. To use another pool or language, call the SQL functions `claim` and
+/// `guard` directly (`docs/fencing.md`).
 ///
 /// # Examples
 ///
 /// ```
-/// use deedbook::{AsyncHandler, BundleId, Fence, HookError, Served};
+/// use deedbook::{Channel, HookError, Served};
 /// use deedbook_postgres::FencedStore;
 ///
-/// struct Orders(FencedStore);
-///
-/// impl AsyncHandler for Orders {
-///     type Value = ();
-///
-///     async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<(), HookError> {
-///         Ok(self.0.claim(bundle, fence).await?)
-///     }
+/// async fn start(store: &FencedStore) -> Result<Channel, HookError> {
+///     Ok(store.broker("broker-1:8080".parse()?).await?.start()?)
 /// }
 ///
 /// async fn ship(store: &FencedStore, bundle: &Served) -> Result<(), HookError> {
@@ -63,14 +58,13 @@ pub struct FencedStore {
     options: Options,
 }
 
-/// Hooks that claim each bundle, and give it an empty value.
-struct Claiming<T>(FencedStore, PhantomData<T>);
+/// Hooks that give each bundle an empty value.
+struct DefaultValues<T>(PhantomData<T>);
 
-impl<T: Default + Send + Sync + 'static> AsyncHandler for Claiming<T> {
+impl<T: Default + Send + Sync + 'static> AsyncHandler for DefaultValues<T> {
     type Value = T;
 
-    async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<T, HookError> {
-        self.0.claim(bundle, fence).await?;
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<T, HookError> {
         Ok(T::default())
     }
 }
@@ -110,27 +104,51 @@ impl FencedStore {
         })
     }
 
-    /// Returns a builder for a broker of the cluster in this store's schema. The broker claims each
-    /// bundle before it serves it, and keeps a `T::default()` with it, such as an empty cache.
+    /// Returns a builder for a broker of the cluster in this store's schema. Add a handler, jobs or
+    /// neither. The broker [claims](Self::claim) each bundle before it calls `acquire` or
+    /// `activate`, and each partition of a job before its task starts.
     ///
     /// # Errors
     ///
-    /// As [`PostgresCluster::connect`].
+    /// [`Error`] if the server cannot be used, for example because it has too few connections left.
+    pub async fn broker(&self, name: BrokerId) -> Result<Builder, Error> {
+        let cluster = PostgresCluster::start(self.pool.address().clone(), self.options.clone())?;
+        let cluster = cluster.result().await?;
+        cluster.connect_heartbeats(self.options.clone()).await?;
+
+        let store = self.clone();
+        let claim_partition = move |bundle, fence| {
+            let store = store.clone();
+            async move { Ok(store.claim(&bundle, fence).await?) }
+        };
+        let store = self.clone();
+        let claim_bundle = move |bundle, fence| {
+            let store = store.clone();
+            async move {
+                store.claim(&bundle, fence).await?;
+                Ok(store.ownerships.note_acquiring(&bundle, fence))
+            }
+        };
+        let builder = Channel::join(cluster, name).claim_with(claim_partition);
+        Ok(claim_before_acquire(
+            builder,
+            current_runtime(),
+            claim_bundle,
+        ))
+    }
+
+    /// Like [`broker`](Self::broker), with a handler that keeps a `T::default()` with each bundle,
+    /// such as an empty cache.
+    ///
+    /// # Errors
+    ///
+    /// As [`broker`](Self::broker).
     pub async fn join<T>(&self, broker: BrokerId) -> Result<Builder<T>, Error>
     where
         T: Default + Send + Sync + 'static,
     {
-        let cluster = PostgresCluster::start(self.pool.address().clone(), self.options.clone())?;
-        let cluster = cluster.result().await?;
-        cluster.connect_heartbeats(self.options.clone()).await?;
-        let builder = Channel::join(cluster, broker);
-        let (hooks, runtime) = (Claiming(self.clone(), PhantomData), Handle::current());
-        let store = self.clone();
-        let builder = builder.claim_with(move |bundle, fence| {
-            let store = store.clone();
-            async move { Ok(store.claim(&bundle, fence).await?) }
-        });
-        Ok(builder.async_handler(hooks, move |hook| drop(runtime.spawn(hook))))
+        let builder = self.broker(broker).await?;
+        Ok(builder.async_handler(DefaultValues(PhantomData), current_runtime()))
     }
 
     /// Makes `fence` the owner of the bundle's keys. When it returns, no earlier owner can commit
@@ -145,6 +163,11 @@ impl FencedStore {
     /// [`Error::Fenced`] if a later owner has claimed any of the keys, or if the server may have
     /// lost commits since this fence first claimed them. Other errors if the call fails.
     pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
+        // The broker has just claimed for the calling hook. Repeated claims are not batched, so they
+        // would slow a takeover down.
+        if self.ownerships.is_acquiring(bundle, fence) {
+            return Ok(());
+        }
         // If the server has lost the first claim, a second one would revive the ownership.
         let claimed = if self.ownerships.has_claimed(bundle, fence) {
             self.settle(bundle, fence).await?;
@@ -236,6 +259,11 @@ impl FencedStore {
             .lend(ROLL_BACK_IF_OPEN, self.options.timeout)
             .await
     }
+}
+
+fn current_runtime() -> impl Spawn {
+    let runtime = Handle::current();
+    move |hook| drop(runtime.spawn(hook))
 }
 
 /// The arguments of `guard` and `settle`. Quoted numbers need no cast to `bigint`.

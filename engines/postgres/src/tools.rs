@@ -48,6 +48,21 @@ impl PostgresCluster {
     }
 }
 
+/// The other schemas of the database that hold a cluster, in order. The catalog shows them to any
+/// role.
+pub fn other_schemas(cluster: &PostgresCluster) -> Result<Vec<String>, Error> {
+    let link = &cluster.log.link;
+    let own = sql::text(link.database.schema());
+    let query = format!(
+        "select nspname from pg_class join pg_namespace n on n.oid = relnamespace \
+         where relname in ('head', 'ended_sessions', 'fences') and n.oid <> to_regnamespace({own}) \
+         group by nspname having count(*) = 3 order by nspname"
+    );
+    let rows = link.run(Lane::Quick, query)?;
+    let names = rows.iter().filter_map(|row| row.text(0));
+    Ok(names.map(str::to_owned).collect())
+}
+
 fn write_member(registry: &PostgresRegistry, member: Member) -> Result<Position, AppendError> {
     let position = match member {
         Member::Opened => return Err(AppendRefused::ReadOnly.into()),

@@ -63,7 +63,8 @@ pub trait OwnershipHandler: Send + Sync + 'static {
     }
 
     /// Drop what was [prepared](Self::prepare) for a bundle, and stop that work if it still runs.
-    /// The bundle's next hook does not wait for it.
+    /// The bundle's next hook does not wait for it. If a store claims for this handler, a failed
+    /// claim calls this too, whether or not the bundle was prepared.
     fn cancel(&self, bundle: &BundleId) {
         let _ = bundle;
     }
@@ -184,8 +185,31 @@ pub(crate) trait HookReport: Send + Sync + 'static {
         None
     }
 
+    /// Runs the rest of the hook on the thread that calls hooks.
+    fn resume(&self, rest: Continuation) {
+        rest.call();
+    }
+
     /// Called exactly once, with the hook's result.
     fn end(&self, end: HookEnd);
+}
+
+/// The rest of a hook that has waited for something on another thread.
+pub(crate) struct Continuation {
+    hook: Box<dyn FnOnce(Completion) + Send>,
+    done: Completion,
+}
+
+impl Continuation {
+    pub(crate) fn call(self) {
+        call_catching_panic(self.done, self.hook);
+    }
+}
+
+impl fmt::Debug for Continuation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Continuation").finish_non_exhaustive()
+    }
 }
 
 /// Is told whether a hook has succeeded.
@@ -203,6 +227,7 @@ impl<F: Fn(&BundleId, bool) + Send + Sync> EndObserver for F {
 struct OnEnd {
     observer: Arc<dyn EndObserver>,
     bundle: BundleId,
+    earlier: Option<Box<OnEnd>>,
 }
 
 /// A run of a hook.
@@ -245,7 +270,20 @@ impl Completion {
     /// Tells `observer` when the hook ends, before the result is reported.
     pub(crate) fn on_end(&self, bundle: &BundleId, observer: Arc<impl EndObserver + 'static>) {
         let bundle = bundle.clone();
-        *self.0.on_end.lock() = Some(OnEnd { observer, bundle });
+        let mut on_end = self.0.on_end.lock();
+        let earlier = on_end.take().map(Box::new);
+        *on_end = Some(OnEnd {
+            observer,
+            bundle,
+            earlier,
+        });
+    }
+
+    /// Continues the hook on the thread that calls hooks, unless the broker has stopped.
+    pub(crate) fn resume(self, hook: impl FnOnce(Self) + Send + 'static) {
+        let run = Arc::clone(&self.0);
+        let hook = Box::new(hook);
+        run.report.resume(Continuation { hook, done: self });
     }
 
     /// Reports success.
@@ -292,9 +330,10 @@ impl Run<dyn HookReport> {
         if self.has_ended.load(Ordering::Relaxed) || self.has_ended.swap(true, Ordering::Relaxed) {
             return;
         }
-        let callback = self.on_end.lock().take();
-        if let Some(OnEnd { observer, bundle }) = callback {
-            observer.on_end(&bundle, end.is_ok());
+        let mut next = self.on_end.lock().take();
+        while let Some(callback) = next {
+            callback.observer.on_end(&callback.bundle, end.is_ok());
+            next = callback.earlier.map(|earlier| *earlier);
         }
         self.report.end(end.map_err(str::to_owned));
     }

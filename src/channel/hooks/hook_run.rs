@@ -1,7 +1,7 @@
 //! Turns what a running hook reports into events.
 
 use super::failed_hooks::Failure;
-use super::handler::{Completion, HookCall, HookReport, OwnershipHandler};
+use super::handler::{Completion, Continuation, HookCall, HookReport, OwnershipHandler};
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::ids::BundleId;
@@ -79,6 +79,10 @@ impl HookReport for HookRun {
         let is_cancellable = self.kind != "prepare";
         self.is_cancellable.store(is_cancellable, Ordering::Relaxed);
         is_cancellable.then(|| self.core.cancellations.add(&self.bundle))
+    }
+
+    fn resume(&self, rest: Continuation) {
+        self.core.queue.push_continuation(rest);
     }
 
     fn end(&self, end: HookEnd) {

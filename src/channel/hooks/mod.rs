@@ -2,6 +2,7 @@
 
 pub(super) mod async_handler;
 pub(super) mod cancellations;
+pub(crate) mod claim_first;
 pub(super) mod dispatch;
 pub(super) mod failed_hooks;
 pub(super) mod handler;

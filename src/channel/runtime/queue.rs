@@ -5,7 +5,7 @@
 //! standby thread takes the events meanwhile.
 
 use super::deferred::Retry;
-use crate::channel::hooks::handler::HookCall;
+use crate::channel::hooks::handler::{Continuation, HookCall};
 use crate::clock::{BootClock, Clock, Tick};
 use crate::log::{Payload, TailItem};
 use crate::pending::{Completer, poll_while};
@@ -68,6 +68,8 @@ pub(crate) enum Job {
     Drive(Vec<Message>),
     /// Call these hooks.
     Hooks(Vec<HookCall>),
+    /// Continue these hooks.
+    Resume(Vec<Continuation>),
 }
 
 /// The events and hooks that no thread has taken out yet.
@@ -88,6 +90,7 @@ struct State {
     /// How many of the events come from the log.
     log_event_count: usize,
     hooks: VecDeque<HookCall>,
+    continuations: Vec<Continuation>,
     /// The thread that drives.
     driving: Option<ThreadId>,
     /// When the protocol's next timer is due, as of the last batch.
@@ -110,7 +113,24 @@ impl State {
     }
 
     fn has_job(&self) -> bool {
-        self.needs_driving() || !self.hooks.is_empty()
+        self.needs_driving() || self.has_hooks()
+    }
+
+    fn has_hooks(&self) -> bool {
+        !self.hooks.is_empty() || !self.continuations.is_empty()
+    }
+
+    fn take_round(&mut self) -> Job {
+        if !self.continuations.is_empty() {
+            return Job::Resume(mem::take(&mut self.continuations));
+        }
+        let waiting = self.hooks.len();
+        let count = waiting.min(if waiting <= 4 * SHORT_ROUND {
+            SHORT_ROUND
+        } else {
+            CHANGES_MAX
+        });
+        Job::Hooks(take_front(&mut self.hooks, count))
     }
 
     /// Whether the standby thread must be woken. If so, it counts as awake.
@@ -168,6 +188,18 @@ impl Queue {
         }
     }
 
+    /// Adds the rest of a hook. If the queue is closed, the hook fails.
+    pub(crate) fn push_continuation(&self, rest: Continuation) {
+        let mut state = self.state.lock();
+        if state.is_closed {
+            // Dropping the hook reports its failure, which takes the lock.
+            drop(state);
+            return;
+        }
+        state.continuations.push(rest);
+        self.unlock_and_wake(state);
+    }
+
     /// Releases the right to drive, and records when the next timers are due: by the cluster's
     /// clock, and in real time.
     pub(crate) fn end_batch(&self, next_timer: Option<Tick>, real_timer: Option<Tick>) {
@@ -189,23 +221,17 @@ impl Queue {
         poll_while(&self.wakes_driver, &mut state, |state| {
             !state.has_job() && !state.is_closed
         });
-        if state.needs_driving() && (was_in_hooks || state.hooks.is_empty()) {
+        if state.needs_driving() && (was_in_hooks || !state.has_hooks()) {
             return Some(Job::Drive(self.begin_batch(state)));
         }
-        if state.hooks.is_empty() {
+        if !state.has_hooks() {
             return None;
         }
-        let waiting = state.hooks.len();
-        let count = waiting.min(if waiting <= 4 * SHORT_ROUND {
-            SHORT_ROUND
-        } else {
-            CHANGES_MAX
-        });
-        let hooks = take_front(&mut state.hooks, count);
+        let round = state.take_round();
         state.is_in_hooks = true;
         state.is_new_round = true;
         self.unlock_and_wake(state);
-        Some(Job::Hooks(hooks))
+        Some(round)
     }
 
     /// One iteration of the standby thread. Returns a batch to drive, like [`Job::Drive`], or
@@ -320,6 +346,7 @@ mod tests {
                 ("events", events.len())
             }
             Job::Hooks(hooks) => ("hooks", hooks.len()),
+            Job::Resume(hooks) => ("continuations", hooks.len()),
         })
     }
 

@@ -6,7 +6,7 @@ use super::queue::Job;
 use super::registry_calls::{self, RegistryQueues};
 use super::spawn::spawn;
 use super::tail;
-use crate::channel::hooks::handler::OwnershipHandler;
+use crate::channel::hooks::handler::{Continuation, OwnershipHandler};
 use crate::channel::hooks::hook_run;
 use crate::log::EventLog;
 use crate::protocol::RegistryCall;
@@ -91,6 +91,7 @@ fn drive(driver: &Driver, handler: &dyn OwnershipHandler) {
     while let Some(job) = driver.core.queue.next_job() {
         match job {
             Job::Drive(events) => driver.drive(events),
+            Job::Resume(hooks) => hooks.into_iter().for_each(Continuation::call),
             Job::Hooks(calls) => {
                 hook_run::call_all(&driver.core, handler, calls, &mut last_reported_period)
             }

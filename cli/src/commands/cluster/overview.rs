@@ -69,6 +69,9 @@ pub(super) struct Overview {
     /// Whether the database may have lost commits, and no broker has rejoined since.
     #[serde(skip)]
     pub(super) is_recovering: bool,
+    /// The other schemas of the database that hold a cluster. One may be a typing error.
+    #[serde(skip)]
+    pub(super) other_schemas: Vec<String>,
     /// The namespaces with bundles without a holder that no live broker would accept.
     #[serde(skip)]
     pub(super) unwanted: BTreeSet<Namespace>,
@@ -231,6 +234,7 @@ impl Overview {
             workers: workers(&members, namespaces.clone()),
             is_abandoned,
             is_recovering: connection.is_recovering()?,
+            other_schemas: connection.other_schemas()?,
             verdict: String::new(),
             problems: Vec::new(),
             address: connection.address.display().to_string(),

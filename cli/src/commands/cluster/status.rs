@@ -73,6 +73,14 @@ impl Display for Overview {
             writeln!(f, "\n{which} suspended until `resume`.")?;
         }
         writeln!(f, "\n{}", self.describe_protocol_version())?;
+        if !self.other_schemas.is_empty() {
+            writeln!(
+                f,
+                "\nOther clusters in this database, by schema: {}\n\
+                 All brokers that write the same tables must use the same `schema` parameter.",
+                one_line(&self.other_schemas.join(", "))
+            )?;
+        }
         self.write_hooks(f)?;
         self.write_offers(f)?;
         self.write_in_flight(f)?;

@@ -55,6 +55,11 @@ impl Connection {
             .map_or(Ok(false), Inspected::is_recovering)
     }
 
+    pub(crate) fn other_schemas(&self) -> Result<Vec<String>, Error> {
+        let shared = self.shared.as_ref();
+        shared.map_or(Ok(Vec::new()), Inspected::other_schemas)
+    }
+
     /// The members, if the brokers share them.
     pub(crate) fn members(&self) -> Result<Option<Members>, Error> {
         let shared = self.cluster();
