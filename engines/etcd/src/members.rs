@@ -23,7 +23,7 @@ pub(crate) const LEASED: &str = "leased";
 const LEASE_POLL: Duration = Duration::from_millis(200);
 
 /// The keys about members, at one revision.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct MemberKeys {
     /// The last session of each broker, alive or not.
     listed: BTreeMap<SessionToken, BrokerId>,
@@ -37,6 +37,10 @@ pub(crate) struct MemberKeys {
     ended: Vec<(SessionToken, SessionEnd)>,
     /// The replaced sessions whose lease has not run out.
     leased: BTreeSet<SessionToken>,
+    /// The sessions that have been draining since they were created.
+    guests: BTreeSet<SessionToken>,
+    /// The revisions of the keys about ended sessions.
+    end_revisions: Vec<i64>,
 }
 
 impl MemberKeys {
@@ -79,9 +83,16 @@ impl MemberKeys {
             found.alive.insert(keys.session(&kv), metadata);
         }
         for kv in next() {
-            found.draining.insert(broker("draining", &kv)?);
+            let broker = broker("draining", &kv)?;
+            let marked_at = SessionToken::at(keys.position(kv.create_revision()));
+            let mut since_mark = found.listed.range(marked_at..);
+            if let Some((guest, _)) = since_mark.find(|(_, name)| **name == broker) {
+                found.guests.insert(*guest);
+            }
+            found.draining.insert(broker);
         }
         let ended = next();
+        found.end_revisions = ended.iter().map(KeyValue::mod_revision).collect();
         let sessions = |word| {
             ended
                 .iter()
@@ -107,6 +118,46 @@ impl MemberKeys {
             .first()
             .map_or(Position::ZERO, |kv| keys.position(kv.mod_revision()));
         Ok(found)
+    }
+
+    /// Whether reading the keys again would give the same result. The response does not grow with
+    /// the number of members: each change writes the key `changed`, unless it is the end of a lease
+    /// or concerns an ended session.
+    pub(crate) async fn is_current(
+        &self,
+        connection: &Connection,
+        keys: &Keys,
+    ) -> Result<bool, Fault> {
+        let prefix = || GetOptions::new().with_prefix();
+        let gets = [
+            TxnOp::get(keys.key("changed"), None),
+            TxnOp::get(keys.key("alive/"), Some(prefix().with_count_only())),
+            TxnOp::get(keys.key("ended/"), Some(prefix().with_keys_only())),
+        ];
+        let responses = connection.read_txn(gets).await?.op_responses();
+        let [
+            TxnOpResponse::Get(changed),
+            TxnOpResponse::Get(alive),
+            TxnOpResponse::Get(ended),
+        ] = responses.as_slice()
+        else {
+            return Err(Fault::Unreadable);
+        };
+        let newest = changed
+            .kvs()
+            .first()
+            .map(|kv| keys.position(kv.mod_revision()));
+        let end_revisions = Vec::from_iter(ended.kvs().iter().map(KeyValue::mod_revision));
+        Ok(newest == Some(self.newest)
+            && usize::try_from(alive.count()) == Ok(self.alive.len())
+            && end_revisions == self.end_revisions)
+    }
+
+    /// Whether the last session with this name is that of a guest.
+    pub(crate) fn is_guest(&self, broker: &BrokerId) -> bool {
+        self.guests
+            .iter()
+            .any(|guest| self.listed.get(guest) == Some(broker))
     }
 
     /// The sessions whose lease has expired, but whose end is not in the log yet.

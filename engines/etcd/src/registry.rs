@@ -18,6 +18,7 @@ use etcd_client::{
     Client, Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, WatchFilterType,
     WatchOptions,
 };
+use parking_lot::Mutex;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -39,6 +40,8 @@ pub(crate) struct EtcdRegistry {
     /// The task that watches for expired leases, started with the first session. Dropping the
     /// registry aborts it.
     watcher: Arc<OnceLock<JoinSet<()>>>,
+    /// Guards the keys that were read last. Never held during a request.
+    known: Arc<Mutex<Option<MemberKeys>>>,
 }
 
 impl EtcdRegistry {
@@ -47,6 +50,7 @@ impl EtcdRegistry {
             connection,
             keys,
             watcher: Arc::default(),
+            known: Arc::default(),
         }
     }
 
@@ -212,7 +216,10 @@ impl EtcdRegistry {
         registration: Registration,
         metadata: String,
     ) -> Result<SessionToken, RegistryFault> {
-        self.watch_replaced_lease(&broker).await?;
+        // Nobody waits for the lease of a guest, and its end must not be listed as an expiry.
+        if !self.read_member_keys().await?.is_guest(&broker) {
+            self.watch_replaced_lease(&broker).await?;
+        }
         // If the broker's last session has expired, that is written before its keys are replaced.
         self.clone().list_members().await?;
         let lease = self.grant_lease(1).await?;
@@ -286,18 +293,34 @@ impl EtcdRegistry {
         left.await
     }
 
+    /// Downloads the keys about members, unless they are unchanged.
+    async fn read_member_keys(&self) -> Result<MemberKeys, Fault> {
+        let known = self.known.lock().clone();
+        if let Some(known) = known
+            && known.is_current(&self.connection, &self.keys).await?
+        {
+            return Ok(known);
+        }
+        let found = MemberKeys::read(&self.connection, &self.keys).await?;
+        *self.known.lock() = Some(found.clone());
+        Ok(found)
+    }
+
     async fn list_members(self) -> Result<Members, RegistryFault> {
         loop {
-            let found = MemberKeys::read(&self.connection, &self.keys).await?;
+            let found = self.read_member_keys().await?;
             let expired = found.expired();
             if expired.is_empty() {
                 return Ok(found.members());
             }
             for (session, broker) in expired {
-                match self
-                    .record_session_end(broker, *session, SessionEnd::Expired)
-                    .await
-                {
+                // A listed expiry turns fast failover off. A guest owns nothing, so its end is omitted.
+                let end = if found.is_guest(broker) {
+                    SessionEnd::Unknown
+                } else {
+                    SessionEnd::Expired
+                };
+                match self.record_session_end(broker, *session, end).await {
                     // The next broker that can write records it in the log.
                     Err(Fault::Denied | Fault::Full) => return Ok(found.members()),
                     ended => ended?,

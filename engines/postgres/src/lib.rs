@@ -24,6 +24,7 @@ pub mod fuzzing;
 mod guard;
 mod hints;
 mod link;
+mod listing;
 mod loads;
 mod log;
 mod options;

@@ -4,15 +4,15 @@
 use crate::error::{Error, code};
 use crate::expiry::{Lease, Observer};
 use crate::link::{Lane, Link};
+use crate::listing::Listing;
 use crate::log::PostgresLog;
-use crate::sql::{self, Row};
+use crate::sql;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
-use deedbook::log::{EventLog, Leader, MemberInfo, Members, SessionEnd};
+use deedbook::log::{EventLog, Members};
 use deedbook::registry::{self, Registration, Registry};
 use deedbook::table::{Reader, ReaderEvent};
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,75 +31,19 @@ pub(crate) struct PostgresRegistry {
     ttl: Duration,
     /// Guards what was seen of the leases. Never held during a call.
     observer: Mutex<Observer>,
-}
-
-/// The view `members`, read once.
-#[derive(Debug, Default)]
-pub(crate) struct Listing {
-    members: Members,
-    leases: Vec<Lease>,
-    /// The leases that have run out.
-    expired: Vec<Lease>,
-    /// After a failover or restore: a lease that represents all lost ones. Its token is the
-    /// position at which the log continues.
-    recovery: Option<Lease>,
-    /// The longest TTL of the sessions that look dead by the server's clock.
-    pub(crate) overdue: Option<Duration>,
-}
-
-impl Listing {
-    fn parse(rows: &[Row], own_ttl: Duration) -> Option<Self> {
-        let mut listing = Self::default();
-        let (mut sessions, mut leader, mut newest) = (BTreeMap::new(), None, Position::ZERO);
-        let (mut rules, mut ends, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
-        for row in rows {
-            let (token, beats) = (row.number(1)?, row.number(2).unwrap_or(0));
-            let ttl = Duration::from_millis(row.number(3).unwrap_or(0));
-            let session = SessionToken::new(token);
-            match row.text(0)? {
-                kind @ ("active" | "draining") => {
-                    let (broker, draining) = (row.text(5)?.parse().ok()?, kind == "draining");
-                    sessions.insert(session, MemberInfo { broker, draining });
-                    rules.push((session, row.number(4)?.try_into().ok()?));
-                    listing.leases.push(Lease { token, beats, ttl });
-                    metadata.extend(row.text(7).map(|text| (session, text)));
-                    listing.overdue = listing.overdue.max(row.is_true(6).then_some(ttl));
-                }
-                "replaced" => {
-                    ends.push((session, SessionEnd::Replaced));
-                    listing.leases.push(Lease { token, beats, ttl });
-                }
-                "expired" => ends.push((session, SessionEnd::Expired)),
-                "closed" => ends.push((session, SessionEnd::Closed)),
-                "leader" => {
-                    let epoch = Epoch::new(row.number(2)?);
-                    leader = Some(Leader { epoch, session });
-                }
-                "recovering" => {
-                    let ttl = ttl.max(own_ttl);
-                    // The first session after the recovery gets this token, and has no heartbeats
-                    // yet. With an equal count it would inherit this lease's age, and expire at once.
-                    let beats = u64::MAX;
-                    listing.recovery = Some(Lease { token, beats, ttl });
-                }
-                "newest" => newest = Position::new(token),
-                _ => return None,
-            }
-        }
-        listing.leases.extend(listing.recovery);
-        let members = Members::new(sessions, leader, newest);
-        listing.members = members
-            .with_rules(rules)
-            .with_ends(ends)
-            .with_metadata(metadata);
-        Some(listing)
-    }
+    /// Guards the last list that was read. Never held during a call.
+    known: Mutex<Option<Arc<Listing>>>,
 }
 
 impl PostgresRegistry {
     pub(crate) fn new(log: Arc<PostgresLog>, ttl: Duration) -> Self {
         let observer = Mutex::new(Observer::new(ttl / LOOKS_PER_TTL));
-        Self { log, ttl, observer }
+        Self {
+            log,
+            ttl,
+            observer,
+            known: Mutex::default(),
+        }
     }
 
     fn link(&self) -> &Link {
@@ -108,23 +52,13 @@ impl PostgresRegistry {
 
     /// Lists the members after running `first`. It writes nothing itself.
     pub(crate) fn list(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
-        let (database, sent_at) = (&self.link().database, BootClock.now());
-        // Nobody may be left to end the sessions of dead brokers.
-        let filter = if database.only_reads {
-            " where overdue is not true"
-        } else {
-            ""
-        };
-        let query = format!(
-            "{first} select * from {}.members{filter}",
-            database.schema()
-        );
-        let rows = self.link().run(lane, query);
+        let sent_at = BootClock.now();
+        let listing = self.fetch(lane, first);
         let mut observer = self.observer.lock();
-        let rows = rows.inspect_err(|_| observer.note_failure())?;
-        let mut listing = Listing::parse(&rows, self.ttl).ok_or_else(|| database.unexpected())?;
+        let mut listing = listing.inspect_err(|_| observer.note_failure())?;
+        let leases = Vec::from_iter(listing.leases.iter().copied().chain(listing.recovery));
         let mut next_look = self.ttl / LOOKS_PER_TTL;
-        for (lease, left) in observer.observe(sent_at..BootClock.now(), &listing.leases) {
+        for (lease, left) in observer.observe(sent_at..BootClock.now(), &leases) {
             if left.is_zero() {
                 listing.expired.push(lease);
             } else {
@@ -135,13 +69,34 @@ impl PostgresRegistry {
         Ok(listing)
     }
 
+    fn fetch(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
+        let database = &self.link().database;
+        let read = |first: &str, known: Option<&Listing>| {
+            let query = Listing::query(database.schema(), database.only_reads, known);
+            let rows = self.link().run(lane, format!("{first} {query}"));
+            rows.map(|rows| Listing::read(&rows, known, self.ttl))
+        };
+        let known = self.known.lock().clone();
+        let listing = match read(first, known.as_deref())? {
+            Some(listing) => listing,
+            None => read("", None)?.ok_or_else(|| database.unexpected())?,
+        };
+        *self.known.lock() = Some(Arc::new(listing.clone()));
+        Ok(listing)
+    }
+
     /// Ends the sessions that have expired, and lists the members.
     fn expire_and_list(&self) -> Result<Listing, Error> {
         let (listing, database) = (self.list(Lane::Quick, "")?, &self.link().database);
         let expired = listing.expired.iter();
         let expired = expired.filter(|lease| Some(**lease) != listing.recovery);
-        let values =
-            Vec::from_iter(expired.map(|lease| format!("({}, {})", lease.token, lease.beats)));
+        let value = |lease: &Lease| {
+            // A listed expiry turns fast failover off. A guest owns nothing, so its end is omitted.
+            let is_guest = listing.is_guest(SessionToken::new(lease.token));
+            let how = if is_guest { "null" } else { "'expired'" };
+            format!("({}, {how}, {})", lease.token, lease.beats)
+        };
+        let values = Vec::from_iter(expired.map(value));
         if values.is_empty() || database.only_reads {
             return Ok(listing);
         }
@@ -149,8 +104,8 @@ impl PostgresRegistry {
         // the others do not queue for the lock of the log.
         let (schema, values) = (database.schema(), values.join(", "));
         let expire = format!(
-            "select max({schema}.leave(token, 'expired', beats)) from (values {values}) \
-             expired (token, beats) \
+            "select max({schema}.leave(token, how, beats)) from (values {values}) \
+             expired (token, how, beats) \
              where pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))"
         );
         // A role without write access leaves this to the brokers.
@@ -259,6 +214,11 @@ impl Registry for PostgresRegistry {
         {
             // If this fails, another broker was faster, or the registration is refused and retried.
             let _ = self.recover(Position::new(over.token));
+        }
+        let predecessor = listing.members.session_of(broker);
+        if let Some(guest) = predecessor.filter(|session| listing.is_guest(*session)) {
+            // If it were replaced, it would be listed as expired after its TTL.
+            self.end(guest, "null")?;
         }
         Ok(SessionToken::at(self.join(
             broker,

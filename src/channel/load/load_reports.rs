@@ -6,12 +6,16 @@ use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::channel::runtime::spawn::spawn;
+use crate::ids::Position;
 use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared, SpreadJobs};
 use crate::protocol::Event;
 use crate::sync::Mutex;
 use crate::sync::mpsc::{self, Receiver, Sender};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// How many reports an idle follower downloads, on average, for each that it publishes.
+const IDLE_READS_PER_REPORT: usize = 10;
 
 /// Publishes the load reports of a broker, and passes those of all brokers to placement.
 #[derive(Debug)]
@@ -23,6 +27,16 @@ pub(crate) struct LoadReports {
     /// Guards the sender to the thread that reads reports from a blocking store. The thread starts
     /// on first use, and ends with the last handle.
     reader: Mutex<Option<Sender<()>>>,
+    /// Guards what decides whether to read from a blocking store. Held to update it.
+    last_read: Mutex<Option<LastRead>>,
+}
+
+#[derive(Debug)]
+struct LastRead {
+    /// The end of the log at that time.
+    position: Position,
+    /// How many reports this broker has published since.
+    reports_since: usize,
 }
 
 /// Whether placement uses load, even if no constraint needs it.
@@ -78,6 +92,7 @@ impl LoadReports {
             placement,
             report_ttl,
             reader: Mutex::default(),
+            last_read: Mutex::default(),
         }
     }
 
@@ -94,8 +109,35 @@ impl LoadReports {
                 self.placement.update_profiles(core, &*self.store);
                 update_placement(core, reports, self.report_ttl);
             }
-            None => self.read_later(core),
+            None if self.is_read_due(core) => self.read_later(core),
+            None => {}
         }
+    }
+
+    /// A follower places nothing while the log is idle. It still needs rough weights for a sudden
+    /// `close`, so it keeps reading, but the less often the larger the cluster is.
+    fn is_read_due(&self, core: &Core) -> bool {
+        let protocol = core.protocol.read();
+        let needs_fresh_load = protocol.epoch().is_some() || protocol.constraints().need_load();
+        let position = protocol.table().next();
+        let members = protocol.members().map_or(0, |members| members.sessions().len());
+        drop(protocol);
+
+        let mut last_read = self.last_read.lock();
+        if let Some(last) = &mut *last_read
+            && last.position == position
+            && !needs_fresh_load
+        {
+            last.reports_since += 1;
+            if last.reports_since * IDLE_READS_PER_REPORT < members {
+                return false;
+            }
+        }
+        *last_read = Some(LastRead {
+            position,
+            reports_since: 0,
+        });
+        true
     }
 
     /// Requests a read of the reports on a background thread.
