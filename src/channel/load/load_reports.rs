@@ -120,7 +120,9 @@ impl LoadReports {
         let protocol = core.protocol.read();
         let needs_fresh_load = protocol.epoch().is_some() || protocol.constraints().need_load();
         let position = protocol.table().next();
-        let members = protocol.members().map_or(0, |members| members.sessions().len());
+        let members = protocol
+            .members()
+            .map_or(0, |members| members.sessions().len());
         drop(protocol);
 
         let mut last_read = self.last_read.lock();

@@ -93,7 +93,7 @@ fn engine_calls_are_not_jit_compiled() {
 }
 
 #[test]
-fn idle_broker_and_its_store_keep_at_most_two_connections() {
+fn idle_broker_and_its_store_keep_at_most_four_connections() {
     let server = Postgres::start();
     let Owner { runtime, store, .. } = &Owner::start(&server.url(), options());
     let channel = runtime
@@ -103,10 +103,10 @@ fn idle_broker_and_its_store_keep_at_most_two_connections() {
         .unwrap();
     runtime.block_on(channel.ready()).unwrap();
     drop([(); 5].map(|()| runtime.block_on(store.connection()).unwrap()));
-    assert!(server.connections("true") > 2);
+    assert!(server.connections("true") > 4);
     until("the others are closed", || {
         sleep(Duration::from_millis(250));
-        server.connections("true") <= 2
+        server.connections("true") <= 4
     });
     assert!(channel.is_ready());
 }
