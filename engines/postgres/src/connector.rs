@@ -58,6 +58,11 @@ pub(crate) struct Open {
 }
 
 impl Open {
+    /// From now on it is reused only if the server refuses a replacement.
+    pub(crate) fn mark_suspect(&self) {
+        self.generation.store(u64::MAX, Ordering::Release);
+    }
+
     pub(crate) fn is_current(&self, primary: &Primary) -> bool {
         self.generation.load(Ordering::Acquire) == primary.generation()
     }

@@ -28,7 +28,7 @@ const CANCEL_AFTER: Duration = Duration::from_millis(250);
 const CANCEL_FOR: Duration = Duration::from_secs(30);
 
 /// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
-/// transaction BEGIN fails, and the connection is closed.
+/// transaction BEGIN fails, and a plain ROLLBACK follows.
 pub(crate) const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
 
 /// Connections to one address, opened on demand on the runtime of the caller. The last one stays
@@ -223,29 +223,39 @@ impl Connection {
     /// Ends what the application has left running. The connection counts towards the size of the
     /// pool until the server has done so.
     async fn roll_back(mut self, rollback: &str) {
-        let (open, connector) = (Arc::clone(&self.open), Arc::clone(&self.pool.connector));
-        // The pool does not see the errors of the application's statements, so it asks.
-        let message = format!("{rollback}; show transaction_read_only");
-        let mut answer = pin!(open.client.simple_query(&message));
-        if let Ok(answer) = timeout(CANCEL_AFTER, &mut answer).await {
-            let row = answer.ok().and_then(|answer| sql::rows(answer).pop());
-            match row.as_ref().and_then(|row| row.text(0)) {
-                Some("off") => self.is_reusable = true,
-                Some(_) => connector.primary.suspect(),
-                None => {}
-            }
-            return;
+        let mut row = self.send_rollback(rollback).await;
+        if matches!(row, Some(Err(_))) {
+            // The transaction had failed, or the cancellation has hit the rollback itself.
+            row = self.send_rollback("rollback").await;
         }
-        // It is not reused afterwards, because a late cancellation could hit another statement.
-        let cancel = async {
+        match row {
+            Some(Ok(row)) if row.text(0) == Some("off") => self.is_reusable = true,
+            Some(Ok(_)) => self.pool.connector.primary.suspect(),
+            _ => {}
+        }
+    }
+
+    /// Cancels the statement ahead if necessary. The row says whether the server is read-only,
+    /// because the pool does not see the errors of the application. `None` if there is no answer.
+    async fn send_rollback(&self, rollback: &str) -> Option<Result<Row, tokio_postgres::Error>> {
+        let message = format!("{rollback}; show transaction_read_only");
+        let mut call = pin!(self.open.client.simple_query(&message));
+        let answer = async {
+            let mut patience = CANCEL_AFTER;
             loop {
-                open.canceller.cancel().await;
-                if timeout(CANCEL_AFTER * 4, &mut answer).await.is_ok() {
-                    return;
+                if let Ok(answer) = timeout(patience, &mut call).await {
+                    return answer;
                 }
+                // Through a pooler, a late cancellation could fail the next statement.
+                self.open.mark_suspect();
+                self.open.canceller.cancel().await;
+                patience = CANCEL_AFTER * 4;
             }
         };
-        let _ = timeout(CANCEL_FOR, connector.watch(cancel)).await;
+        let answer = timeout(CANCEL_FOR, self.pool.connector.watch(answer))
+            .await
+            .ok()?;
+        answer.map(|answer| sql::rows(answer).pop()).transpose()
     }
 }
 

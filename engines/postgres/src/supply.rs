@@ -53,7 +53,7 @@ struct State {
     in_use: usize,
     /// The generation in which each unfinished attempt to connect began.
     attempts: Vec<u64>,
-    /// The last attempt that failed, and when it did.
+    /// The error and the end of the last attempt, if it failed.
     failure: Option<(Error, Tick)>,
     /// How long the last successful attempt took.
     connect_time: Duration,
@@ -110,7 +110,12 @@ impl Supply {
             return Checkout::Wait(grow_at.since(now));
         }
 
-        let missing = demand.saturating_sub(expected);
+        // After a failure, a single attempt finds out whether the server accepts connections again.
+        let wanted = match state.failure {
+            Some(_) => demand.min(state.in_use + 1),
+            None => demand,
+        };
+        let missing = wanted.saturating_sub(expected);
         state
             .attempts
             .extend(std::iter::repeat_n(generation, missing));
@@ -148,7 +153,7 @@ impl Supply {
         (failed_at > time).then_some(error)
     }
 
-    /// Whether there has been no sign of a switchover since the connection was opened.
+    /// A connection is suspect after a sign of a switchover, or a cancellation on it.
     fn trusts(&self, open: &Open) -> bool {
         self.purpose == Purpose::Heartbeats || open.is_current(&self.connector.primary)
     }
@@ -171,6 +176,7 @@ impl Supply {
     fn add(&self, open: Open, connect_time: Duration) {
         let mut state = self.state.lock();
         state.connect_time = connect_time;
+        state.failure = None;
         state.idle.retain(|(open, _)| self.trusts(open));
         if state.idle.len() + state.in_use < self.size {
             state.idle.push((Arc::new(open), BootClock.now()));
