@@ -42,3 +42,28 @@ fn follower_of_a_closed_log_is_not_connected() {
     assert!(!follower.is_connected());
     assert!(follower.error().is_some());
 }
+
+// Windows may refuse to replace a file that is open.
+#[cfg(unix)]
+#[test]
+fn follower_stops_when_another_log_replaces_its_own() {
+    use deedbook::log::ReadError;
+    use deedbook::table::Error;
+
+    let [old, new] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let end = OwnershipLog::open(old.path()).unwrap().view().next();
+    OwnershipLog::open(new.path()).unwrap();
+    let read_only = FileLog::open_read_only(old.path()).unwrap();
+    let follower = Follower::follow(Arc::new(read_only)).unwrap();
+    assert!(follower.wait_ready(TIMEOUT));
+
+    let segment = "00000000000000000001.log";
+    std::fs::rename(new.path().join(segment), old.path().join(segment)).unwrap();
+    assert!(!follower.wait_for(end, TIMEOUT));
+    assert!(!follower.is_connected());
+    let error = follower.error();
+    assert!(
+        matches!(error, Some(Error::Log(ReadError::WrongLog { .. }))),
+        "{error:?}"
+    );
+}

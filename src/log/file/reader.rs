@@ -48,6 +48,13 @@ impl LogReader {
         self.segment.as_ref()
     }
 
+    /// Closes the current segment if its file was removed, and returns whether it was.
+    pub(super) fn close_removed_segment(&mut self) -> bool {
+        self.segment
+            .take_if(|segment| segment.is_removed())
+            .is_some()
+    }
+
     /// Reads the next payloads, with their positions. None at the current end of the log.
     pub(super) fn read(
         &mut self,

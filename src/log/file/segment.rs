@@ -9,7 +9,7 @@ use crate::ids::{LogId, Position};
 use crate::log::codec::Dictionary;
 use crate::log::replayed::Run;
 use crate::log::{Payload, ReadError, Replayed};
-use crate::storage::{Access, File, Storage};
+use crate::storage::{self, Access, File, Storage};
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -131,6 +131,11 @@ impl SegmentReader {
 
     pub(super) fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// Whether the open file has been deleted or replaced.
+    pub(super) fn is_removed(&self) -> bool {
+        matches!(self.file.check_name(), Err(storage::Error::NotFound { .. }))
     }
 
     pub(super) fn log(&self) -> LogId {

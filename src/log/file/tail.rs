@@ -270,6 +270,11 @@ impl DirectoryTail {
 
     fn refill(&mut self) -> Result<(), ReadError> {
         self.buffer.ready = self.read(|reader, segments| reader.read(segments))?;
+        // A deleted file stays readable and looks like an idle log, even if another log has taken
+        // its name. Opening the name again checks the id of the log.
+        if self.buffer.ready.is_empty() && self.reader.close_removed_segment() {
+            self.buffer.ready = self.read(|reader, segments| reader.read(segments))?;
+        }
         Ok(())
     }
 
