@@ -9,14 +9,19 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let red = BrokerId::new("red")?;
     let blue = BrokerId::new("blue")?;
 
-    // Give every free bundle to red. In a second run, none is free.
+    // Give red every bundle that has no owner. In a second run, all have one.
     let mut log = OwnershipLog::open(directory)?;
     let cuts = Cuts::even(KeyRange::FULL, 4);
     for bundle in log.ensure_namespace(&"acme/orders".parse()?, cuts)? {
-        if log.view().state(&bundle) == ServiceUnitState::Free {
-            log.append(&red, &bundle, NextState::Assigning { to: &red })??;
-            log.append(&red, &bundle, NextState::Owned)??;
+        if log.view().owner(&bundle).is_some() {
+            continue;
         }
+        if log.view().state(&bundle) != ServiceUnitState::Free {
+            // An earlier run stopped in the middle of a handover.
+            log.force(&bundle, NextState::Free)??;
+        }
+        log.append(&red, &bundle, NextState::Assigning { to: &red })??;
+        log.append(&red, &bundle, NextState::Owned)??;
     }
 
     // An owned bundle must be released before it can become free.

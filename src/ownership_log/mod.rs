@@ -16,7 +16,7 @@ use crate::state::{Body, Change, Record, Rejection, Row, State, View};
 use crate::table::{Destination, RowChange, Table};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use writer::{Writer, operator};
+use writer::{Writer, operator, session};
 
 /// What the table view made of a transition: the rows that it changed, or why it was rejected.
 pub type Verdict = Result<Vec<RowChange>, Rejection>;
@@ -103,8 +103,8 @@ impl OwnershipLog {
                 cuts,
                 applied: self.view().next().previous(),
             };
-            let author = self.writer.session(&operator());
-            self.writer.write(&author, None, &body)??;
+            let author = session(self.view(), &operator());
+            self.writer.write(&author, None, body)??;
         }
         let rows = self.view().rows_of(namespace);
         let current = rows.filter(|(_, row)| row.record != Record::Deleted);
@@ -127,11 +127,12 @@ impl OwnershipLog {
     ) -> Result<Verdict, Error> {
         check_broker(author)?;
         check_names(bundle, next)?;
-        let author = self.writer.session(author);
-        self.reclaim(&author, bundle)?;
-        let record = next.to_record(&author, self.view().get(bundle));
-        let body = change(self.view(), bundle, record);
-        self.writer.write(&author, None, &body)
+        let author = session(self.view(), author);
+        if let Some(body) = reclaim(self.view(), &author, bundle) {
+            self.writer.write(&author, None, body)??;
+        }
+        let body = transition(self.view(), &author, bundle, next);
+        self.writer.write(&author, None, body)
     }
 
     /// Appends a transition on behalf of the leader, and returns its verdict. The leader can
@@ -143,20 +144,25 @@ impl OwnershipLog {
     pub fn force(&mut self, bundle: &BundleId, next: NextState<'_>) -> Result<Verdict, Error> {
         check_names(bundle, next)?;
         self.writer.as_leader(|writer, leader, epoch| {
-            let record = next.to_record(leader, writer.table().get(bundle));
-            let body = change(writer.table(), bundle, record);
-            writer.write(leader, Some(epoch), &body)
+            let body = transition(writer.table(), leader, bundle, next);
+            writer.write(leader, Some(epoch), body)
         })
     }
 
     /// Appends the transitions that carry out a shedder's plan. Each move goes through `Releasing`
     /// and `Assigning` to `Owned`, and each unload through `Releasing` to `Free`.
     ///
+    /// All transitions are validated first, and then written as one batch.
+    ///
     /// # Errors
     ///
     /// [`Error::StalePlan`] if a bundle is not `Owned` by the broker that the plan takes it from.
-    /// Nothing is written in that case. After other errors, the steps so far remain in the log.
+    /// Nothing is written in that case, or if the rules reject a step. After a failed write, the first
+    /// steps may be in the log.
     pub fn carry_out(&mut self, plan: &Plan) -> Result<(), Error> {
+        if plan.moves.is_empty() && plan.unloads.is_empty() {
+            return Ok(());
+        }
         let moves = plan
             .moves
             .iter()
@@ -180,15 +186,30 @@ impl OwnershipLog {
             }
         }
 
+        // Each entry names the version that the one before it creates, so the batch is rehearsed on
+        // a copy of the table.
+        let mut table = self.view().clone();
+        let mut entries = Vec::new();
+        let mut stage = |table: &mut Table, author: &Holder, body| -> Result<(), Error> {
+            let entry = self.writer.entry(author, None, body)?;
+            if let Some(applied) = table.apply(table.next(), &entry)? {
+                applied.outcome?;
+            }
+            entries.push(entry);
+            Ok(())
+        };
         for (bundle, from, to) in steps {
-            self.append(from, bundle, NextState::Releasing { to })??;
-            if let Some(to) = to {
-                self.append(from, bundle, NextState::Assigning { to })??;
-                self.append(to, bundle, NextState::Owned)??;
-            } else {
-                self.append(from, bundle, NextState::Free)??;
+            for (author, next) in handover(from, to) {
+                check_names(bundle, next)?;
+                let author = session(&table, author);
+                if let Some(body) = reclaim(&table, &author, bundle) {
+                    stage(&mut table, &author, body)?;
+                }
+                let body = transition(&table, &author, bundle, next);
+                stage(&mut table, &author, body)?;
             }
         }
+        self.writer.write_all(entries)?;
         Ok(())
     }
 
@@ -202,28 +223,46 @@ impl OwnershipLog {
     pub fn compact(&mut self) -> Result<Report, Error> {
         self.writer.compact()
     }
+}
 
-    /// Moves a release or a split from an earlier session of the author to its current one, as a
-    /// restarted broker does. Only the session that holds a bundle can finish either, and brokers
-    /// may have left such rows behind.
-    fn reclaim(&mut self, author: &Holder, bundle: &BundleId) -> Result<(), Error> {
-        let mut record = self.view().get(bundle).map(|row| row.record.clone());
-        if let Some(
-            Record::Releasing { source, .. }
-            | Record::Splitting {
-                source: Some(source),
-                ..
-            },
-        ) = &mut record
-            && source.broker == author.broker
-            && source.session < author.session
-        {
-            source.session = author.session;
-            let body = change(self.view(), bundle, record);
-            self.writer.write(author, None, &body)??;
-        }
-        Ok(())
+/// The transitions of a transfer or an unload, each with its author.
+fn handover<'a>(
+    from: &'a BrokerId,
+    to: Option<&'a BrokerId>,
+) -> Vec<(&'a BrokerId, NextState<'a>)> {
+    let release = (from, NextState::Releasing { to });
+    match to {
+        Some(to) => vec![
+            release,
+            (from, NextState::Assigning { to }),
+            (to, NextState::Owned),
+        ],
+        None => vec![release, (from, NextState::Free)],
     }
+}
+
+/// The entry that moves a release or a split from an earlier session of the author to its current
+/// one, as a restarted broker does. Only the session that holds a bundle can finish either, and
+/// brokers may have left such rows behind.
+fn reclaim(table: &Table, author: &Holder, bundle: &BundleId) -> Option<Body> {
+    let mut record = table.get(bundle)?.record.clone();
+    if let Record::Releasing { source, .. }
+    | Record::Splitting {
+        source: Some(source),
+        ..
+    } = &mut record
+        && source.broker == author.broker
+        && source.session < author.session
+    {
+        source.session = author.session;
+        return Some(change(table, bundle, Some(record)));
+    }
+    None
+}
+
+fn transition(table: &Table, author: &Holder, bundle: &BundleId, next: NextState<'_>) -> Body {
+    let record = next.to_record(author, table.get(bundle));
+    change(table, bundle, record)
 }
 
 /// An entry that replaces the current record of a bundle.

@@ -4,7 +4,7 @@ use super::recovery::Cut;
 use super::shared::Shared;
 use super::sink::Sink;
 use super::tail::LiveTail;
-use crate::ids::{Epoch, LogId, Position};
+use crate::ids::{Epoch, LogId, Position, SessionToken};
 use crate::log::{
     Append, AppendResult, AppendResults, EventLog, Guard, Limits, Member, MemberLog, Payload,
     ReadError, SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,
@@ -95,6 +95,12 @@ impl FileLog {
     #[must_use]
     pub fn end(&self) -> Position {
         self.shared.published.lock().end
+    }
+
+    /// The highest counter among the retained entries of a session. An entry with a higher one is
+    /// not taken for a retry.
+    pub(crate) fn last_counter(&self, session: SessionToken) -> Result<Option<u64>, ReadError> {
+        self.shared.last_counter(session)
     }
 
     /// The torn write that was truncated when the log was opened, if any.

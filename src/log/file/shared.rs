@@ -12,8 +12,10 @@ use super::snapshot::SnapshotReader;
 use super::spare::Spare;
 use super::writer::Writer;
 use crate::clock::Clock;
-use crate::ids::{Epoch, LogId, Position};
-use crate::log::{Append, AppendResult, AppendResults, Guard, Payload, SnapshotError, TrimError};
+use crate::ids::{Epoch, LogId, Position, SessionToken};
+use crate::log::{
+    Append, AppendResult, AppendResults, Guard, Payload, ReadError, SnapshotError, TrimError,
+};
 use crate::pending::{self, Pending, SharedWork};
 use crate::storage::{self, Lock, Storage};
 use crate::sync::{Condvar, Mutex, thread};
@@ -129,6 +131,10 @@ impl Shared {
             // A failure poisons the writer, so later appends report it.
             let _ = self.sync();
         }
+    }
+
+    pub(super) fn last_counter(&self, session: SessionToken) -> Result<Option<u64>, ReadError> {
+        Ok(self.writer.lock().retained_ids()?.last_counter(session))
     }
 
     pub(super) fn has_interval(&self) -> bool {

@@ -9,6 +9,7 @@
 //! and refuses all further appends. The same happens if a sync finds that the segment was removed,
 //! because its content would vanish with the process.
 
+use super::dedup::DedupIndex;
 use super::durability::Durability;
 use super::format::{FRAME_BYTES_MAX, header};
 use super::frame::{FrameAddress, FrameBuilder, SyncState};
@@ -365,11 +366,19 @@ impl Writer {
                 .iter()
                 .any(|next| is_from_earlier_open(next, self.config.opened))
         {
+            self.retained_ids()?;
+        }
+        Ok(())
+    }
+
+    /// The ids of all retained entries. The first call reads them from the files.
+    pub(super) fn retained_ids(&mut self) -> Result<&DedupIndex, ReadError> {
+        if !self.has_earlier_ids {
             let WriterConfig { storage, log, .. } = &self.config;
             self.state.dedup.read(storage, *log, self.next)?;
             self.has_earlier_ids = true;
         }
-        Ok(())
+        Ok(&self.state.dedup)
     }
 }
 

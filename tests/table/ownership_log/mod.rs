@@ -8,17 +8,20 @@ use crate::support::*;
 use deedbook::log::file::FileLog;
 use deedbook::log::{Append, EventLog, Guard};
 use deedbook::ownership_log::Error;
-use deedbook::planner::{Plan, Traffic, Unload};
+use deedbook::planner::{Move, Plan, Traffic, Unload};
 use deedbook::state::Body;
 use deedbook::{
     BundleId, Channel, Cluster, Cuts, KeyRange, NextState, OwnershipLog, ServiceUnitState,
 };
 use std::env;
+use std::fs;
+use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_TABLE_VIEW";
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A log in which `a` owns all bundles.
@@ -47,13 +50,39 @@ fn unloads(steps: &[(&BundleId, &str)]) -> Plan {
     }
 }
 
+fn moves(steps: &[(&BundleId, &str, &str)]) -> Plan {
+    let moves = steps.iter().map(|&(bundle, from, to)| Move {
+        bundle: bundle.clone(),
+        from: broker(from),
+        to: broker(to),
+        load: Traffic::default(),
+        from_score_after: 0.0,
+        to_score_after: 0.0,
+    });
+    Plan {
+        moves: moves.collect(),
+        ..Plan::default()
+    }
+}
+
+/// Runs the example as a process in a directory, and returns what it prints.
+fn run_example(directory: &Path) -> String {
+    let name = "ownership_log::both_runs_of_the_example_print_what_the_manual_shows";
+    let output = Command::new(env::current_exe().unwrap())
+        .args(["--exact", name, "--nocapture", "--quiet"])
+        .env(RUN_EXAMPLE, "1")
+        .current_dir(directory)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
 #[test]
 fn both_runs_of_the_example_print_what_the_manual_shows() {
-    const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_TABLE_VIEW";
     if env::var_os(RUN_EXAMPLE).is_some() {
         return example::main().unwrap();
     }
-    let name = "ownership_log::both_runs_of_the_example_print_what_the_manual_shows";
     let directory = tempfile::tempdir().unwrap();
     let page = include_str!("../../../docs/table-view.md");
     let runs: Vec<_> = page
@@ -62,17 +91,84 @@ fn both_runs_of_the_example_print_what_the_manual_shows() {
         .collect();
     assert_eq!(runs.len(), 2);
     for run in runs {
-        let output = Command::new(env::current_exe().unwrap())
-            .args(["--exact", name, "--nocapture", "--quiet"])
-            .env(RUN_EXAMPLE, "1")
-            .current_dir(directory.path())
-            .output()
-            .unwrap();
-        assert!(output.status.success(), "{output:?}");
-        let printed = String::from_utf8(output.stdout).unwrap();
+        let printed = run_example(directory.path());
         let (expected, _) = run.split_once("```").unwrap();
         assert!(printed.contains(expected), "{printed}");
     }
+}
+
+#[test]
+fn example_recovers_what_brokers_or_an_interrupted_run_left() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("target/ownership-log");
+    let red = broker("red");
+    let orders = namespace("acme/orders");
+    let channel = Channel::join(Cluster::file(&path).unwrap(), red.clone())
+        .start()
+        .unwrap();
+    assert!(channel.wait_ready(TIMEOUT));
+    let creation = channel.ensure_namespace(&orders, Cuts::even(KeyRange::FULL, 4));
+    creation.wait_result().unwrap();
+    channel
+        .locate_key(&orders, 0, TIMEOUT)
+        .wait_result()
+        .unwrap();
+    channel.close(TIMEOUT).wait().unwrap();
+    drop(channel);
+
+    let mut log = OwnershipLog::open(&path).unwrap();
+    let bundles = log.ensure_namespace(&orders, None).unwrap();
+    log.append(&red, &bundles[3], NextState::Assigning { to: &red })
+        .unwrap()
+        .unwrap();
+    assert_eq!(log.view().in_flight().count(), 2);
+    drop(log);
+
+    let printed = run_example(directory.path());
+    assert!(printed.contains("red owns 4 bundles"), "{printed}");
+}
+
+#[test]
+fn plan_with_an_invalid_step_writes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, bundles) = owned_log(directory.path(), 2);
+    let end = log.view().next();
+    for to in ["a", "deedbook-signals:suspended"] {
+        let plan = moves(&[(&bundles[0], "a", "b"), (&bundles[1], "a", to)]);
+        log.carry_out(&plan).unwrap_err();
+        assert_eq!(log.view().next(), end);
+    }
+}
+
+#[test]
+fn torn_write_of_a_plan_leaves_every_bundle_with_its_owner() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, bundles) = owned_log(directory.path(), 2);
+    let plan = moves(&[(&bundles[0], "a", "b"), (&bundles[1], "a", "c")]);
+    log.carry_out(&plan).unwrap();
+    drop(log);
+
+    // The last byte never reached the disk. The rest of the file is preallocated zeroes.
+    let segment = directory.path().join("00000000000000000001.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() = 0;
+    fs::write(&segment, bytes).unwrap();
+
+    let mut log = OwnershipLog::open(directory.path()).unwrap();
+    assert!(log.view().owned_by(&broker("a")).eq(&bundles));
+    log.carry_out(&plan).unwrap();
+    assert_eq!(log.view().owner(&bundles[0]), Some(&broker("b")));
+    assert_eq!(log.view().owner(&bundles[1]), Some(&broker("c")));
+}
+
+#[test]
+fn panicking_listener_does_not_interrupt_a_plan() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, bundles) = owned_log(directory.path(), 1);
+    log.listen(|_| panic!("the listener fails"));
+    let plan = moves(&[(&bundles[0], "a", "b")]);
+    panic::catch_unwind(AssertUnwindSafe(|| log.carry_out(&plan))).unwrap_err();
+    assert_eq!(log.view().owner(&bundles[0]), Some(&broker("b")));
 }
 
 #[test]
