@@ -1,7 +1,7 @@
 //! Decides which columns hold the time, the shards and the load.
 
 use super::header::{EXPECTED, Header};
-use super::headings::{Match, Role, words};
+use super::headings::{Match, Role, has_word, words};
 use super::preview::{Column, Kind, Preview};
 use super::times::is_unix_time;
 use super::{at_line, quoted};
@@ -12,6 +12,9 @@ const ADVICE: &str = "name the columns with --columns TIME,SHARD,LOAD, or with -
 
 /// How many columns a message lists.
 const LISTED_MAX: usize = 6;
+
+/// A column that changes this many times less often than another may be a setting.
+const SETTING_CHANGE_RATIO: usize = 10;
 
 /// Where the values of a table are.
 #[derive(Debug)]
@@ -132,7 +135,9 @@ impl Table<'_> {
     /// Accepts a time, a name and a load. Three numbers could also be a time and two loads.
     fn without_header(&self) -> Result<Columns, String> {
         match self.preview.columns.as_slice() {
-            [_, shard, _] if Kind::of(shard.first()) == Kind::Text => self.named("1,2,3"),
+            [_, shard, _] if shard.kind == Kind::Text || Kind::of(shard.first()) == Kind::Text => {
+                self.named("1,2,3")
+            }
             _ => Err(format!(
                 "{EXPECTED}; or give the columns' numbers, as in --columns 1,2,3"
             )),
@@ -221,6 +226,21 @@ impl Table<'_> {
             .filter(|column| column.kind == Kind::Number)
             .count();
 
+        // Numbered shards look like a load, unless the headings assign that role to another column.
+        let is_beside_load = |column: &Column| {
+            let is_only_choice = others.len() == 2 && numbers == 2;
+            // A shard may be called `messages`, but hardly `value`.
+            let names_load = |other: &&Column| {
+                let is_plain = self.matches(other, Role::Load) == Match::Exact
+                    || words(self.heading(other)) == ["value"];
+                let is_likely = is_only_choice && (times_repeat || column.cycles());
+                is_plain || (is_likely && self.is_named(other, Role::Load))
+            };
+            (is_only_choice || self.is_named(column, Role::Shard))
+                && !self.is_named(column, Role::Load)
+                && others.iter().any(names_load)
+        };
+
         let mut candidates = others.clone();
         candidates.retain(|column| {
             let is_id = words(self.heading(column))
@@ -228,9 +248,11 @@ impl Table<'_> {
                 .is_some_and(|word| word == "id");
             match self.matches(column, Role::Shard) {
                 Match::Exact => true,
+                Match::Synonym if column.kind == Kind::Date => true,
                 _ if column.kind != Kind::Number => column.kind == Kind::Text,
                 Match::Synonym => times_repeat || column.recurs(),
                 Match::FirstWord if times_repeat => true,
+                _ if is_beside_load(column) => times_repeat || column.recurs(),
                 _ if numbers < 2 || !column.recurs() => false,
                 _ => is_id || (times_repeat && is_key(column)),
             }
@@ -292,16 +314,16 @@ impl Table<'_> {
         let mut named = candidates.clone();
         named.retain(|column| self.is_named(column, Role::Load));
         if let [column] = *named {
-            // A first word is weak evidence: `rate_limit` is no rate. It counts only if no other
-            // heading suggests a load, and no other column changes much more often.
-            let mut rivals = candidates
+            // A heading can mislead: `rate_limit` is no rate, and `cpu` may be a number of cores.
+            let is_limit = has_word(
+                self.heading(column),
+                &["limit", "limited", "quota", "capacity"],
+            );
+            let changes_max = column.changes_within(shard) * SETTING_CHANGE_RATIO;
+            let is_setting = candidates
                 .iter()
-                .filter(|other| other.index != column.index);
-            let is_weaker = |rival: &&Column| {
-                self.matches(rival, Role::Load) == Match::None
-                    && rival.changes_within(shard) < column.changes_within(shard) * 2
-            };
-            if self.matches(column, Role::Load) >= Match::Synonym || rivals.all(is_weaker) {
+                .any(|other| other.changes_within(shard) > changes_max);
+            if !is_limit && !is_setting {
                 return Ok(column);
             }
         }
@@ -336,8 +358,20 @@ impl Table<'_> {
         self.select(|column| {
             let is_blank = column.kind == Kind::Missing && self.heading(column).is_empty();
             let is_time = column.index == time.index || column.index == date.index;
-            !is_blank && !is_time && !self.is_index(column)
+            !is_blank && !is_time && !self.is_index(column) && !self.labels_rows(column)
         })
+    }
+
+    /// Whether a spare column numbers the rows, or repeats their time as Unix time.
+    fn labels_rows(&self, column: &Column) -> bool {
+        let heading = self.heading(column).to_lowercase();
+        let is_row_number = column.index == 0
+            && matches!(heading.as_str(), "id" | "index" | "row" | "#")
+            && column.distinct.len() == self.preview.rows;
+        let is_called_time = self.matches(column, Role::Time) >= Match::Synonym
+            || has_word(&heading, &["epoch", "unix", "timestamp"]);
+        let is_time = is_called_time && is_unix_time(column.first());
+        self.header.width > 3 && column.kind == Kind::Number && (is_row_number || is_time)
     }
 
     /// pandas and R write the index of a data frame first, without a heading.

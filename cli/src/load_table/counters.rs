@@ -1,6 +1,6 @@
 //! Recognises running totals, and converts them to rates.
 
-use super::headings::words;
+use super::headings::has_word;
 use super::samples::{Samples, Series};
 use super::some_shards;
 use crate::text::count;
@@ -8,6 +8,17 @@ use clap::ValueEnum;
 
 /// A counter rises at least this often for each reset. A rate falls about as often as it rises.
 const RISES_PER_RESET_MIN: usize = 10;
+
+/// A measured rate fluctuates, so it does not keep rising for this many samples.
+const LONG_RISE: usize = 200;
+
+/// A fall to below this share of the previous value looks like the restart of a counter.
+const RESTART_SHARE: f64 = 0.1;
+
+const RATE_WORDS: &[&str] = &[
+    "load", "rate", "irate", "per", "qps", "rps", "tps", "percent",
+];
+const COUNTER_WORDS: &[&str] = &["total", "counter", "cumulative", "offset"];
 
 /// What the values of a table are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -21,6 +32,7 @@ pub(crate) enum Values {
 struct Trend {
     rises: usize,
     falls: usize,
+    restarts: bool,
 }
 
 impl Values {
@@ -40,6 +52,7 @@ impl Trend {
             if !sample.load.is_nan() {
                 trend.rises += usize::from(sample.load > previous);
                 trend.falls += usize::from(sample.load < previous);
+                trend.restarts |= sample.load < previous * RESTART_SHARE;
                 previous = sample.load;
             }
         }
@@ -76,15 +89,23 @@ fn infer(samples: &mut Samples, load_heading: &str) -> Values {
     let overall = Trend {
         rises: trends.iter().map(|trend| trend.rises).sum(),
         falls: trends.iter().map(|trend| trend.falls).sum(),
+        restarts: trends.iter().any(|trend| trend.restarts),
     };
-    // A load that grows steadily looks like a counter, so a heading that says otherwise is believed.
-    let is_called_rate = words(load_heading)
-        .iter()
-        .any(|word| matches!(word.as_str(), "load" | "rate" | "per"));
-    let are_counters = overall.is_counter()
+    let keeps_rising = overall.is_counter()
         && trends.iter().any(Trend::is_counter)
         && !trends.iter().any(Trend::is_rate);
-    if are_counters && !is_called_rate {
+    // The name of the metric is in the heading, or in the name of every series.
+    let is_called = |words: &[&str]| {
+        let mut shards = samples.shards.iter();
+        has_word(load_heading, words) || shards.all(|series| has_word(&series.name, words))
+    };
+    let is_called_rate =
+        samples.has_rate_unit || load_heading.contains(['%', '/']) || is_called(RATE_WORDS);
+    // A growing load keeps rising too, so a conversion needs a second sign.
+    let is_confirmed = is_called(COUNTER_WORDS)
+        || overall.restarts
+        || trends.iter().any(|trend| trend.rises >= LONG_RISE);
+    if keeps_rising && is_confirmed && !is_called_rate {
         return Values::Counters;
     }
 

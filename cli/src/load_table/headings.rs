@@ -53,6 +53,12 @@ impl Role {
     }
 }
 
+pub(super) fn has_word(heading: &str, any_of: &[&str]) -> bool {
+    words(heading)
+        .iter()
+        .any(|word| any_of.contains(&word.as_str()))
+}
+
 /// The words of a heading, in lower case.
 pub(super) fn words(heading: &str) -> Vec<String> {
     let words = heading.split(|c: char| !c.is_alphanumeric());

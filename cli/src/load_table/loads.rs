@@ -54,6 +54,7 @@ pub(super) struct Loads {
     evidence: Evidence,
     /// The first unit, and its cell.
     unit: Option<(String, String)>,
+    has_percent: bool,
     has_point: bool,
     has_comma: bool,
     /// Whether an ambiguous load ends with a zero.
@@ -103,6 +104,7 @@ impl Loads {
                 ));
             }
         }
+        self.has_percent |= text.ends_with('%');
         self.evidence.add(readings, text, line)?;
         if separator == Separator::Unambiguous {
             self.largest_unambiguous = self.largest_unambiguous.max(load);
@@ -112,6 +114,12 @@ impl Loads {
             self.has_trailing_zero |= text.ends_with('0');
         }
         Ok((load, separator))
+    }
+
+    /// Whether the unit rules out counters. Of the known units, only bytes can be counted.
+    pub(super) fn has_rate_unit(&self) -> bool {
+        let unit = self.unit.as_ref().map_or("", |(unit, _)| unit.as_str());
+        self.has_percent || !matches!(unit, "" | "B")
     }
 
     pub(super) fn notation(&self, delimiter: u8) -> Result<Notation, String> {
@@ -170,6 +178,19 @@ fn is_unit(text: &str) -> bool {
     match text.split_once('/') {
         Some((what, "s" | "sec" | "m" | "min")) => what.chars().all(char::is_alphabetic),
         Some(_) => false,
-        None => matches!(text, "" | "B" | "Bps" | "bps" | "ops" | "qps" | "rps"),
+        None => matches!(
+            text,
+            "" | "B"
+                | "Bps"
+                | "bps"
+                | "iops"
+                | "mps"
+                | "ops"
+                | "pps"
+                | "qps"
+                | "rps"
+                | "tps"
+                | "wps"
+        ),
     }
 }

@@ -1,5 +1,6 @@
 //! Fills in the values that an export marks as missing.
 
+use super::resample::SLOW_STEP_MAX;
 use super::samples::{Sample, Samples};
 use super::some_shards;
 use crate::text::count;
@@ -16,6 +17,10 @@ pub(super) fn fill(table: &mut Samples) {
             continue;
         }
         trim(&mut series.samples);
+        if is_sporadic(&series.samples) {
+            series.samples.retain(|sample| !is_missing(sample));
+            continue;
+        }
         let first = series.samples.iter().find(|sample| !is_missing(sample));
         let mut previous = first.map_or(0.0, |sample| sample.load);
         let filled_before = filled;
@@ -36,6 +41,16 @@ pub(super) fn fill(table: &mut Samples) {
             count(filled, "missing value")
         ));
     }
+}
+
+/// Whether a shard is mostly missing, with long pauses. A pivot table shows a periodic job like this,
+/// and filling its gaps would invent most of its load.
+fn is_sporadic(samples: &[Sample]) -> bool {
+    let missing = samples.iter().filter(|sample| is_missing(sample)).count();
+    let mut gaps = samples.split(|sample| !is_missing(sample));
+    let has_long_pause =
+        gaps.any(|gap| matches!(gap, [first, .., last] if last.at - first.at >= SLOW_STEP_MAX));
+    missing * 2 > samples.len() && has_long_pause
 }
 
 /// Removes the samples from before a shard was created, and after it was deleted.

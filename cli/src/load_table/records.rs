@@ -123,7 +123,8 @@ impl Record {
     pub(super) fn is_decoration(&self) -> bool {
         let bytes = self.cells.as_slice();
         if bytes.first().is_some_and(u8::is_ascii_alphanumeric) {
-            return false;
+            // psql prints this with `\timing`.
+            return bytes.starts_with(b"Time: ") && self.width() == 1;
         }
         let width = self.width();
         let first = self.cell(0);

@@ -13,7 +13,7 @@ const ROUNDS_MAX: u64 = 366 * 24 * 60;
 const LOADS_MAX: u64 = 50_000_000;
 
 /// A shard that appears regularly, but less often than this, is taken for a periodic job.
-const SLOW_STEP_MAX: u64 = 15 * 60 * 1000;
+pub(super) const SLOW_STEP_MAX: u64 = 15 * 60 * 1000;
 
 pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTable, String> {
     let Samples {
@@ -21,6 +21,7 @@ pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTabl
         times,
         is_continuous,
         mut notes,
+        ..
     } = samples;
     let interval = u64::from(
         u32::try_from(interval.as_millis())

@@ -7,6 +7,7 @@ use super::loads::{Loads, Separator, is_missing};
 use super::notation::Notation;
 use super::records::Record;
 use super::times::Times;
+use super::totals::is_called_total;
 use super::{at_line, quoted, some_shards};
 use crate::text::count;
 use std::collections::HashMap;
@@ -28,6 +29,8 @@ pub(super) struct Samples {
     pub(super) times: Vec<u64>,
     /// Whether each load is known to hold until the shard's next sample, however late that is.
     pub(super) is_continuous: bool,
+    /// Whether the cells have a unit such as `req/s` or `%`.
+    pub(super) has_rate_unit: bool,
     pub(super) notes: Vec<String>,
 }
 
@@ -69,6 +72,7 @@ pub(super) struct Collector<'a> {
     shard_indexes: HashMap<String, usize>,
     previous_shard: usize,
     sample_count: usize,
+    total_rows: usize,
 }
 
 impl<'a> Collector<'a> {
@@ -82,6 +86,7 @@ impl<'a> Collector<'a> {
             shard_indexes: HashMap::new(),
             previous_shard: 0,
             sample_count: 0,
+            total_rows: 0,
         }
     }
 
@@ -95,6 +100,11 @@ impl<'a> Collector<'a> {
         }
         let time = match self.times.add(&time, record.line) {
             Err(_) if self.header.is_repeated_by(record) || self.is_comment(record) => {
+                return Ok(());
+            }
+            // A pivot table ends with the sum of each column.
+            Err(_) if is_called_total(&time) => {
+                self.total_rows += 1;
                 return Ok(());
             }
             time => time,
@@ -231,6 +241,12 @@ impl<'a> Collector<'a> {
         if let Some(shards) = some_shards(&empty) {
             notes.push(format!("ignored {shards} without any value"));
         }
+        if self.total_rows > 0 {
+            notes.push(format!(
+                "ignored {} of totals",
+                count(self.total_rows, "row")
+            ));
+        }
         if repeats > 0 {
             notes.push(format!(
                 "ignored {}",
@@ -243,6 +259,7 @@ impl<'a> Collector<'a> {
             shards,
             times,
             is_continuous: false,
+            has_rate_unit: self.loads.has_rate_unit(),
             notes,
         })
     }

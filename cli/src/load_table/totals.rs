@@ -55,7 +55,7 @@ fn summing_shard(table: &LoadTable) -> Option<usize> {
     hits.iter().position(|hits| hits * 4 > compared * 3)
 }
 
-fn is_called_total(name: &str) -> bool {
+pub(super) fn is_called_total(name: &str) -> bool {
     let name = words(name).join(" ");
     matches!(
         name.as_str(),

@@ -63,6 +63,7 @@ fn table_with_several_readings_needs_its_columns_named() {
             "time,tenant,request_count",
         ),
         ("time,tenant,qps,rate_limit", limited, "1,2,QPS"),
+        ("time,tenant,qps,cpu", limited, "1,2,3"),
         (
             "time,topic,partition,load",
             partitioned,
@@ -111,6 +112,7 @@ fn conventional_headings_choose_among_possible_columns() {
     for header in [
         "ts,host,partition,requests,errors",
         "time,host,shard_id,cpu_usage,memory",
+        "time,host,shard,cpu_usage,error_count",
     ] {
         let text = format!("{header}\n0,x,1,5,1\n0,y,2,6,2\n60,y,1,7,3\n60,x,2,8,4\n");
         assert_eq!(series(&text, 0), [5.0, 7.0], "{header}");
@@ -133,7 +135,11 @@ fn decorations_and_exact_repeats_are_skipped() {
     let markdown = "| time | a | b |\n|---|--:|--:|\n| 0 | 1500 | 500 |\n| 60 | 1199.5 | 800.5 |\n";
     for text in [
         psql,
+        &format!("{psql}Time: 3.104 ms\n"),
         markdown,
+        "Sum of qps,Column Labels,,\nRow Labels,a,b,Grand Total\n0,1500,500,2000\n\
+         60,1199.5,800.5,2000\nGrand Total,2699.5,1300.5,4000\n",
+        "time,a,b\n0,1.5K mps,500 mps\n60,1199.5 mps,800.5 mps\n",
         "time,a,b,remark\n0,1500,500,ok\n60,1199.5,800.5,ok\n",
         &CLEAN.repeat(2),
         &format!("\u{feff}{CLEAN}").repeat(2),
@@ -198,6 +204,65 @@ fn doubtful_counters_are_only_pointed_out() {
         (0..20).map(|minute| format!("{},{minute}", minute % 2)),
     );
     assert_note(&mixed, &[], r#"shard "b" keep rising"#);
+}
+
+#[test]
+fn growing_rate_is_not_converted() {
+    let first_load = |length: usize, heading: &str| {
+        let text = minutes(length, |minute, _| 600 + 60 * minute as u32);
+        series(&text.replace("load", heading), 0)[0]
+    };
+    assert_eq!(first_load(60, "value"), 600.0);
+    assert_eq!(first_load(60, "requests_total"), 1.0);
+    assert_eq!(first_load(300, "value"), 1.0);
+    assert_eq!(first_load(300, "qps"), 600.0);
+    assert_eq!(first_load(300, "CPU %"), 600.0);
+
+    for unit in [" req/s", "00%"] {
+        let rows = (5..300).map(|load| format!("{load}{unit},{load}{unit}"));
+        assert_eq!(series(&wide("a,b", rows), 0)[0], 5.0, "{unit}");
+    }
+}
+
+#[test]
+fn periodic_job_in_a_pivot_table_is_idle_between_its_runs() {
+    let rows = (0..90).map(|minute| if minute % 30 == 10 { "1,900" } else { "1," });
+    let text = wide("a,job", rows.map(String::from));
+    assert_eq!(series(&text, 1).iter().sum::<f32>(), 2700.0);
+    assert_note(&text, &[], r#"no load, for shard "job""#);
+}
+
+#[test]
+fn row_numbers_and_second_times_are_not_load() {
+    for text in [
+        "index,time,a,b\n0,0,5,7\n1,60,6,8\n",
+        "time,epoch,a,b\n2026-01-01 00:00,1767225600,5,7\n2026-01-01 00:01,1767225660,6,8\n",
+        "id,time,shard,cpu_percent\n1,0,a,5\n2,0,b,7\n3,60,a,5\n4,60,b,7\n",
+    ] {
+        assert_eq!(
+            load_table(text.as_bytes()).unwrap()[0],
+            [5.0, 7.0],
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn shard_names_may_look_like_values() {
+    for text in [
+        "time,customer,load\n0,1,5\n1,2,7\n60,1,6\n61,2,8\n",
+        "time,shard_no,load,errors\n0,1,5,0\n1,2,7,1\n60,1,6,2\n61,2,8,3\n",
+        "time,customer,load\n0,1,5\n0,2,7\n",
+        "time,partition,load\n0,2026-01-01,5\n0,2026-01-02,7\n",
+        "time,audit,messages\n0,5,7\n60,6,8\n120,5,9\n180,6,7\n",
+        "0,NA,7\n0,EU,5\n",
+    ] {
+        assert_eq!(
+            load_table(text.as_bytes()).unwrap()[0],
+            [5.0, 7.0],
+            "{text}"
+        );
+    }
 }
 
 #[test]
