@@ -5,7 +5,8 @@
 //!
 //! - Moves start at least at the even rate that starts them all in a third of the timeout.
 //! - Once one `release` or `acquire` has lasted a twentieth of the timeout, all start, because each
-//!   may need the rest of the time.
+//!   may need the rest of the time. Only its time among the oldest few counts: before that it may be
+//!   waiting for a connection, and starting more would lengthen that queue.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position};
@@ -24,6 +25,10 @@ const START_DIVISOR: u32 = 3;
 
 /// A hook is slow if it lasts for this part of the timeout.
 const SLOW_DIVISOR: u32 = 20;
+
+/// This many of the oldest hooks are assumed to run, and not to wait in a queue. Connection pools
+/// commonly have ten connections.
+const RUNNING_HOOKS: usize = 8;
 
 /// How often moves are checked within their timeout, unless the interval leaves the range below.
 const CHECKS: u32 = 100;
@@ -55,9 +60,10 @@ struct Batch {
 struct WatchedMove {
     bundle: BundleId,
     source: BrokerId,
-    /// The version of the row at the last check, and the first check that found it.
+    /// The version of the row at the last check.
     version: Position,
-    seen_at: Tick,
+    /// The first check that found the hook of that version among the [`RUNNING_HOOKS`].
+    running_since: Option<Tick>,
     /// Whether it was asked to start from that version.
     is_urged: bool,
 }
@@ -185,30 +191,40 @@ impl Batch {
             bundle,
             source: source.clone(),
             version: Position::ZERO,
-            seen_at: self.began,
+            running_since: None,
             is_urged: false,
         });
     }
 
     /// Drops the moves that have ended, and looks for a slow hook. Returns how many are waiting.
     fn update(&mut self, view: &BrokerView) -> usize {
-        // A hook may have started up to one interval before a check found it.
-        let slow = (self.timeout / SLOW_DIVISOR).saturating_sub(self.interval);
+        // The version of each paused bundle, and its index among the moves that remain.
+        let mut paused = Vec::new();
         let mut waiting = 0;
         self.moves.retain_mut(|watched| {
             let version = Row::version_of(view.table.get(&watched.bundle));
             if version != watched.version {
                 watched.version = version;
-                watched.seen_at = view.now;
+                watched.running_since = None;
                 watched.is_urged = false;
             }
             match watched.progress(view) {
                 Progress::Waiting => waiting += 1,
-                Progress::Paused => self.has_slow_hook |= view.now.since(watched.seen_at) >= slow,
+                Progress::Paused => paused.push((version, waiting + paused.len())),
                 Progress::Ended => return false,
             }
             true
         });
+
+        // A hook may have started up to one interval before a check found it.
+        let slow = (self.timeout / SLOW_DIVISOR).saturating_sub(self.interval);
+        paused.sort_unstable();
+        for (_, index) in paused.into_iter().take(RUNNING_HOOKS) {
+            if let Some(watched) = self.moves.get_mut(index) {
+                let since = *watched.running_since.get_or_insert(view.now);
+                self.has_slow_hook |= view.now.since(since) >= slow;
+            }
+        }
         waiting
     }
 }
