@@ -62,6 +62,11 @@ impl Ownership<'_> {
             && !self.view.leaving.stops_serving();
         if !is_served {
             self.output.push(Command::StopServing(bundle.clone()));
+            // The next owner does not wait for an overdue hook, nor for the `release` behind it.
+            if self.bundles.is_overdue(bundle) {
+                let cause = "`release` could not start, because `split` has not ended";
+                self.bundles.losses.record(self.view, bundle, cause);
+            }
         }
         let has_timed_out = self.view.has_offers() && self.bundles.is_overdue(bundle);
         if !is_served || has_timed_out || matches!(want, Want::Serve) {
