@@ -59,6 +59,10 @@ impl Machine {
         if !view.leaving.is_closing() || view.leaving.is_closed() || !self.bundles.is_idle() {
             return;
         }
+        // Commands that were accepted before `close` still take effect, at their pace.
+        if self.bundles.has_queued_commands() {
+            return;
+        }
 
         let is_empty = view.holder().is_none_or(|session| {
             let mut assigned = view.table.destined_to(&view.me);

@@ -133,6 +133,11 @@ impl Bundles {
         work.command = Some(Box::new(QueuedCommand { id, change }));
     }
 
+    pub(crate) fn has_queued_commands(&self) -> bool {
+        let mut pending = self.local.all_pending();
+        pending.any(|(_, work)| work.command.is_some())
+    }
+
     pub(crate) fn take_queued_command(&mut self, bundle: &BundleId) -> Option<Box<QueuedCommand>> {
         self.local.pending_mut(bundle)?.command.take()
     }

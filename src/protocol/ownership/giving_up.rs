@@ -24,6 +24,10 @@ impl Ownership<'_> {
         if row.record.holder().is_some_and(is_early) {
             return;
         }
+        // The command came first, and takes the bundle away too.
+        if self.has_queued_command(bundle, row) {
+            return;
+        }
         if !view.is_live(bundle.namespace()) {
             return self.pass_on(bundle, row, None);
         }

@@ -41,6 +41,13 @@ impl Ownership<'_> {
             .is_some_and(|moving| moving.version == row.version)
     }
 
+    /// Whether a command waits for a slot to move the bundle from this version of its row.
+    pub(super) fn has_queued_command(&self, bundle: &BundleId, row: &Row) -> bool {
+        let work = self.bundles.local.pending(bundle);
+        work.and_then(|work| work.command.as_ref())
+            .is_some_and(|queued| queued.change.expected == row.version)
+    }
+
     /// Whether the bundle may stop being served now. If not, it is reconciled when a slot is free.
     pub(super) fn may_move(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let Some(owner) = row.record.holder() else {
@@ -108,8 +115,10 @@ impl Ownership<'_> {
         if let Some(expected) = work.command.as_ref().map(|queued| queued.change.expected) {
             // If the row has changed, the log rejects the command, which answers it.
             let row = row.filter(|row| row.version == expected);
-            // A closing broker may be gone before the command's turn.
-            if self.view.leaving.is_closing() || row.is_none_or(|row| self.may_move(bundle, row)) {
+            // A closing broker that runs out of time would be gone before the command's turn.
+            let leaving = &self.view.leaving;
+            let is_last_chance = leaving.is_closing() && leaving.skips_prepares();
+            if is_last_chance || row.is_none_or(|row| self.may_move(bundle, row)) {
                 self.start_command(bundle, row);
             }
         }
