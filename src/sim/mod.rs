@@ -7,7 +7,7 @@
 //!
 //! A scenario takes its load from a [`load`] model, and [`measures`] says how well a strategy did.
 
-mod cluster;
+pub(crate) mod cluster;
 mod event_queue;
 pub mod load;
 pub mod measures;

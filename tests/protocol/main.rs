@@ -36,6 +36,7 @@ mod version_1 {
     mod lookups;
     mod namespaces;
     mod pace;
+    mod pace_under_load;
     mod recovery;
     mod replay;
     mod scene;
@@ -72,6 +73,7 @@ mod merge;
 mod namespaces;
 mod overlapping_faults;
 mod pace;
+mod pace_under_load;
 mod prepared;
 mod recovery;
 mod replay;

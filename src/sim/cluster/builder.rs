@@ -11,6 +11,7 @@ use super::faults::disk::FaultyDisk;
 use super::faults::kinds::Faults;
 use super::hooks::application;
 use super::hooks::handlers::{Configure, Handlers, MakeHandler};
+use super::hooks::pool::HookPool;
 use super::runtime::event::{Event, SWEEP_INTERVAL};
 use super::runtime::trace::Trace;
 use super::state::SimulatedCluster;
@@ -62,6 +63,8 @@ pub struct Builder {
     placement: Option<Shared>,
     opens_in_prepare: bool,
     jobs: Jobs,
+    pool: Option<HookPool>,
+    has_health_checks: bool,
 }
 
 impl SimulatedCluster {
@@ -90,6 +93,8 @@ impl SimulatedCluster {
             placement: None,
             opens_in_prepare: false,
             jobs: Jobs::default(),
+            pool: None,
+            has_health_checks: false,
         }
     }
 
@@ -205,6 +210,18 @@ impl Builder {
             });
         }
         self.jobs = jobs;
+        self
+    }
+
+    /// Makes the hooks of each process share a connection pool.
+    pub(super) const fn with_pool(mut self, pool: HookPool) -> Self {
+        self.pool = Some(pool);
+        self
+    }
+
+    /// Gives the brokers a health check that random faults can break.
+    pub(super) const fn with_health_checks(mut self) -> Self {
+        self.has_health_checks = true;
         self
     }
 
@@ -330,6 +347,11 @@ impl Builder {
     ///
     /// [`Failure`] if the log is not empty or cannot be read.
     pub fn build(mut self) -> Result<SimulatedCluster, Box<Failure>> {
+        if !self.has_health_checks
+            && let Some(faults) = &mut self.faults
+        {
+            faults.kinds.retain(|kind| !kind.is_of_health_check());
+        }
         let clock = ManualClock::default();
         let shared: Arc<dyn Clock> = Arc::new(clock.clone());
         let id = LogId::new(self.seed.into());
@@ -377,6 +399,7 @@ impl Builder {
             is_supervised: self.is_supervised,
             ticket_count: 0,
             jobs: self.jobs,
+            pool: self.pool,
             placement: self.placement,
         };
         let mut cluster = SimulatedCluster {

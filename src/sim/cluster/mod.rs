@@ -33,6 +33,7 @@ mod world;
 
 pub use api::failure::Failure;
 pub use api::outcome::Outcome;
+pub use api::service::SimulatedService;
 pub use broker::network::{Delays, Guards};
 pub use builder::Builder;
 pub use chaos::run::{Chaos, ChaosReport};
@@ -40,6 +41,7 @@ pub use checkers::Violation;
 pub use faults::hook_fault::{HookFault, HookKind};
 pub use faults::kinds::{FaultKind, Faults};
 pub use hooks::handlers::HookPlan;
+pub use hooks::pool::HookPool;
 pub use runtime::trace::{LINES_KEPT, Trace};
 pub use state::SimulatedCluster;
 pub use workload::config::{SplitBy, Workload};

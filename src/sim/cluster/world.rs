@@ -6,6 +6,7 @@ use super::broker::node_id::NodeId;
 use super::checkers::{GroundTruth, History};
 use super::faults::disk::FaultyDisk;
 use super::hooks::handlers::Handlers;
+use super::hooks::pool::HookPool;
 use super::runtime::event::Event;
 use super::runtime::trace::Trace;
 use super::workload::jobs::Jobs;
@@ -52,6 +53,8 @@ pub(in crate::sim) struct World {
     /// The brokers whose hooks are async, so that an overdue one can be dropped.
     pub(super) async_brokers: BTreeSet<BrokerId>,
     pub(super) handlers: Handlers,
+    /// The pool of the simulated application; `None` if its hooks compete for nothing.
+    pub(super) pool: Option<HookPool>,
     pub(super) jobs: Jobs,
     pub(super) upgrade: Upgrade,
     /// Whether a new process is told when all its predecessors have exited.

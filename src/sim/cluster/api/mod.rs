@@ -6,4 +6,5 @@ pub(super) mod inspect;
 pub(super) mod outcome;
 pub(super) mod quiesce;
 pub(super) mod requests;
+pub(super) mod service;
 pub(super) mod time;

@@ -10,6 +10,7 @@ use crate::protocol::{self, AtRandom, Protocol, Startup};
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::data::counter_cache::Cache;
 use crate::sim::cluster::data::counters::drop_counters;
+use crate::sim::cluster::hooks::pool::Connections;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::table::Feed;
 use std::collections::{BTreeMap, VecDeque};
@@ -80,6 +81,9 @@ impl SimulatedCluster {
             mailbox: Vec::new(),
             memory: BTreeMap::new(),
             cache: Cache::default(),
+            connections: Connections::default(),
+            last_check: None,
+            unhealthy_in: None,
             hooks: BTreeMap::new(),
             serves: BTreeMap::new(),
         });

@@ -1,5 +1,6 @@
 //! The broker processes: their lifecycle, protocol steps, clocks and connections.
 
+pub(super) mod health_check;
 pub(super) mod lifecycle;
 pub(super) mod local_clock;
 pub(super) mod log_reader;

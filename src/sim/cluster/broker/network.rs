@@ -97,6 +97,10 @@ pub(in crate::sim) struct Link {
     pub(in crate::sim) tail_slow: Tick,
     /// The tail repeats entries.
     pub(in crate::sim) tail_repeats: Tick,
+    /// The application's health check returns an error.
+    pub(in crate::sim) check_fails: Tick,
+    /// The application's health check does not return.
+    pub(in crate::sim) check_hangs: Tick,
     /// Hooks that begin do not end. Only the end of the process ends this.
     pub(in crate::sim) hooks_stuck: bool,
 }
@@ -111,6 +115,10 @@ impl Link {
         !self.hooks_stuck && self.registry_cut.max(appends).max(tail) <= now
     }
 
+    pub(in crate::sim) fn passes_health_check(&self, now: Tick) -> bool {
+        self.check_fails.max(self.check_hangs) <= now
+    }
+
     /// The same link if its current faults never end. A slow or lossy connection fails completely,
     /// because no bound on recovery holds for one that works intermittently.
     pub(in crate::sim) fn made_permanent(&self, now: Tick) -> Self {
@@ -119,6 +127,8 @@ impl Link {
             registry_cut: permanent(self.registry_cut),
             appends_cut: permanent(self.appends_cut.max(self.appends_lost)),
             tail_cut: permanent(self.tail_cut.max(self.tail_slow)),
+            check_fails: permanent(self.check_fails),
+            check_hangs: permanent(self.check_hangs),
             ..Self::default()
         }
     }
@@ -129,6 +139,7 @@ impl Link {
             ("registry", self.registry_cut),
             ("appends", self.appends_cut.max(self.appends_refused)),
             ("reads", self.tail_cut),
+            ("health", self.check_fails.max(self.check_hangs)),
         ];
         let missing = parts.iter().filter(|(_, until)| now < *until);
         missing

@@ -1,13 +1,15 @@
 //! One process of a broker: a real protocol with its own clock and its own position in the log.
 
+use super::health_check::LastCheck;
 use super::local_clock::LocalClock;
 use super::network::Link;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Fence};
+use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::{EventLog, TailItem};
 use crate::protocol::{CloseReport, HookId, Mine, Protocol};
 use crate::sim::cluster::checkers::Key;
 use crate::sim::cluster::data::counter_cache::Cache;
+use crate::sim::cluster::hooks::pool::Connections;
 use crate::sim::cluster::hooks::running_hook::RunningHook;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::workload::client_request::Memory;
@@ -59,6 +61,11 @@ pub(in crate::sim) struct Node {
     /// The data of the bundles that it has acquired.
     pub(in crate::sim) memory: BTreeMap<BundleId, Memory>,
     pub(in crate::sim) cache: Cache,
+    pub(in crate::sim) connections: Connections,
+    /// `None` until its health check first fails.
+    pub(in crate::sim) last_check: Option<LastCheck>,
+    /// The session in which that check last failed.
+    pub(in crate::sim) unhealthy_in: Option<SessionToken>,
     /// The hooks that it has called and that have not ended.
     pub(in crate::sim) hooks: BTreeMap<HookId, RunningHook>,
     /// The bundles that it served after its last step.

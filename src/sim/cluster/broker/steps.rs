@@ -82,7 +82,13 @@ impl SimulatedCluster {
         }
     }
 
-    pub(in crate::sim) fn step(&mut self, id: NodeId, input: protocol::Event) {
+    pub(in crate::sim) fn step(&mut self, id: NodeId, mut input: protocol::Event) {
+        if let protocol::Event::HookDone { id: hook, end } = &mut input
+            && end.is_ok()
+            && self.is_flush_rejected(id, *hook)
+        {
+            *end = Err("storage rejected the fencing token".to_owned());
+        }
         self.world
             .trace_node(id, format_args!("{}", EventText(&input)));
         let mut touched = Vec::new();
@@ -197,7 +203,11 @@ impl SimulatedCluster {
                         .on_append(&self.world, &self.faults, id, &entry);
                     self.world.send_append(id, Append { entry, guard })
                 }
-                protocol::Command::Registry(call) => self.send_request(id, call),
+                protocol::Command::Registry(call) => {
+                    if self.world.admit_request(id, call) {
+                        self.send_request(id, call);
+                    }
+                }
                 protocol::Command::Prepare(preparation) => self.run_preparation(id, preparation),
                 protocol::Command::RunHook {
                     id: hook,
@@ -210,7 +220,7 @@ impl SimulatedCluster {
                     self.finish_request(ticket, Outcome::Answered(answer));
                 }
                 protocol::Command::Closed(report) => {
-                    self.checkers.on_closed(&self.world, id);
+                    self.checkers.on_closed(&self.world, id, &report);
                     self.world.node_mut(id).closed = Some(report);
                     self.end_node(id, "has closed");
                 }

@@ -1,5 +1,6 @@
 //! A chaos run and its phases.
 
+pub(super) mod deploy;
 pub(super) mod liveness;
 pub(super) mod maintenance;
 pub(super) mod recovery;

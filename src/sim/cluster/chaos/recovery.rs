@@ -1,4 +1,4 @@
-//! The last phase of a chaos run: all faults end, the cluster becomes quiescent, and a lookup
+//! The third phase of a chaos run: all faults end, the cluster becomes quiescent, and a lookup
 //! assigns a free bundle at once.
 
 use crate::ids::{BrokerId, BundleId};

@@ -5,6 +5,7 @@
 //! some a log that checks no guards. Mixing everything would make all seeds alike, and would never
 //! reach the states that need one fault to repeat.
 
+use super::deploy::Deploy;
 use super::liveness::Liveness;
 use super::recovery::Recovery;
 use crate::ids::BrokerId;
@@ -13,6 +14,7 @@ use crate::sim::cluster::api::failure::Failure;
 use crate::sim::cluster::broker::network::{Delays, Guards};
 use crate::sim::cluster::builder::Builder;
 use crate::sim::cluster::faults::kinds::{FaultKind, Faults};
+use crate::sim::cluster::hooks::pool::HookPool;
 use crate::sim::cluster::state::SimulatedCluster;
 use crate::sim::cluster::workload::config::{SplitBy, Workload};
 use crate::sim::cluster::workload::jobs::Jobs;
@@ -79,8 +81,8 @@ pub struct ChaosReport {
 
 impl Chaos {
     /// Creates the run for a seed: faults are injected for `steps` events. Then some of them
-    /// become permanent, and the healthy brokers must serve all that they may. Finally all faults
-    /// end, and the cluster must recover.
+    /// become permanent, and the healthy brokers must serve all that they may. Then all faults
+    /// end, and the cluster must recover. Finally, a planned stop must lose no cached write.
     #[must_use]
     pub const fn new(seed: u64, steps: u64) -> Self {
         Self {
@@ -157,7 +159,12 @@ impl Chaos {
         let trouble = Duration::from_nanos(cluster.now().nanos());
         let result = result
             .and_then(|_| Liveness::new(&mut cluster, &mut emit_trace).check_liveness())
-            .and_then(|()| Recovery::new(&mut cluster, &mut emit_trace).heal());
+            .and_then(|()| Recovery::new(&mut cluster, &mut emit_trace).heal())
+            .and_then(|rest| {
+                Deploy::new(&mut cluster, &mut emit_trace)
+                    .run()
+                    .map(|()| rest)
+            });
         emit_trace(&cluster);
         let rest = result?;
         let (written, refused) = cluster.writes();
@@ -255,7 +262,9 @@ impl Chaos {
             config.hooks_max = 1 + workload.rows_max / 8;
             config.prepares_max = 1;
         }
+        let rows_max = workload.rows_max;
         let mut builder = SimulatedCluster::builder(self.seed)
+            .with_health_checks()
             .rules(1)
             .workload(workload)
             .faults(faults)
@@ -299,7 +308,7 @@ impl Chaos {
         if self.seed % 8 == 3 {
             builder = builder.with_jobs(Jobs::draw(&mut rng));
         }
-        builder
+        builder.with_pool(draw_pool(&mut rng, ttl, rows_max))
     }
 }
 
@@ -309,13 +318,48 @@ const fn span(min: Duration, max: Duration) -> Span {
 
 /// Draws half of the kinds, or all, or a single one.
 fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
-    let all: Vec<FaultKind> = FaultKind::all().collect();
+    // The faults of health checks come with those of hooks. Drawing them separately would give
+    // every recorded seed another cluster.
+    let all: Vec<FaultKind> = FaultKind::all()
+        .filter(|kind| !kind.is_of_health_check())
+        .collect();
     let share = match rng.below(8) {
-        0 => return rng.pick(&all).copied().into_iter().collect(),
-        1 | 2 => 1_000,
-        _ => 500,
+        0 => None,
+        1 | 2 => Some(1_000),
+        _ => Some(500),
     };
-    all.into_iter().filter(|_| rng.per_mille(share)).collect()
+    let mut kinds: Vec<FaultKind> = match share {
+        None => rng.pick(&all).copied().into_iter().collect(),
+        Some(share) => all.into_iter().filter(|_| rng.per_mille(share)).collect(),
+    };
+    if kinds.contains(&FaultKind::PanickingHooks) {
+        kinds.push(FaultKind::FailingHealthCheck);
+    }
+    if kinds.contains(&FaultKind::RetryingHooks) {
+        kinds.push(FaultKind::HangingHealthCheck);
+    }
+    kinds
+}
+
+/// Draws a pool that is small for the number of bundles, so that hooks queue and some are refused.
+/// One run in four has enough connections for all, because a queue prevents some races.
+fn draw_pool(rng: &mut Rng, ttl: Duration, rows_max: usize) -> HookPool {
+    let work = Delays::default().hook;
+    let size = match rng.below(4) {
+        0 => rows_max * 2,
+        _ => 2 + rows_max / 50,
+    };
+    let prepare = match rng.below(3) {
+        0 => Span::millis(0, 0),
+        _ => work,
+    };
+    HookPool {
+        size,
+        patience: ttl / 2,
+        prepare,
+        acquire: work,
+        release: work,
+    }
 }
 
 /// Draws short sessions, so that a few thousand events span many of them, and scales all other

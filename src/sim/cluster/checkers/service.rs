@@ -81,6 +81,7 @@ impl<'a> Service<'a> {
             .affecting(&node.broker, Some(bundle));
         let mut stalled = node.hooks.values().filter(|hook| hook.stall.is_some());
         self.is_connected(node)
+            && node.link.passes_health_check(self.world.now())
             && !node.is_closing
             && !self.world.jobs.fails(&node.broker, bundle)
             && !self.stays_empty(node)

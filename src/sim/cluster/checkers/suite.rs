@@ -2,15 +2,16 @@
 
 use super::availability::frees;
 use super::{
-    Answers, Availability, Conditions, GroundTruth, Handovers, Hooks, Horizon, Increments, Orphans,
-    Outcomes, Overload, Reads, RegistryRate, Retries, Service, TrackedCommand, Violation, Work,
-    check_closed, check_one_owner,
+    Answers, Availability, Conditions, GroundTruth, Handovers, Hooks, Horizon, Increments, Losses,
+    Orphans, Outcomes, Overload, Reads, RegistryRate, Retries, Service, TrackedCommand, Violation,
+    Work, check_closed, check_one_owner,
 };
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence, Position};
 use crate::log::{EventLog, ReadError};
 use crate::protocol::{
-    self, Action, Answer, Hook, HookId, Intervention, Merge, Preparation, Request, Ticket,
+    self, Action, Answer, Checkup, CloseReport, Hook, HookId, Intervention, Merge, Preparation,
+    Request, Ticket,
 };
 use crate::sim::cluster::broker::node::{Node, ProcessState};
 use crate::sim::cluster::broker::node_id::NodeId;
@@ -32,6 +33,8 @@ pub(in crate::sim) struct Checkers {
     pub(in crate::sim) reads: Reads,
     /// Fed directly by the counters.
     pub(in crate::sim) increments: Increments,
+    /// Fed directly by the counters.
+    pub(in crate::sim) losses: Losses,
     pub(super) answers: Answers,
     pub(super) outcomes: Outcomes,
     pub(super) hooks: Hooks,
@@ -205,10 +208,12 @@ impl Checkers {
         self.answers.open_count()
     }
 
-    pub(in crate::sim) fn on_closed(&mut self, world: &World, id: NodeId) {
+    pub(in crate::sim) fn on_closed(&mut self, world: &World, id: NodeId, report: &CloseReport) {
         let result = check_closed(world.node(id), world.now());
         self.record_violation(result);
         let result = self.handovers.check_closed(id, world);
+        self.record_violation(result);
+        let result = self.losses.check_closed(id, world.node(id), report);
         self.record_violation(result);
     }
 
@@ -225,6 +230,10 @@ impl Checkers {
         {
             self.registry_rate.on_unknown_broker();
         }
+        // As with any fault, the bound on recovery counts from its end.
+        if let protocol::Event::Checkup(Checkup::Failed | Checkup::TimedOut) = event {
+            self.orphans.disturb(world.now());
+        }
         TrackedCommand::from_event(event, world.node(id).protocol.table())
     }
 
@@ -235,6 +244,8 @@ impl Checkers {
         command: Option<TrackedCommand>,
         effects: &[protocol::Command],
     ) {
+        let result = self.losses.check_step(world.node(id));
+        self.record_violation(result);
         if let Some(command) = command {
             self.outcomes.on_request(command, effects);
         }

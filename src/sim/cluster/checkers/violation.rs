@@ -11,7 +11,7 @@ use crate::state::Row;
 use crate::table::{self, Digest};
 use std::time::Duration;
 
-/// A violated invariant. I1 to I12 refer to ARCHITECTURE.md.
+/// A violated invariant. I1 to I13 refer to ARCHITECTURE.md.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
@@ -220,6 +220,24 @@ pub enum Violation {
         increment: u64,
         /// What happened to it.
         wrong: &'static str,
+    },
+    /// Cached writes were lost, although there was no fault and enough time.
+    #[error("I13 no lost writes: {broker} lost writes of {bundle} in a planned stop or move")]
+    LostInPlannedStop {
+        /// The broker that had acknowledged them.
+        broker: BrokerId,
+        /// The bundle.
+        bundle: BundleId,
+    },
+    /// A broker lost cached writes, and did not report it.
+    #[error("I13 no silent loss: {broker} lost writes of {bundle}, which is not in {report}")]
+    UnreportedLoss {
+        /// The broker that had acknowledged them.
+        broker: BrokerId,
+        /// The bundle.
+        bundle: BundleId,
+        /// Where the bundle should be listed.
+        report: &'static str,
     },
     /// A bundle was not served for too long, although a healthy broker could serve it.
     #[error(

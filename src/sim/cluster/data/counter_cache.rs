@@ -45,6 +45,24 @@ pub(in crate::sim) struct Put {
 }
 
 impl Cache {
+    /// The keys of a bundle with acknowledged increments that storage does not have.
+    pub(in crate::sim) fn unflushed(&self, bundle: &BundleId) -> impl Iterator<Item = &Key> {
+        let open = self.open.get(bundle).into_iter();
+        open.flat_map(|open| &open.counters)
+            .filter(|(_, counter)| counter.stored < counter.count.len())
+            .map(|(key, _)| key)
+    }
+
+    pub(in crate::sim) fn is_dirty(&self, bundle: &BundleId) -> bool {
+        self.unflushed(bundle).next().is_some()
+    }
+
+    /// The keys of all open bundles.
+    pub(in crate::sim) fn keys(&self) -> Vec<Key> {
+        let keys = self.open.values().flat_map(|open| open.counters.keys());
+        keys.cloned().collect()
+    }
+
     /// Drops what was prepared for a bundle. Returns whether it was prepared.
     pub(in crate::sim) fn cancel(&mut self, bundle: &BundleId) -> bool {
         self.prepared.remove(bundle).is_some()

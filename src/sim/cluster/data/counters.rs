@@ -32,6 +32,17 @@ pub(in crate::sim) struct Counters {
 }
 
 impl Counters {
+    /// Whether a cache has increments of a bundle that storage will never accept.
+    pub(in crate::sim) fn is_fenced_off(&self, cache: &Cache, bundle: &BundleId) -> bool {
+        let Some(open) = cache.open.get(bundle) else {
+            return false;
+        };
+        let mut stored = cache
+            .unflushed(bundle)
+            .filter_map(|key| self.storage.0.get(key));
+        stored.any(|(highest, _)| *highest > open.fence)
+    }
+
     /// A write-through arrives at storage. Returns the input for its process if the fencing token
     /// is rejected.
     pub(in crate::sim) fn on_put(
@@ -113,6 +124,11 @@ impl Counters {
             (HookKind::Prepare | HookKind::Acquire, false) => {}
             (HookKind::Release, true) => self.flush_counters(world, id, bundle, usize::MAX),
             (HookKind::Release, false) => allow_unflushed_loss(world, checkers, id, bundle),
+        }
+        // Without a pool, `release` hides a rejected flush, so its broker cannot know of the loss.
+        let is_hidden = is_done && world.pool.is_none();
+        if world.node(id).cache.is_dirty(bundle) && !is_hidden {
+            checkers.losses.on_loss(world, id, bundle);
         }
         let cache = &mut world.node_mut(id).cache;
         cache.prepared.remove(bundle);

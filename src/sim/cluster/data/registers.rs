@@ -17,7 +17,7 @@ use crate::sim::cluster::world::World;
 use std::collections::BTreeMap;
 
 /// How many keys clients use, spread evenly over the key space.
-const KEY_COUNT: u32 = 16;
+pub(in crate::sim) const KEY_COUNT: u32 = 16;
 
 /// One of the keys that clients use.
 pub(in crate::sim) const fn key(index: u32) -> u32 {

@@ -4,6 +4,7 @@ use super::broken_hooks::NEVER;
 use super::hook_fault::{HookFault, HookKind};
 use super::kinds::FaultKind;
 use crate::ids::BrokerId;
+use crate::sim::cluster::api::service::SimulatedService;
 use crate::sim::cluster::broker::node::ProcessState;
 use crate::sim::cluster::checkers::Orphans;
 use crate::sim::cluster::hooks::handlers::HookPlan;
@@ -90,6 +91,13 @@ impl<'a> Injector<'a> {
             FaultKind::HangingHooks => self.inject_hook_fault(HookFault::hangs(), broker, time * 4),
             FaultKind::RetryingHooks => {
                 self.inject_hook_fault(HookFault::retries(), broker, time * 4)
+            }
+            // A broker tolerates failures for one session TTL, so most of these must last longer.
+            FaultKind::FailingHealthCheck => {
+                SimulatedService::new(self.cluster).fail_health_check(broker, time * 2)
+            }
+            FaultKind::HangingHealthCheck => {
+                SimulatedService::new(self.cluster).hang_health_check(broker, time * 2)
             }
             FaultKind::SlowHooks => {
                 let min = self.cluster.world.config.hook_limit / 6;

@@ -18,6 +18,7 @@
 //! | hooks never end, until the process is killed | as above: the bundles that wait for a hook go to others |
 //! | the application's hooks fail, panic, hang, retry or take long, on a broker or for some keys, temporarily or permanently | the bundle goes to another broker, with backoff; `release` ends before the next `acquire` unless it is overdue |
 //! | the application's storage is unreachable | as above, on all brokers at once; they keep trying until it is back |
+//! | the application's health check fails or hangs | the broker hands its bundles over while it renews its lease, and registers again when the check passes |
 //! | load reports are late, repeat old values, are missing, or claim the bundles of others with impossible loads | a plan only proposes: its moves are requests like any others, with the version that it saw |
 //!
 //! The faults of the log's disk are described in `disk`.
@@ -89,6 +90,11 @@ pub enum FaultKind {
     RetryingHooks,
     /// Some hooks [take](crate::sim::HookFault::takes) up to four times their timeout.
     SlowHooks,
+    /// A broker's health check fails. This fault and the next occur only in
+    /// [chaos runs](crate::sim::Chaos), because other simulated brokers have no health check.
+    FailingHealthCheck,
+    /// A broker's health check does not return.
+    HangingHealthCheck,
 }
 
 impl FaultKind {
@@ -128,6 +134,8 @@ impl FaultKind {
             Self::HangingHooks,
             Self::RetryingHooks,
             Self::SlowHooks,
+            Self::FailingHealthCheck,
+            Self::HangingHealthCheck,
         ])
     }
 
@@ -138,6 +146,10 @@ impl FaultKind {
             self,
             Self::KilledHost | Self::PowerCut | Self::FailedSync | Self::FullDisk
         )
+    }
+
+    pub(in crate::sim) const fn is_of_health_check(self) -> bool {
+        matches!(self, Self::FailingHealthCheck | Self::HangingHealthCheck)
     }
 
     /// Its name on the command line, such as `lost-appends`.
@@ -173,6 +185,8 @@ impl FaultKind {
             Self::HangingHooks => "hanging-hooks",
             Self::RetryingHooks => "retrying-hooks",
             Self::SlowHooks => "slow-hooks",
+            Self::FailingHealthCheck => "failing-health-check",
+            Self::HangingHealthCheck => "hanging-health-check",
         }
     }
 }

@@ -45,7 +45,7 @@ impl Injector<'_> {
         for (broker, mut link) in broken {
             let kind = self.cluster.world.rng.pick(kinds).copied();
             self.add_permanent_fault(&broker, kind, &mut link);
-            if !link.is_healthy(now) {
+            if !link.is_healthy(now) || !link.passes_health_check(now) {
                 let what = format_args!("{broker} permanently loses {}", link.missing(now));
                 self.cluster.world.trace_fault(what);
             }
@@ -67,6 +67,8 @@ impl Injector<'_> {
             Some(FaultKind::LostAppends) => return link.appends_cut = NEVER,
             Some(FaultKind::FullDisk) => return link.appends_refused = NEVER,
             Some(FaultKind::CutRegistry) => return link.registry_cut = NEVER,
+            Some(FaultKind::FailingHealthCheck) => return link.check_fails = NEVER,
+            Some(FaultKind::HangingHealthCheck) => return link.check_hangs = NEVER,
             Some(
                 FaultKind::Crash | FaultKind::Death | FaultKind::Pause | FaultKind::KilledHost,
             ) => {

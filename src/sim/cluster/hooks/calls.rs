@@ -58,6 +58,11 @@ impl SimulatedCluster {
         let Some(running) = self.world.node(id).hooks.get(&hook).cloned() else {
             return;
         };
+        if let Err(waited) = self.reserve_connection(id, hook, running.kind) {
+            self.skip_hook(id, hook);
+            let error = "timed out waiting for a pooled connection".to_owned();
+            return self.end_hook_after(id, hook, Err(error), waited);
+        }
         let is_accepted = match &running.call {
             HookCall::Hook(_, what) => {
                 self.registers
@@ -93,6 +98,42 @@ impl SimulatedCluster {
             };
             self.end_hook(id, hook, end);
         }
+    }
+
+    /// Queues a hook of the simulated application for a connection, if it has a pool. The error is
+    /// the time after which the pool refuses it.
+    fn reserve_connection(
+        &mut self,
+        id: NodeId,
+        hook: HookId,
+        kind: HookKind,
+    ) -> Result<(), Duration> {
+        let world = &mut self.world;
+        let Some(pool) = world.pool.filter(|_| !world.handlers.has_handler(id)) else {
+            return Ok(());
+        };
+        let now = world.now();
+        let work = world.rng.between(pool.work_of(kind));
+        let node = world.node_mut(id);
+        let time = node
+            .connections
+            .reserve(&pool, now, work)
+            .ok_or(pool.patience)?;
+        if let Some(running) = node.hooks.get_mut(&hook) {
+            running.pool_time = Some(time);
+        }
+        Ok(())
+    }
+
+    /// Whether a hook that ends now is a `release` whose flush storage rejects. Only pooled hooks
+    /// return that error: tests of earlier releases expect the others to succeed.
+    pub(in crate::sim) fn is_flush_rejected(&self, id: NodeId, hook: HookId) -> bool {
+        let node = self.world.node(id);
+        let is_rejected = |running: &RunningHook| {
+            running.kind == HookKind::Release
+                && self.counters.is_fenced_off(&node.cache, &running.bundle)
+        };
+        self.world.pool.is_some() && node.hooks.get(&hook).is_some_and(is_rejected)
     }
 
     /// Fails a hook because of an injected fault.
@@ -160,8 +201,12 @@ impl SimulatedCluster {
             return;
         }
         let plan = self.faults.hook_plan(&self.world.node(id).broker);
-        let takes = plan.map_or(self.world.delays.hook, |plan| plan.takes);
-        let takes = self.world.rng.between(takes);
+        let planned = plan.map(|plan| self.world.rng.between(plan.takes));
+        let running = self.world.node(id).hooks.get(&hook);
+        let pooled = running.and_then(|running| running.pool_time);
+        let takes = planned
+            .max(pooled)
+            .unwrap_or_else(|| self.world.rng.between(self.world.delays.hook));
         if takes > self.world.config.in_flight_limit {
             // A broker cannot take a bundle back while its own release of that bundle still runs.
             self.checkers.disturb(self.now().after(takes));

@@ -84,6 +84,11 @@ impl Handlers {
         }
     }
 
+    /// Whether a process runs an embedder's hooks.
+    pub(in crate::sim) fn has_handler(&self, id: NodeId) -> bool {
+        self.running.contains_key(&id)
+    }
+
     /// What a process announces when it registers.
     pub(in crate::sim) fn metadata(&self, id: NodeId) -> String {
         let application = self.applications.get(&id);

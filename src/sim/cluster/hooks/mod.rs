@@ -3,4 +3,5 @@
 pub(super) mod application;
 pub(super) mod calls;
 pub(super) mod handlers;
+pub(super) mod pool;
 pub(super) mod running_hook;

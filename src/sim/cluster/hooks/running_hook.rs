@@ -5,6 +5,7 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
 use crate::protocol::{Hook, HookId, Preparation};
 use crate::sim::cluster::faults::hook_fault::{Behavior, HookKind};
+use std::time::Duration;
 
 /// A hook that has not ended.
 #[derive(Clone, Debug)]
@@ -18,6 +19,8 @@ pub(in crate::sim) struct RunningHook {
     pub(in crate::sim) stall: Option<HookStall>,
     /// Whether it was dropped, and its failure is about to be reported.
     pub(in crate::sim) is_dropped: bool,
+    /// How long it waits for a pooled connection and uses it; `None` without a pool.
+    pub(in crate::sim) pool_time: Option<Duration>,
 }
 
 /// How a fault stalls a hook, and until when.
@@ -41,6 +44,7 @@ impl RunningHook {
             fence,
             stall: None,
             is_dropped: false,
+            pool_time: None,
         }
     }
 
@@ -52,6 +56,7 @@ impl RunningHook {
             fence: Fence::default(),
             stall: None,
             is_dropped: false,
+            pool_time: None,
         }
     }
 }

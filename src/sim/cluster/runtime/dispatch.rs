@@ -114,7 +114,12 @@ impl SimulatedCluster {
     fn sweep(&mut self) {
         self.faults.expire(self.now());
         self.checkers.check_deadlines(&self.world, &self.faults);
-        if self.workload.is_some() {
+        let reported = self
+            .checkers
+            .losses
+            .check_overdue(&self.world, &self.counters);
+        self.checkers.record_violation(reported);
+        if self.workload.is_some() || self.checkers.losses.are_forbidden {
             self.work_in_background();
         }
         self.world.queue.schedule(SWEEP_INTERVAL, Event::Sweep);
@@ -124,8 +129,7 @@ impl SimulatedCluster {
     fn work_in_background(&mut self) {
         for id in self.world.node_ids() {
             let node = self.world.node(id);
-            let counters = node.cache.open.values().flat_map(|open| &open.counters);
-            let keys: Vec<Key> = counters.map(|(key, _)| key.clone()).collect();
+            let keys = node.cache.keys();
             if node.state == ProcessState::Running
                 && !keys.is_empty()
                 && let Some(key) = self.world.rng.pick(&keys)
@@ -135,7 +139,7 @@ impl SimulatedCluster {
         }
     }
 
-    fn serve_increment(&mut self, id: NodeId, key: Key) {
+    pub(in crate::sim) fn serve_increment(&mut self, id: NodeId, key: Key) {
         match self.world.node(id).serving(self.now(), &key) {
             Some((bundle, fence)) => {
                 increment(&mut self.world, &mut self.checkers, id, bundle, fence, key)
