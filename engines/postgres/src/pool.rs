@@ -241,7 +241,9 @@ impl Connection {
         let message = format!("{rollback}; show transaction_read_only");
         let mut call = pin!(self.open.client.simple_query(&message));
         let answer = async {
-            let mut patience = CANCEL_AFTER;
+            // A cancellation costs a new connection. On a slow network or a busy host, a fixed limit
+            // would replace the connection after every use.
+            let mut patience = CANCEL_AFTER.max(self.pool.supply.connect_time());
             loop {
                 if let Ok(answer) = timeout(patience, &mut call).await {
                     return answer;

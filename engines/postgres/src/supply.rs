@@ -85,6 +85,16 @@ impl Supply {
     pub(crate) fn check_out(self: &Arc<Self>, began: Tick, demand: usize) -> Checkout {
         self.close_unfit();
         let mut state = self.state.lock();
+        let generation = self.connector.primary.generation();
+        if let Some((error, failed_at)) = &state.failure
+            && *failed_at > began
+            && error.is_login_refusal()
+        {
+            // The server is up, and a suspect connection is the only way to reach it.
+            for (open, _) in &state.idle {
+                open.generation.store(generation, Ordering::Release);
+            }
+        }
         if let Some(index) = state.idle.iter().rposition(|(open, _)| self.trusts(open)) {
             state.in_use += 1;
             return Checkout::Ready(state.idle.remove(index).0);
@@ -92,7 +102,6 @@ impl Supply {
 
         let now = BootClock.now();
         // An attempt from before a switchover may hang, so nobody relies on it.
-        let generation = self.connector.primary.generation();
         let attempts = state.attempts.iter().filter(|it| **it == generation);
         let expected = state.in_use + attempts.count();
         if let Some((error, failed_at)) = &state.failure {
@@ -143,6 +152,10 @@ impl Supply {
         self.state.lock().returned_at
     }
 
+    pub(crate) fn connect_time(&self) -> Duration {
+        self.state.lock().connect_time
+    }
+
     pub(crate) fn is_in_use(&self) -> bool {
         self.state.lock().in_use > 0
     }
@@ -184,15 +197,7 @@ impl Supply {
     }
 
     fn note_failure(&self, error: Error) {
-        let mut state = self.state.lock();
-        if error.is_login_refusal() {
-            // The server is up, and a suspect connection is the only way to reach it.
-            let generation = self.connector.primary.generation();
-            for (open, _) in &state.idle {
-                open.generation.store(generation, Ordering::Release);
-            }
-        }
-        state.failure = Some((error, BootClock.now()));
+        self.state.lock().failure = Some((error, BootClock.now()));
     }
 }
 

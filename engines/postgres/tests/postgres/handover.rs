@@ -1,5 +1,6 @@
 //! Handovers and takeovers need no new connection, and flushes may queue for the pool.
 
+use crate::data::abandon;
 use deedbook::testing::conformance::broker;
 use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, Cuts, Fence, HookError, KeyRange, Served,
@@ -155,6 +156,23 @@ fn one_broken_connection_does_not_cost_the_others_on_a_full_server() {
         .ensure_namespace(&"shop/orders".parse().unwrap(), None)
         .wait_result()
         .unwrap();
+}
+
+#[test]
+fn last_connection_survives_a_cancellation_and_a_failed_transaction() {
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
+    let store = runtime
+        .block_on(FencedStore::connect(&server.url(), options()))
+        .unwrap();
+    server.admin(FILL_SERVER);
+    runtime.block_on(async {
+        for statement in ["select pg_sleep(600)", "begin; select 1 / 0"] {
+            abandon(store.connection().await.unwrap().batch_execute(statement));
+            let next = store.connection().await.expect(statement);
+            next.batch_execute("select").await.unwrap();
+        }
+    });
 }
 
 #[test]
