@@ -42,8 +42,12 @@ struct LastRead {
 /// Whether placement uses load, even if no constraint needs it.
 #[derive(Clone, Debug)]
 pub(crate) enum PlacementKind {
-    /// Holds a second handle to the placement, for passing it the profiles.
-    ByLoad(Shared),
+    ByLoad {
+        /// A second handle to the placement, for passing it the profiles.
+        placement: Shared,
+        /// Whether the application has set it. It then gets the load with every report.
+        is_custom: bool,
+    },
     IgnoresLoad,
 }
 
@@ -53,6 +57,7 @@ pub(crate) fn placement(
     given: Option<Box<dyn Placement>>,
     balancer: Option<&LeaderBalancer>,
 ) -> (Box<dyn Placement>, PlacementKind) {
+    let is_custom = given.is_some();
     let chosen = match balancer {
         Some(balancer) if given.is_none() => {
             placement_for(balancer.shedder(), None).map(SpreadJobs::around)
@@ -61,7 +66,13 @@ pub(crate) fn placement(
         None => given,
     };
     match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {
-        Some(shared) => (Box::new(shared.clone()), PlacementKind::ByLoad(shared)),
+        Some(shared) => (
+            Box::new(shared.clone()),
+            PlacementKind::ByLoad {
+                placement: shared,
+                is_custom,
+            },
+        ),
         None => (
             SpreadJobs::around(Box::<AtRandom>::default()),
             PlacementKind::IgnoresLoad,
@@ -71,7 +82,7 @@ pub(crate) fn placement(
 
 impl PlacementKind {
     fn update_profiles(&self, core: &Core, store: &dyn LoadStore) {
-        if let Self::ByLoad(placement) = self {
+        if let Self::ByLoad { placement, .. } = self {
             let mut profiles = store.profiles();
             profiles.retain(|name, _| !Health::is_report(name));
             // A step locks the protocol and then the placement, which may read the channel.
@@ -99,7 +110,7 @@ impl LoadReports {
     /// Publishes the load of this broker, in place of its last report. Never waits for the store.
     pub(crate) fn publish(&self, core: &Arc<Core>, report: LoadReport) {
         self.store.publish_report(&core.broker, report);
-        let is_needed = matches!(self.placement, PlacementKind::ByLoad(_))
+        let is_needed = matches!(self.placement, PlacementKind::ByLoad { .. })
             || core.protocol.read().constraints().need_load();
         if !is_needed {
             return;
@@ -118,7 +129,15 @@ impl LoadReports {
     /// `close`, so it keeps reading, but the less often the larger the cluster is.
     fn is_read_due(&self, core: &Core) -> bool {
         let protocol = core.protocol.read();
-        let needs_fresh_load = protocol.epoch().is_some() || protocol.constraints().need_load();
+        let is_custom = matches!(
+            self.placement,
+            PlacementKind::ByLoad {
+                is_custom: true,
+                ..
+            }
+        );
+        let needs_fresh_load =
+            is_custom || protocol.epoch().is_some() || protocol.constraints().need_load();
         let position = protocol.table().next();
         let members = protocol
             .members()
