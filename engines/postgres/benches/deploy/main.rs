@@ -1,0 +1,155 @@
+//! Replaces three processes of a write-back service by the Kubernetes recipe, under load and with
+//! default settings. Prints the lost writes and the pauses (docs/performance.md).
+
+mod service;
+
+use deedbook::clock::{BootClock, Clock, Tick};
+use deedbook::{Channel, Cuts, HookError, KeyRange};
+use deedbook_postgres::Options;
+use deedbook_test_support::postgres::{Postgres, url};
+use deedbook_test_support::{Process, Proxy, TIMEOUT, sleep, until};
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::ops::Range;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, io};
+
+const BROKERS: [&str; 3] = ["broker-2", "broker-1", "broker-0"];
+const BUNDLES: u32 = 1_000;
+const ROUND_TRIP: Duration = Duration::from_millis(20);
+
+/// The recipe's `minReadySeconds`.
+const MIN_READY: Duration = Duration::from_secs(30);
+
+fn main() -> Result<(), HookError> {
+    match Vec::from_iter(env::args().skip(1)).as_slice() {
+        [role, url, name] if role == "service" => service::run(url, name),
+        [.., flag] if flag == "--bench" => measure(),
+        // `cargo test --all-targets` only builds it.
+        _ => Ok(()),
+    }
+}
+
+fn measure() -> Result<(), HookError> {
+    let server = Postgres::durable();
+    server.script(service::CREATE);
+    let proxy = Proxy::start(server.port);
+    proxy.set_round_trip(ROUND_TRIP);
+    let url = url(&[proxy.port()]);
+    let journal = server.path("journal");
+
+    let mut old = Vec::new();
+    for name in BROKERS {
+        old.push((name, start(&url, name, &journal)?));
+    }
+    place_bundles(&server)?;
+    sleep(MIN_READY);
+    let started_at = BootClock.now();
+
+    let mut new = Vec::new();
+    let mut is_clean = true;
+    for (name, process) in old {
+        let began = BootClock.now();
+        let drain = ["deedbook", "cluster", &url, "drain", name, "--within", "5m"];
+        let status = deedbook_cli::run(drain, &mut io::sink(), &mut io::stderr());
+        is_clean &= status == deedbook_cli::Status::Good;
+        is_clean &= process.end("TERM").success();
+        println!("{name} stopped in {:.1?}", BootClock.now().since(began));
+        new.push(start(&url, name, &journal)?);
+        sleep(MIN_READY);
+    }
+    let deployed_at = BootClock.now();
+
+    // Stopping all brokers flushes the remaining writes.
+    for process in new {
+        is_clean &= process.end("TERM").success();
+    }
+    let journal = Journal::parse(&fs::read_to_string(journal)?)?;
+    let stored: i64 = server.admin("select sum(value) from counters").parse()?;
+    let lost = journal.acknowledged - stored;
+    println!(
+        "{lost} of {} acknowledged writes were lost",
+        journal.acknowledged
+    );
+    let pauses = journal.longest_pauses(started_at..deployed_at);
+    for percent in [50, 99, 100] {
+        let rank = (BUNDLES as usize * percent).div_ceil(100);
+        let pause = pauses.get(rank - 1).ok_or("some bundles did not move")?;
+        println!("{percent} % of the bundles paused for at most {pause:.2?}");
+    }
+    if lost != 0 || !is_clean {
+        return Err("writes were lost, or a drain or close failed".into());
+    }
+    Ok(())
+}
+
+/// Starts a broker that appends its output to `journal`, and waits until it is ready.
+fn start(url: &str, name: &str, journal: &Path) -> io::Result<Process> {
+    let output = File::options().append(true).create(true).open(journal)?;
+    let count_ready =
+        || fs::read_to_string(journal).map_or(0, |text| text.matches("ready").count());
+    let before = count_ready();
+    let mut command = Command::new(env::current_exe()?);
+    let process = Process::spawn(command.args(["service", url, name]).stdout(output));
+    until("the broker is ready", || count_ready() > before);
+    Ok(process)
+}
+
+fn place_bundles(server: &Postgres) -> Result<(), HookError> {
+    let guest = Channel::guest(server.connect(Options::default()), "setup".parse()?).start()?;
+    guest.ready().wait()?;
+    let namespace = "shop/counters".parse()?;
+    guest
+        .ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, BUNDLES))
+        .wait_result()?;
+    guest.place_namespace(&namespace).wait()?;
+    guest.close(TIMEOUT).wait()?;
+    Ok(())
+}
+
+/// What all processes have printed.
+#[derive(Default)]
+struct Journal {
+    acknowledged: i64,
+    /// The first and the last write of each owner of a bundle, in order.
+    ownerships: BTreeMap<String, Vec<(Tick, Tick)>>,
+}
+
+impl Journal {
+    fn parse(text: &str) -> Result<Self, HookError> {
+        let mut journal = Self::default();
+        for line in text.lines() {
+            match *Vec::from_iter(line.split(' ')).as_slice() {
+                ["acknowledged", count] => journal.acknowledged += count.parse::<i64>()?,
+                ["served", bundle, first, last] => {
+                    let first = Tick::from_nanos(first.parse()?);
+                    let last = Tick::from_nanos(last.parse()?);
+                    journal
+                        .ownerships
+                        .entry(bundle.to_owned())
+                        .or_default()
+                        .push((first, last));
+                }
+                ["ready"] => {}
+                _ => return Err(format!("unexpected output: {line}").into()),
+            }
+        }
+        Ok(journal)
+    }
+
+    /// The longest pause of each bundle among those that began during the deploy, the shortest first.
+    fn longest_pauses(&self, deploy: Range<Tick>) -> Vec<Duration> {
+        let mut longest = Vec::new();
+        for owners in self.ownerships.values() {
+            let handovers = owners.iter().zip(owners.iter().skip(1));
+            let pauses = handovers.filter_map(|((_, stopped), (resumed, _))| {
+                deploy.contains(stopped).then(|| resumed.since(*stopped))
+            });
+            longest.extend(pauses.max());
+        }
+        longest.sort_unstable();
+        longest
+    }
+}
