@@ -69,7 +69,7 @@ pub(crate) fn run(load: Load) -> Result<Report, Box<dyn Error>> {
     }
     let report = keep_busy(load, &nodes, &names)?;
     for node in nodes {
-        node.channel.close(LIMIT).wait()?;
+        node.channel.close(LIMIT).wait()?.into_result()?;
     }
     Ok(Report {
         violations: storage.violations(),

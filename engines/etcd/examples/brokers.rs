@@ -77,7 +77,8 @@ fn be_a_node(
         ..arguments.load
     };
     let report = kv::keep_busy(load, std::slice::from_ref(&node), &names)?;
-    node.channel.close(Duration::from_secs(10)).wait()?;
+    let closed = node.channel.close(Duration::from_secs(10)).wait()?;
+    closed.into_result()?;
     Ok(report)
 }
 

@@ -56,6 +56,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let builder = builder.run("shop/outbox", partitions, Handle::current(), task);
     let worker = builder.balance(ByCount::default()).start()?;
     terminated.recv().await;
-    worker.close(Duration::from_secs(10)).await?; // hands its partitions over first
+    // This hands the partitions over first.
+    worker.close(Duration::from_secs(10)).await?.into_result()?;
     Ok(())
 }

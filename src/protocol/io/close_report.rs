@@ -9,8 +9,9 @@ pub struct CloseReport {
     ///
     /// - The broker still owned them when the timeout elapsed, or their next broker did not serve
     ///   them by then.
-    /// - During a drain of this broker or during `close`, their `release` failed or was cut short, or
-    ///   a request outlasted [`request_grace`](crate::protocol::Config::request_grace).
+    /// - While the broker was drained, closing, or leaving after failed health checks, their
+    ///   `release` failed or was cut short, or a request outlasted
+    ///   [`request_grace`](crate::protocol::Config::request_grace).
     /// - At any time since the broker started, their `release` was cut short and did not succeed later.
     ///
     /// A next broker whose `acquire` is still running after half of

@@ -51,7 +51,8 @@ impl Losses {
         bundle: &BundleId,
         cause: impl Into<String>,
     ) {
-        if view.leaving.is_stopping() {
+        // An unhealthy broker has marked its own session, so it cannot tell whether it is drained too.
+        if view.leaving.is_leaving() {
             self.for_close.insert(bundle.clone());
         }
         let earlier = self
