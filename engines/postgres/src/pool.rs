@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{AcquireError, Mutex, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::error::Severity;
@@ -29,13 +29,25 @@ const CANCEL_FOR: Duration = Duration::from_secs(30);
 
 /// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
 /// transaction BEGIN fails, and a plain ROLLBACK follows.
-pub(crate) const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
+const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
+
+/// What the application borrows a connection for. The two kinds take turns, so that a backlog of
+/// reads cannot keep a flush waiting past its deadline. Each kind is served in order, so that
+/// `release` does not overtake an earlier write of its bundle.
+#[derive(Clone, Copy)]
+pub(crate) enum Access {
+    Guarded,
+    Unguarded,
+}
 
 /// Connections to one address, opened on demand on the runtime of the caller. The last one stays
 /// open, so that a handover needs no new connection.
 pub(crate) struct Pool {
     pub(crate) connector: Arc<Connector>,
     permits: Arc<Semaphore>,
+    /// Held by the one caller of each [`Access`] that waits for a permit.
+    guarded_queue: Mutex<()>,
+    unguarded_queue: Mutex<()>,
     /// Serves the holders of permits in order, when there are fewer connections than permits.
     queue: Mutex<()>,
     supply: Arc<Supply>,
@@ -59,6 +71,8 @@ impl Pool {
         let pool = Arc::new(Self {
             connector: Arc::clone(connector),
             permits: Arc::new(Semaphore::new(size)),
+            guarded_queue: Mutex::default(),
+            unguarded_queue: Mutex::default(),
             queue: Mutex::default(),
             supply: Supply::new(connector, purpose, size),
         });
@@ -76,11 +90,19 @@ impl Pool {
     /// is no failure: the wait ends only when no connection has been returned for `patience`.
     pub(crate) async fn lend(
         self: &Arc<Self>,
-        rollback: &'static str,
+        access: Access,
         patience: Duration,
     ) -> Result<Connection, Error> {
         let began = BootClock.now();
-        let mut acquire = pin!(self.acquire());
+        let (queue, rollback) = match access {
+            Access::Guarded => (&self.guarded_queue, "rollback"),
+            Access::Unguarded => (&self.unguarded_queue, ROLL_BACK_IF_OPEN),
+        };
+        let permit = async {
+            let _first = queue.lock().await;
+            Arc::clone(&self.permits).acquire_owned().await
+        };
+        let mut acquire = pin!(self.acquire_with(permit));
         let mut left = patience;
         while !left.is_zero() {
             if let Ok(connection) = timeout(left, &mut acquire).await {
@@ -121,6 +143,13 @@ impl Pool {
     /// A connection for one call. Each call ahead has a timeout, so a long queue is no failure.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<Connection, Error> {
         let permit = Arc::clone(&self.permits).acquire_owned();
+        self.acquire_with(permit).await
+    }
+
+    async fn acquire_with(
+        self: &Arc<Self>,
+        permit: impl Future<Output = Result<OwnedSemaphorePermit, AcquireError>>,
+    ) -> Result<Connection, Error> {
         let permit = self.connector.watch(permit).await.map_err(|_| Abandoned)?;
         Ok(Connection {
             open: self.check_out().await?,

@@ -7,7 +7,7 @@ use crate::connector::Connector;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::ownerships::Ownerships;
-use crate::pool::{Connection, Pool, ROLL_BACK_IF_OPEN};
+use crate::pool::{Access, Connection, Pool};
 use crate::supply::Purpose;
 use crate::transaction::Transaction;
 use crate::{guard, schema, sql};
@@ -205,7 +205,8 @@ impl FencedStore {
         let settle = || self.settle(bundle, fence);
         // The commit in doubt may hold the last connection, and another may arise during the wait.
         self.ownerships.resolve(bundle, fence, settle).await?;
-        let mut connection = self.pool.lend("rollback", self.patience(served)).await?;
+        let patience = self.patience(served);
+        let mut connection = self.pool.lend(Access::Guarded, patience).await?;
         self.ownerships.resolve(bundle, fence, settle).await?;
         let begun = guard::begin(&mut connection, schema, &arguments).await;
         let begun = begun.map_err(fenced(bundle, fence));
@@ -256,7 +257,7 @@ impl FencedStore {
     /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
         self.pool
-            .lend(ROLL_BACK_IF_OPEN, self.options.timeout)
+            .lend(Access::Unguarded, self.options.timeout)
             .await
     }
 }

@@ -1,6 +1,6 @@
 //! Handovers and takeovers need no new connection, and flushes may queue for the pool.
 
-use crate::data::abandon;
+use crate::data::{Owner, abandon};
 use deedbook::testing::conformance::broker;
 use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, Cuts, Fence, HookError, KeyRange, Served,
@@ -8,7 +8,8 @@ use deedbook::{
 use deedbook_postgres::{FencedStore, Options};
 use deedbook_test_support::postgres::{Postgres, options};
 use deedbook_test_support::{TIMEOUT, eventually, until};
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, join3, try_join_all};
+use std::cell::Cell;
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
@@ -228,6 +229,27 @@ fn small_store(server: &Postgres, runtime: &Runtime) -> FencedStore {
             .block_on(FencedStore::connect(&server.url(), options.clone()))
             .ok()
     })
+}
+
+#[test]
+fn write_does_not_wait_for_a_backlog_of_reads() {
+    let server = Postgres::start();
+    let owner = Owner::start(&server.url(), options().connections(1));
+    let busy = owner.runtime.block_on(owner.store.connection()).unwrap();
+    let reads_served = Cell::new(0);
+    let read = async || {
+        let _connection = owner.store.connection().await.unwrap();
+        reads_served.set(reads_served.get() + 1);
+    };
+    let write = async {
+        let _transaction = owner.store.begin(&owner.served).await.unwrap();
+        assert_eq!(reads_served.get(), 1);
+    };
+
+    // They are polled in order, so the connection is returned once all have queued.
+    let reads = join_all((0..10).map(|_| read()));
+    let give_back = async { drop(busy) };
+    owner.runtime.block_on(join3(reads, write, give_back));
 }
 
 #[test]
