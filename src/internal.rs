@@ -2,6 +2,7 @@
 //!
 //! This module is not part of the API, and any release may change it. It only re-exports.
 
+pub use crate::balance::placement::placement_for;
 pub use crate::channel::claim_first::claim_before_acquire;
 #[cfg(feature = "sim")]
 pub use crate::sim::cluster::{HookPool, SimulatedService};

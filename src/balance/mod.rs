@@ -28,6 +28,7 @@ mod leader;
 mod load_store;
 mod member_history;
 mod merger;
+pub(crate) mod placement;
 mod recent_moves;
 #[doc(hidden)]
 pub mod remote_loads;
@@ -45,6 +46,7 @@ pub(crate) use leader::PlannedRound;
 pub use leader::{LeaderBalancer, RoundInput};
 pub use load_store::{LoadStore, MemoryLoadStore, Reported};
 pub use merger::{MergeConfig, MergeStep};
+pub(crate) use placement::placement_for;
 pub use recent_moves::{Departure, RecentMoves};
 pub use round::{LoadView, Round};
 pub use splitter::{SplitOrder, SplitReport, Splitter, find_cuts};
@@ -67,21 +69,8 @@ pub use recent_moves::RecentMoves as Recent;
 pub use round::LoadView as Picture;
 
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::{Emptiest, Placement, Shedder};
 use crate::state::{Record, Row};
 use crate::table::Table;
-
-/// The placement of a broker that balances with `shedder`: the strategy's own, else the `given`
-/// one, else the emptiest broker by traffic. Reference mode keeps the placement of Apache Pulsar.
-pub(crate) fn placement_for(
-    shedder: &dyn Shedder,
-    given: Option<Box<dyn Placement>>,
-) -> Option<Box<dyn Placement>> {
-    match shedder.placement(given) {
-        None if !shedder.is_reference() => Some(Box::new(Emptiest::by_traffic())),
-        chosen => chosen,
-    }
-}
 
 /// Returns the row of a bundle, if this broker owns it and no transfer or merge is offered.
 fn owned<'a>(table: &'a Table, broker: &BrokerId, bundle: &BundleId) -> Option<&'a Row> {

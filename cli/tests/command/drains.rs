@@ -3,20 +3,89 @@
 use crate::admin_commands::commands;
 use crate::plan_rules::cluster;
 use crate::{broker_row, deedbook, plan, sample, text};
+use deedbook::ids::LogId;
+use deedbook::log::MemoryLog;
+use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Settings};
+use deedbook::sim::ClusterRun;
+use deedbook::sim::scenario::{Event, EventKind, Scenario};
 use serde_json::{Value, json};
 use std::fs;
+use std::sync::Arc;
 use tempfile::TempDir;
 
 const DRAIN: [&str; 2] = ["--drain", "broker-1:8080"];
+
+/// `payback` places by scores, and `avg` by traffic.
+const DRAIN_BY_SCORE: [&str; 4] = ["--drain", "broker-1:8080", "--strategy", "payback"];
 
 fn path(cluster: &TempDir) -> &str {
     cluster.path().to_str().unwrap()
 }
 
-/// The new owner of each bundle, the heaviest bundle first.
+/// The new owner of each bundle, in the order of their names.
 fn owners(plan: &Value) -> Vec<&str> {
     let moves = plan["drained"]["moves"].as_array().unwrap().iter();
     moves.map(|one| one["to"].as_str().unwrap()).collect()
+}
+
+/// The same brokers run in a simulated cluster, with the real protocol.
+#[test]
+fn plan_names_the_owners_that_a_real_drain_chooses() {
+    let brokers: [(f64, &[f64]); 4] = [
+        (48.0, &[300.0, 1500.0, 700.0, 1100.0, 200.0, 1000.0]),
+        (21.0, &[2100.0]),
+        (33.0, &[1000.0, 900.0]),
+        (26.0, &[2700.0]),
+    ];
+    let files = cluster(&brokers);
+    let mut reports = ClusterLoad::default();
+    for (number, (cpu, rates)) in (1..).zip(brokers) {
+        let mut report = BrokerLoad {
+            cpu: Some(Resource::new(cpu, 100.0)),
+            ..BrokerLoad::default()
+        };
+        for (index, &rate) in rates.iter().enumerate() {
+            let mut load = BundleLoad::default();
+            load.short_term.message_rate_in = rate;
+            report.traffic = report.traffic + load.short_term;
+            let bundle = format!("acme/b{number}/{index:#010x}_{:#010x}", index + 1);
+            report.bundles.insert(bundle.parse().unwrap(), Some(load));
+        }
+        reports
+            .brokers
+            .insert(format!("broker-{number}:8080").parse().unwrap(), report);
+    }
+    let mut scenario = Scenario::new(&reports);
+    let what = EventKind::Drain(DRAIN[1].parse().unwrap());
+    scenario.events.push(Event { round: 1, what });
+
+    for (strategy, threshold) in [
+        ("avg", "low_threshold_points"),
+        ("payback", "trigger_points"),
+    ] {
+        // With this threshold, only the drain moves bundles.
+        let settings = json!({ "strategy": strategy, threshold: 99 });
+        let shedder = serde_json::from_value::<Settings>(settings)
+            .unwrap()
+            .build()
+            .unwrap();
+        let make_log = |clock| Arc::new(MemoryLog::new(LogId::new(1), clock)) as _;
+        let mut run = ClusterRun::start(scenario.clone(), shedder, make_log).unwrap();
+        run.next_round().unwrap();
+        let after = run.finish().unwrap().load;
+
+        let flags = ["--strategy", strategy, "--set", &format!("{threshold}=99")];
+        let found = plan(path(&files), &[&DRAIN[..], &flags].concat());
+        assert_eq!(owners(&found).len(), 6);
+        for planned in found["drained"]["moves"].as_array().unwrap() {
+            let owner = &after.brokers[&planned["to"].as_str().unwrap().parse().unwrap()];
+            let has_it = owner
+                .bundles
+                .keys()
+                .any(|bundle| planned["bundle"] == bundle.to_string());
+            assert!(has_it, "{strategy}: {planned}");
+        }
+    }
 }
 
 /// The bundles make 30, 20 and 10 of 60 points. One after the other they lead to 50 against 63, 70
@@ -24,7 +93,7 @@ fn owners(plan: &Value) -> Vec<&str> {
 #[test]
 fn each_bundle_goes_where_the_score_stays_lowest() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);
-    let found = plan(path(&cluster), &DRAIN);
+    let found = plan(path(&cluster), &DRAIN_BY_SCORE);
     assert_eq!(
         owners(&found),
         ["broker-2:8080", "broker-3:8080", "broker-2:8080"]
@@ -43,7 +112,7 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
         found["verdict"].as_str().unwrap().starts_with(verdict),
         "{found}"
     );
-    let shown = text(&[&["plan", path(&cluster)][..], &DRAIN].concat());
+    let shown = text(&[&["plan", path(&cluster)][..], &DRAIN_BY_SCORE].concat());
     assert!(shown.contains("\nMoves from drained brokers\n"), "{shown}");
     assert!(!shown.contains("is being drained"), "{shown}");
     let unload = "pulsar-admin namespaces unload acme/b1 --bundle";
@@ -52,7 +121,7 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
         format!("{unload} 0x00000001_0x00000002 --destinationBroker broker-3:8080"),
         format!("{unload} 0x00000002_0x00000003 --destinationBroker broker-2:8080"),
     ];
-    assert_eq!(commands(path(&cluster), &DRAIN), expected);
+    assert_eq!(commands(path(&cluster), &DRAIN_BY_SCORE), expected);
 }
 
 /// Twice the CPUs fill half as fast: 35, 45 and 50 points against 63, 53 and 43.
@@ -63,7 +132,7 @@ fn larger_machine_takes_more() {
     let mut report: Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     report["cpu"] = json!({"usage": 40, "limit": 200});
     fs::write(&file, report.to_string()).unwrap();
-    let found = plan(path(&cluster), &DRAIN);
+    let found = plan(path(&cluster), &DRAIN_BY_SCORE);
     assert_eq!(
         owners(&found),
         ["broker-2:8080", "broker-2:8080", "broker-3:8080"]
@@ -74,7 +143,9 @@ fn larger_machine_takes_more() {
 fn idle_bundles_are_spread_by_their_number() {
     let cluster = cluster(&[(1.0, &[0.0, 0.0]), (0.0, &[]), (0.0, &[])]);
     let found = plan(path(&cluster), &DRAIN);
-    assert_eq!(owners(&found), ["broker-2:8080", "broker-3:8080"]);
+    let mut owners = owners(&found);
+    owners.sort_unstable();
+    assert_eq!(owners, ["broker-2:8080", "broker-3:8080"]);
 }
 
 /// Half of the hot broker's 8,000 messages go to the idle one first: 45 points against 30.
@@ -166,7 +237,7 @@ fn drained_broker_is_compared_and_explained() {
         assert_eq!(row["stopped"], Value::Null, "{row}");
     }
     let explained = |name: &str| {
-        let flags = [&DRAIN[..], &["--explain", name]].concat();
+        let flags = [&DRAIN_BY_SCORE[..], &["--explain", name]].concat();
         plan(path(&cluster), &flags)["explained"][0].clone()
     };
     let bundle = &explained("acme/b1/0x00000000_0x00000001")["bundle"];

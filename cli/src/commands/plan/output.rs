@@ -91,7 +91,7 @@ impl Output {
             splits,
             notes,
             accuracy: None,
-            has_resources: super::expected::has_resources(load),
+            has_resources: super::scoring::has_resources(load),
             details,
         }
     }

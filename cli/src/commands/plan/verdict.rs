@@ -1,7 +1,7 @@
 //! The verdict of a plan, in one or two sentences: who is hot, what moves, and the scores after it.
 
-use super::expected::{has_resources, weights};
 use super::output::{BrokerOutput, Output};
+use super::scoring::{has_resources, weights};
 use crate::text::count;
 use deedbook::ids::BrokerId;
 use deedbook::planner::{ClusterLoad, Settings, StopReason, Weights};
