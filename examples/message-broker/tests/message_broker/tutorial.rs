@@ -110,9 +110,21 @@ fn without_fences(text: &str) -> String {
     Vec::from_iter(lines).join("\n")
 }
 
+/// Makes a change that the page shows as lines starting with `-`, `+` or a space.
+fn apply(diff: &str, file: &Path) {
+    let without = |sign: char| {
+        let lines = diff.lines().filter(|line| !line.starts_with(sign));
+        Vec::from_iter(lines.map(|line| &line[1..])).join("\n")
+    };
+    let before = without('+');
+    let program = fs::read_to_string(file).unwrap();
+    assert_eq!(program.matches(&before).count(), 1, "{before}");
+    fs::write(file, program.replace(&before, &without('-'))).unwrap();
+}
+
 #[test]
 #[ignore = "downloads and builds the dependencies of a new project"]
-fn tutorial_works_from_cargo_new_to_the_message_broker() {
+fn tutorial_works_from_cargo_new_to_a_balanced_cluster() {
     let server = Postgres::start();
     let clone = fs::canonicalize(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).unwrap();
     let mut page = page("tutorial.md")
@@ -139,6 +151,11 @@ fn tutorial_works_from_cargo_new_to_the_message_broker() {
             // The text before a program says where to save it.
             let file = prose.rsplit('`').find(|name| name.ends_with(".rs"));
             fs::write(home.path().join(file.unwrap()), program).unwrap();
+            continue;
+        }
+        if let Some(diff) = block.strip_prefix("diff\n") {
+            let file = prose.rsplit('`').find(|name| name.ends_with(".rs"));
+            apply(diff, &home.path().join(file.unwrap()));
             continue;
         }
         let session = block.strip_prefix("console\n$ ").expect(block);
