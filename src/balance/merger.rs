@@ -22,6 +22,13 @@ const SMALL_POINTS: f64 = 100.0 * split::METRIC_SHARE_MAX * SMALL_SHARE;
 /// A bundle moves to its neighbour only if that broker stays at or below this many points.
 const DESTINATION_POINTS_MAX: f64 = 80.0;
 
+/// Nor may that broker then lead the source by more than this share of their mean score. The
+/// strategies tolerate about as much.
+const LEAD_MAX: f64 = 0.3;
+
+/// A bundle below this share of its destination's score does not affect the balance.
+const NEGLIGIBLE_SHARE: f64 = 0.01;
+
 /// When the leader merges two neighbours.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
@@ -102,18 +109,30 @@ impl Reports {
         })
     }
 
-    /// Reserves capacity for a move at its destination. Returns `false` if there is not enough.
+    /// Returns how many bundles a broker will have after the merges that needed a move so far.
+    fn bundle_count(&self, broker: &BrokerId) -> usize {
+        let report = self.load.brokers.get(broker);
+        report.map_or(0, |report| report.bundles.len())
+    }
+
+    /// Records a move, unless it would overload its destination or unbalance the two brokers.
     fn try_reserve(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
-        let Some(forecast) = &mut self.forecast else {
-            return true;
-        };
-        forecast.shift(bundle, (from, to));
-        let points = forecast.score(to);
-        let has_room = points.is_some_and(|points| points <= DESTINATION_POINTS_MAX);
-        if !has_room {
-            forecast.shift(bundle, (to, from));
+        if let Some(forecast) = &mut self.forecast {
+            forecast.shift(bundle, (from, to));
+            let source = forecast.score(from).unwrap_or(0.0);
+            let destination = forecast.score(to).unwrap_or(f64::INFINITY);
+            let added = forecast.points(bundle, to).unwrap_or(0.0);
+            let keeps_balance = destination - source <= LEAD_MAX * source.midpoint(destination)
+                || added <= NEGLIGIBLE_SHARE * destination;
+            if destination > DESTINATION_POINTS_MAX || !keeps_balance {
+                forecast.shift(bundle, (to, from));
+                return false;
+            }
         }
-        has_room
+        if let Some(source) = self.load.brokers.get_mut(from) {
+            source.bundles.remove(bundle);
+        }
+        true
     }
 }
 
@@ -294,33 +313,43 @@ impl Merger {
             let is_due = now.since(small.since) >= self.config.small_for;
             small.reported.clone().filter(|_| is_due)
         };
-        let destination = ownership_if_due(left)?.owner;
-        let Ownership { owner, version } = ownership_if_due(right)?;
-        if owner == destination {
+        let of_left = ownership_if_due(left)?;
+        let of_right = ownership_if_due(right)?;
+        if of_left.owner == of_right.owner {
             self.small.remove(left);
             self.small.remove(right);
             return Some(MergeStep::Merge(Merge {
                 bundle: right.clone(),
-                expected: Some(version),
+                expected: Some(of_right.version),
                 neighbour: left.clone(),
             }));
         }
 
-        // Only a broker that owns both bundles can merge them.
-        let small = self.small.get_mut(right)?;
-        if small.was_moved {
-            // The move failed, or one of the bundles has moved again.
-            self.small.remove(right);
+        for bundle in [left, right] {
+            if self.small.get(bundle)?.was_moved {
+                // The move failed, or one of the bundles has moved again.
+                self.small.remove(bundle);
+                return None;
+            }
+        }
+
+        // Only a broker that owns both bundles can merge them. The one with more bundles gives its
+        // own away. By load alone, the coldest broker would collect all idle bundles.
+        let left_has_more =
+            reports.bundle_count(&of_left.owner) > reports.bundle_count(&of_right.owner);
+        let (bundle, source, destination) = if left_has_more {
+            (left, of_left, of_right.owner)
+        } else {
+            (right, of_right, of_left.owner)
+        };
+        if !reports.try_reserve(bundle, &source.owner, &destination) {
             return None;
         }
-        if !reports.try_reserve(right, &owner, &destination) {
-            return None;
-        }
-        small.was_moved = true;
+        self.small.get_mut(bundle)?.was_moved = true;
         Some(MergeStep::Move(Transfer {
-            bundle: right.clone(),
-            expected: version,
-            from: owner,
+            bundle: bundle.clone(),
+            expected: source.version,
+            from: source.owner,
             to: Some(destination),
         }))
     }

@@ -6,7 +6,7 @@ use crate::ids::{BundleId, Cuts, Namespace, Position};
 use crate::planner::split::{
     Config, Split, SplitContext, SplitPlan, SplitStrategy, TopicLoad, Topics,
 };
-use crate::planner::{ClusterLoad, Error, Profiles};
+use crate::planner::{ClusterLoad, Error, Profiles, Shedder};
 use crate::protocol::{Action, Answer, Refused, Request};
 use crate::state::{Record, Row, State, View};
 use crate::table::Table;
@@ -81,7 +81,8 @@ impl Splitter {
     ///
     /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(config: Config) -> Result<Self, Error> {
-        let strategy = SplitStrategy::new(config)?;
+        let mut strategy = SplitStrategy::new(config)?;
+        strategy.considers_usage = true;
         Ok(Self {
             fresh: strategy.clone(),
             strategy,
@@ -89,6 +90,13 @@ impl Splitter {
             planned: Vec::new(),
             in_flight: BTreeMap::new(),
         })
+    }
+
+    /// Beside a strategy in reference mode, it ignores the usage of resources, as Apache Pulsar does.
+    pub(crate) fn beside(mut self, shedder: &dyn Shedder) -> Self {
+        self.strategy.considers_usage = !shedder.is_reference();
+        self.fresh.considers_usage = !shedder.is_reference();
+        self
     }
 
     /// Turns it on or off, or pauses it. The strategy runs only while it is on.

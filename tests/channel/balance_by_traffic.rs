@@ -424,3 +424,82 @@ fn oversized_bundle_without_a_topic_count_is_a_problem() {
         }
     }
 }
+
+/// The first bundle has most of the traffic, but far less than the limit for splits.
+fn report_with_costly_bundle(broker: &Channel, cpu_percent: f64) -> (BundleId, LoadReport) {
+    let mut report = manual_report(broker, cpu_percent, 0.0);
+    let (bundle, load) = report.load.bundles.iter_mut().next().unwrap();
+    let load = load.as_mut().unwrap();
+    load.short_term.message_rate_in = 5_000.0;
+    load.topics = 2;
+    (bundle.clone(), report)
+}
+
+/// An owner splits at half of its capacity. The leader knows that 40 % exceed a broker's share.
+#[test]
+fn bundle_that_uses_too_much_cpu_is_split() {
+    let on_owner = |builder: Builder| builder.balance(avg(Mode::Safe)).split(splitter());
+    let on_leader = |builder: Builder| builder.balance(avg(Mode::Safe).splitting(splitter()));
+    for (configure, percent) in [on_owner, on_leader].into_iter().zip([60.0, 40.0]) {
+        let cluster = TestCluster::new();
+        let a = start(configure(cluster.join("a")));
+        here(&a, 0);
+        let b = start(cluster.join("b"));
+        for cpu_percent in [[percent - 20.0; 4], [percent; 4]].concat() {
+            assert_eq!(a.owned().len(), 1);
+            a.report(report_with_costly_bundle(&a, cpu_percent).1);
+            b.report(cpu_report(1.0));
+            run_round(&cluster, &a);
+        }
+        until(|| a.read(|table| table.deleted().count()) == 1);
+    }
+}
+
+#[test]
+fn bundle_that_exceeds_a_brokers_share_is_named_if_nothing_splits_it() {
+    let cluster = TestCluster::new();
+    let a = start(cluster.join("a").balance(avg(Mode::Safe)));
+    wait_until_leader(&a);
+    fill(&a);
+    let b = start(cluster.join("b"));
+    let (bundle, report) = report_with_costly_bundle(&a, 95.0);
+    until(|| {
+        a.report(report.clone());
+        b.report(cpu_report(5.0));
+        run_round(&cluster, &a);
+        has_problem(&a, &format!("{bundle} alone exceeds"))
+    });
+}
+
+/// The bundles alternate between the brokers, so that every merge needs a move.
+#[test]
+fn merges_keep_the_keys_spread_over_the_brokers() {
+    let cluster = TestCluster::new();
+    let mut merges = balance::MergeConfig::default();
+    merges.small_for = Duration::ZERO;
+    let a = start(cluster.join("a").balance(avg(Mode::Safe).merging(merges)));
+    wait_until_leader(&a);
+    fill(&a);
+    let b = start(cluster.join("b"));
+    until(|| a.members().sessions().len() == 2);
+    for bundle in a.owned().into_iter().skip(1).step_by(2) {
+        b.on(&bundle).transfer(name("b")).wait_result().unwrap();
+    }
+    let percent = |bundle: &BundleId| 100.0 * bundle.range().width() as f64 / f64::from(u32::MAX);
+    until(|| {
+        for broker in [&a, &b] {
+            let mut report = manual_report(broker, 0.0, 0.0);
+            let mut keys = 0.0;
+            for (bundle, load) in &mut report.load.bundles {
+                load.as_mut().unwrap().short_term.message_rate_in = percent(bundle);
+                keys += percent(bundle);
+            }
+            assert!(keys < 70.0, "a broker has {keys:.0} % of the keys");
+            report.load.cpu = Some(Resource::new(keys, 2_000.0));
+            broker.report(report);
+        }
+        run_round(&cluster, &a);
+        until(|| a.read(|table| table.offers().count() + table.in_flight().count()) == 0);
+        a.read(|table| table.rows().count() - table.deleted().count()) <= 18
+    });
+}

@@ -147,7 +147,7 @@ impl LeaderBalancer {
     /// bundles](crate::channel::Builder::split) can cut between topics.
     #[must_use]
     pub fn splitting(mut self, splitter: Splitter) -> Self {
-        self.splitter = Some(splitter);
+        self.splitter = Some(splitter.beside(self.shedder()));
         self
     }
 

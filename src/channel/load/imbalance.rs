@@ -2,7 +2,8 @@
 
 use crate::balance::{LeaderBalancer, Reported, Round};
 use crate::channel::observe::health::Health;
-use crate::ids::{BrokerId, Epoch};
+use crate::ids::{BrokerId, BundleId, Epoch};
+use crate::planner::avg::MEASURED_METRIC;
 use crate::planner::{BrokerVerdict, KeepReason, Plan, Profile, Profiles, StopReason, Traffic};
 use std::collections::BTreeMap;
 
@@ -31,13 +32,15 @@ pub(super) struct ImbalanceCheck {
 }
 
 /// What a broker's score does not tell about its report.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Workload {
     /// How many of its bundles have any load.
     busy_bundles: usize,
     /// Without a limit, a metric is scored against the average broker. A single connection can
     /// then make 100 points.
     has_metric_limit: bool,
+    /// Its busiest bundle, and that bundle's share of its load.
+    busiest: Option<(BundleId, f64)>,
 }
 
 #[derive(Debug)]
@@ -71,8 +74,24 @@ impl Workload {
         Self {
             busy_bundles,
             has_metric_limit: metrics().any(|metric| metric.limit.is_some()),
+            busiest: busiest_bundle(report, profile),
         }
     }
+}
+
+/// Compares bundles by the application's number for load, or else by their messages.
+fn busiest_bundle(report: &Reported, profile: Option<&Profile>) -> Option<(BundleId, f64)> {
+    let metric = profile.and_then(|profile| profile.metrics.get(MEASURED_METRIC));
+    let amounts = report.load.bundles.iter().filter_map(|(bundle, load)| {
+        let amount = match metric {
+            Some(metric) => *metric.bundles.get(bundle)?,
+            None => load.as_ref()?.short_term.messages(),
+        };
+        (amount > 0.0).then_some((bundle, amount))
+    });
+    let total: f64 = amounts.clone().map(|(_, amount)| amount).sum();
+    let (bundle, amount) = amounts.max_by(|a, b| a.1.total_cmp(&b.1))?;
+    Some((bundle.clone(), amount / total))
 }
 
 impl ImbalanceCheck {
@@ -140,8 +159,18 @@ impl Imbalance {
             StopReason::BelowThreshold { .. } => return None,
             reason => reason.clone(),
         };
+        let mean = scored().map(|one| one.points).sum::<f64>() / scored().count() as f64;
+        let busiest = workloads
+            .get(hot.broker)
+            .and_then(|workload| workload.busiest.as_ref());
+        let oversized = match busiest {
+            Some((bundle, share)) if share * hot.points > mean => {
+                format!("; {bundle} alone exceeds a broker's share of the load")
+            }
+            _ => String::new(),
+        };
         let description = format!(
-            "{}: {} is at {:.0} points and {} at {:.0}, but {} sheds nothing: {reason}{}",
+            "{}: {} is at {:.0} points and {} at {:.0}, but {} sheds nothing: {reason}{}{oversized}",
             Health::IMBALANCE,
             hot.broker,
             hot.points,
@@ -199,7 +228,7 @@ fn is_too_small_to_balance(
     cold: &Scored<'_>,
     workloads: &BTreeMap<BrokerId, Workload>,
 ) -> bool {
-    let workload = |one: &Scored<'_>| workloads.get(one.broker).copied().unwrap_or_default();
+    let workload = |one: &Scored<'_>| workloads.get(one.broker).cloned().unwrap_or_default();
     let busy_bundles: usize = workloads.values().map(|one| one.busy_bundles).sum();
     let has_few = busy_bundles < BUSY_BUNDLES_MIN * workloads.len();
     let are_spread = workload(hot).busy_bundles <= workload(cold).busy_bundles + 1;

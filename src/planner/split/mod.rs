@@ -3,6 +3,7 @@
 mod algorithm;
 mod config;
 mod reason;
+mod usage;
 
 pub use algorithm::{
     PartLimits, SplitAlgorithm, TopicLoad, cut_at_positions, cut_by_topic_count, cut_by_traffic,
@@ -72,6 +73,8 @@ pub struct SplitStrategy {
     config: Config,
     /// The number of rounds in a row in which each bundle was too big.
     hits: BTreeMap<BundleId, u32>,
+    /// Whether the usage of resources counts too, which it does not in Apache Pulsar.
+    pub(crate) considers_usage: bool,
 }
 
 /// A bundle that is too big and may be split.
@@ -92,6 +95,7 @@ impl SplitStrategy {
         Ok(Self {
             config,
             hits: BTreeMap::new(),
+            considers_usage: false,
         })
     }
 
@@ -159,11 +163,17 @@ impl SplitStrategy {
     ) -> Vec<Candidate<'a>> {
         let mut hits_before = std::mem::take(&mut self.hits);
         let mut candidates = Vec::new();
+        let by_usage = if self.considers_usage {
+            usage::oversized(load)
+        } else {
+            BTreeMap::new()
+        };
         for (broker, of) in &load.brokers {
             let profile = profiles.get(broker);
             for (bundle, reported) in &of.bundles {
                 let excess = reported.and_then(|reported| self.excess(&reported));
-                let Some(reason) = excess.or_else(|| metric_excess(profile?, bundle)) else {
+                let excess = excess.or_else(|| metric_excess(profile?, bundle));
+                let Some(reason) = excess.or_else(|| by_usage.get(bundle).copied()) else {
                     if reported.is_some_and(|load| !load.short_term.is_sound()) {
                         whole.insert(bundle.clone(), NoSplitReason::UnsoundTraffic);
                     }

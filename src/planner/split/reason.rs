@@ -44,6 +44,14 @@ pub enum SplitReason {
         /// The limit.
         max: f64,
     },
+    /// More of a resource than any broker should spend on one bundle.
+    #[error("{points:.1} % of a broker's CPU or bandwidth, over {max:.1} %")]
+    Usage {
+        /// Its points on the largest broker.
+        points: f64,
+        /// The limit.
+        max: f64,
+    },
 }
 
 impl SplitReason {
@@ -56,6 +64,7 @@ impl SplitReason {
             }
             Self::MessageRate { rate: has, max }
             | Self::Bandwidth { bytes: has, max }
+            | Self::Usage { points: has, max }
             | Self::Metric { amount: has, max } => has / max,
         }
     }
@@ -71,6 +80,7 @@ impl SplitReason {
             Self::MessageRate { .. } => "message_rate",
             Self::Bandwidth { .. } => "bandwidth",
             Self::Metric { .. } => "metric",
+            Self::Usage { .. } => "usage",
         }
     }
 }

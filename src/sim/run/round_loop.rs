@@ -65,6 +65,7 @@ impl<B: Brokers> RoundLoop<B> {
             balancer = balancer.placing(kind.build(mode, scenario.seed)?);
         }
         let splitter = scenario.splits.clone().map(Splitter::new).transpose()?;
+        let splitter = splitter.map(|splitter| splitter.beside(balancer.shedder()));
         let mut rounds = Self {
             brokers,
             loads: Loads::new(&scenario),

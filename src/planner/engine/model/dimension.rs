@@ -180,7 +180,7 @@ impl Dimension {
     }
 
     /// Returns the resource, if it is one of the five.
-    pub(super) const fn resource(&self) -> Option<ResourceKind> {
+    pub(in crate::planner) const fn resource(&self) -> Option<ResourceKind> {
         match self.source {
             Source::Resource(kind) => Some(kind),
             Source::Metric | Source::Count | Source::Traffic(_) => None,

@@ -1,0 +1,57 @@
+//! Finds the bundles that use too much of a resource, however little traffic they have.
+
+use super::{METRIC_SHARE_MAX, SplitReason};
+use crate::ids::BundleId;
+use crate::planner::engine::model::{Dimension, Report};
+use crate::planner::{ClusterLoad, Profiles, Traffic, Weights};
+use std::collections::BTreeMap;
+
+/// A bundle above this many points is too big in any cluster.
+const POINTS_MAX: f64 = 100.0 * METRIC_SHARE_MAX;
+
+/// A bundle up to this many points stays whole even if it exceeds a broker's share. It is twice
+/// what a merge can produce, so that splits and merges do not undo each other.
+const POINTS_MIN: f64 = POINTS_MAX / 2.0;
+
+/// Returns the bundles that exceed the share of even the largest broker. Usage is attributed to
+/// bundles as for balancing.
+pub(super) fn oversized(load: &ClusterLoad) -> BTreeMap<&BundleId, SplitReason> {
+    let no_metrics = Profiles::new();
+    let reports = Report::all(load, &no_metrics);
+    let dimensions = Dimension::all(&reports, Weights::default(), &BTreeMap::new());
+    let mut oversized = BTreeMap::new();
+    for dimension in dimensions.iter().filter(|one| one.resource().is_some()) {
+        let max = points_max(&reports, dimension);
+        let slopes = reports.iter().map(|report| dimension.slope(report));
+        let slope = slopes.fold(f64::INFINITY, f64::min);
+        for (report, broker) in reports.iter().zip(load.brokers.values()) {
+            let usage = dimension.usage(report).unwrap_or(0.0);
+            for (bundle, reported) in &broker.bundles {
+                let traffic = reported.unwrap_or_default().short_term;
+                let amount = dimension.amount(report, bundle, Some(&traffic));
+                let points = amount.unwrap_or(0.0).min(usage) * slope;
+                if points > max && traffic.is_sound() && traffic != Traffic::default() {
+                    oversized.insert(bundle, SplitReason::Usage { points, max });
+                }
+            }
+        }
+    }
+    oversized
+}
+
+/// Returns the even level, within the two limits. An owner has only its own report, which says
+/// nothing about that level.
+fn points_max(reports: &[Report<'_>], dimension: &Dimension) -> f64 {
+    if reports.len() < 2 {
+        return POINTS_MAX;
+    }
+    let mut all_usage = 0.0;
+    let mut capacity = 0.0;
+    for report in reports {
+        if let Some(usage) = dimension.usage(report) {
+            all_usage += usage;
+            capacity += dimension.slope(report).recip();
+        }
+    }
+    (all_usage / capacity).clamp(POINTS_MIN, POINTS_MAX)
+}
