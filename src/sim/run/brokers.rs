@@ -150,5 +150,6 @@ impl Loads {
 /// What a broker would report now; `None` if it is not alive.
 fn load(model: &LoadModel, brokers: &impl Brokers, broker: &BrokerId) -> Option<BrokerLoad> {
     let alive = brokers.is_alive(broker).then_some(broker)?;
-    model.report(alive, brokers.served_by(alive), brokers.now())
+    let demand = model.report(alive, brokers.served_by(alive), brokers.now())?;
+    Some(model.throttle(demand))
 }

@@ -4,6 +4,7 @@ use super::config::Config;
 use super::select::Chosen;
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
+use crate::planner::engine::kept_bundles::KeptBundles;
 use crate::planner::{BrokerLoad, PairVerdict, Plan, StopReason};
 use std::collections::BTreeSet;
 
@@ -12,7 +13,9 @@ use std::collections::BTreeSet;
 pub(super) struct RankedBroker<'a> {
     pub(super) id: &'a BrokerId,
     pub(super) load: &'a BrokerLoad,
-    points: f64,
+    pub(super) points: f64,
+    /// The factor for the thresholds by which it must lead.
+    pub(super) threshold_scale: f64,
 }
 
 /// Returns the brokers that take part, coldest first.
@@ -23,7 +26,12 @@ pub(super) fn rank<'a>(
     let mut ranking: Vec<_> = draft
         .scored_brokers(unsettled)
         .into_iter()
-        .map(|(id, load, points)| RankedBroker { id, load, points })
+        .map(|(id, load, points)| RankedBroker {
+            id,
+            load,
+            points,
+            threshold_scale: 1.0,
+        })
         .collect();
     // The brokers come by name and the sort is stable, so names break ties.
     ranking.sort_by(|a, b| a.points.total_cmp(&b.points));
@@ -42,14 +50,22 @@ impl Pair<'_> {
     pub(super) fn difference(&self) -> f64 {
         self.hot.points - self.cold.points
     }
+
+    pub(super) fn low_threshold(&self, config: &Config) -> f64 {
+        config.low_threshold_points * self.hot.threshold_scale
+    }
+
+    pub(super) fn high_threshold(&self, config: &Config) -> f64 {
+        config.high_threshold_points * self.hot.threshold_scale
+    }
 }
 
 /// Checks that a pair is *due*: its scores have differed enough for long enough.
-pub(super) fn check_due(verdict: &PairVerdict, config: &Config) -> Result<(), StopReason> {
-    if verdict.difference < config.low_threshold_points {
+pub(super) fn check_due(verdict: &PairVerdict, threshold: f64) -> Result<(), StopReason> {
+    if verdict.difference < threshold {
         return Err(StopReason::BelowThreshold {
             difference: verdict.difference,
-            threshold: config.low_threshold_points,
+            threshold,
         });
     }
     if !verdict.low.suffice() && !verdict.high.suffice() {
@@ -83,6 +99,14 @@ impl Decision<'_> {
         self.outcome
             .as_ref()
             .is_ok_and(|chosen| !chosen.barred.is_empty())
+    }
+
+    /// Drops the reasons for the bundles that stay, once a later pair has examined them again.
+    pub(super) fn forget_kept_bundles(&mut self) {
+        if let Ok(chosen) = &mut self.outcome {
+            chosen.barred = Vec::new();
+            chosen.kept_bundles = KeptBundles::default();
+        }
     }
 
     /// Adds the reasons to a plan, which already has the moves.
