@@ -26,8 +26,6 @@ struct Sessions {
     is_present: bool,
     /// Whether it joined a cluster with bundles under a new name, and has not left since.
     is_new: bool,
-    /// Whether it was seen joining a cluster with bundles, under any name, and has not left since.
-    has_arrived: bool,
     /// When it last joined or left.
     since: Tick,
 }
@@ -76,15 +74,6 @@ impl MemberHistory {
     pub(super) fn new_since(&self, broker: &BrokerId) -> Option<Tick> {
         let sessions = self.brokers.get(broker)?;
         sessions.is_new.then_some(sessions.since)
-    }
-
-    /// When each broker joined, if that was seen and it is not in a crash loop.
-    pub(super) fn arrivals(&self) -> BTreeMap<BrokerId, Tick> {
-        self.brokers
-            .iter()
-            .filter(|(broker, sessions)| sessions.has_arrived && !self.crash_loops.contains(broker))
-            .map(|(broker, sessions)| (broker.clone(), sessions.since))
-            .collect()
     }
 
     /// Compares the members with those of the last call.
@@ -154,7 +143,6 @@ impl MemberHistory {
             *sessions = Sessions {
                 is_present: true,
                 is_new,
-                has_arrived: true,
                 since: now,
             };
             if !self.crash_loops.contains(broker) {

@@ -35,7 +35,6 @@ pub(crate) use input::constraints::heartbeat_of;
 pub use input::constraints::{Allowed, Constraints, Version};
 pub use input::context::{Budget, Context};
 pub use input::load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};
-pub(crate) use input::newcomers::Newcomers;
 pub use input::profile::{Labels, LoadReport, Metric, Profile, Profiles};
 pub use input::score::Weights;
 pub(crate) use input::score::score;

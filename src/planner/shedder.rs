@@ -11,8 +11,7 @@ use std::time::Duration;
 /// - depend only on its seed and on the loads shown to it, not on the order of the input;
 /// - move a bundle only away from a broker that owns it, at most once per plan, and never to a
 ///   drained or unlisted broker;
-/// - move no bundle that the constraints or [`ClusterLoad::recently_moved`] keep (in a leader,
-///   `avg` and `payback` make an exception for brokers that have joined since its last move);
+/// - move no bundle that the constraints or [`ClusterLoad::recently_moved`] keep;
 /// - give for every broker either a move or the reason why none leaves it.
 pub trait Shedder: Debug + Send + Sync + BoxedClone {
     /// Plans one round.

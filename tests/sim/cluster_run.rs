@@ -9,7 +9,7 @@ use deedbook::planner::split;
 use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Traffic};
 use deedbook::sim::ClusterRun;
 use deedbook::sim::run::{Ending, Round};
-use deedbook::sim::scenario::{Event, EventKind, Scenario, TrafficChange};
+use deedbook::sim::scenario::{Event, EventKind, Scenario};
 use deedbook::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -170,17 +170,4 @@ fn oversized_bundle_is_split_and_its_parts_move() {
     let gap = points(&ending.load, "hot") - points(&ending.load, "idle");
     assert!(gap.abs() < 15.0, "within the low threshold: {gap}");
     assert!(ending.agrees());
-}
-
-#[test]
-fn overloaded_broker_reports_no_more_than_its_cpu_limit() {
-    let mut scenario = Scenario::new(&hot_and_idle());
-    let what = EventKind::Traffic(TrafficChange {
-        factor: 3.0,
-        of: None,
-    });
-    scenario.events.push(Event { round: 1, what });
-    scenario.rounds.max = 1;
-    let (rounds, _) = run(scenario);
-    assert_eq!(points(&rounds[0].load, "hot"), 100.0);
 }

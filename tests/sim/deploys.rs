@@ -7,9 +7,9 @@ use deedbook::planner::{BrokerLoad, ClusterLoad, Mode, PlacementKind, Resource, 
 use deedbook::sim::FastRun;
 use deedbook::sim::load::{Shape, SyntheticBroker, SyntheticCluster, SyntheticNamespace};
 use deedbook::sim::measures::History;
-use deedbook::sim::scenario::{Error, Event, EventKind, Scenario};
+use deedbook::sim::scenario::{Error, Scenario};
 use serde_json::{Value, from_value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const BUNDLES: u32 = 240;
@@ -184,52 +184,4 @@ fn second_deploy_is_refused_because_its_names_are_taken() {
         scenario.add_deploy(&deploy),
         Err(Error::NoSuccessor { .. })
     ));
-}
-
-/// Two brokers become 4, 8 and then 12, three minutes apart.
-fn autoscaled() -> Scenario {
-    let mut scenario = scenario(12, None, 27);
-    let later = Vec::from_iter(scenario.owners.keys().skip(2).cloned());
-    let rounds = [10, 10, 13, 13, 13, 13, 16, 16, 16, 16];
-    for (index, (broker, round)) in later.into_iter().zip(rounds).enumerate() {
-        let bundles = scenario.owners.remove(&broker).unwrap();
-        let first_owner = scenario.owners.values_mut().nth(index % 2).unwrap();
-        first_owner.extend(bundles);
-        let what = EventKind::Return(broker);
-        scenario.events.push(Event { round, what });
-    }
-    scenario
-}
-
-#[test]
-fn cluster_is_even_ten_minutes_after_the_last_step_of_an_autoscaler() {
-    for strategy in [Strategy::Avg, Strategy::Payback] {
-        let last = counts(&run(&autoscaled(), strategy)).pop().unwrap();
-        // A broker's share is 20 bundles.
-        assert!(
-            last.iter().all(|count| count.unwrap() <= 26),
-            "{strategy}: {last:?}"
-        );
-    }
-}
-
-#[test]
-fn only_the_default_cool_down_yields_and_only_to_a_broker_that_joined_later() {
-    for strategy in [Strategy::Avg, Strategy::Payback] {
-        for minutes in [30, 40] {
-            let mut scenario = autoscaled();
-            scenario.balance.cool_down = Duration::from_secs(60 * minutes);
-            let mut last_moves = BTreeMap::new();
-            let mut has_yielded = false;
-            for moved in run(&scenario, strategy).moves {
-                if let Some(previous) = last_moves.insert(moved.bundle, moved.round) {
-                    let join = EventKind::Return(moved.to);
-                    let joined = scenario.events.iter().find(|event| event.what == join);
-                    assert!(joined.unwrap().round > previous, "{strategy}");
-                    has_yielded = true;
-                }
-            }
-            assert_eq!(has_yielded, minutes == 30, "{strategy}");
-        }
-    }
 }

@@ -82,19 +82,15 @@ fn scale_out_moves_half_the_difference_in_round_two() {
 #[test]
 fn six_brokers_move_from_both_hot_ones_in_round_eight() {
     // 40, 40, 40, 40, 69, 70: the pairs differ by 30, 29 and 0 points. Over the low threshold of 15
-    // and under the high one of 40, so it takes eight rounds. In safe mode a partner is filled only
-    // to the level of 50, so each hot broker takes two.
-    for (mode, expected, partners) in [
-        ("safe", &[30.0, 29.0, 30.0, 29.0][..], 4),
-        ("reference", &[30.0, 29.0, 0.0], 2),
-    ] {
+    // and under the high one of 40, so it takes eight rounds.
+    for mode in ["safe", "reference"] {
         let plan = plan(&sample("six-brokers"), &["--mode", mode]);
         assert_eq!(plan["rounds"], 8);
         let differences = plan["pairs"].as_array().unwrap().iter();
         let differences: Vec<_> = differences
             .map(|pair| number(&pair["difference"]).round())
             .collect();
-        assert_eq!(differences, expected);
+        assert_eq!(differences, [30.0, 29.0, 0.0]);
         let ends = |end: &str| -> BTreeSet<String> {
             let moves = plan["moves"].as_array().unwrap().iter();
             moves.map(|m| m[end].as_str().unwrap().to_owned()).collect()
@@ -103,7 +99,7 @@ fn six_brokers_move_from_both_hot_ones_in_round_eight() {
             ends("from"),
             ["broker-5:8080", "broker-6:8080"].map(String::from).into()
         );
-        assert_eq!(ends("to").len(), partners);
+        assert_eq!(ends("to").len(), 2);
         assert!(ends("to").is_disjoint(&ends("from")));
     }
     // One round less is not enough to wait for, one more is.

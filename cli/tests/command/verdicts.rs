@@ -28,12 +28,11 @@ fn pair_is_named_with_its_scores() {
     assert_eq!(verdict(&cluster, &half), expected);
 }
 
-/// The bundle of 40 points would take its destination past the level of 48, so that of 30 moves.
 #[test]
 fn verdict_names_the_hottest_of_many_brokers() {
     let cluster = cluster(&[(80.0, BUSY), (90.0, BUSY), (10.0, &[]), (11.0, &[])]);
     let expected = "2 brokers are hot, the hottest is broker-2:8080 at 90 % (cpu): 2 bundles move \
-                    to 2 brokers, then the highest score is 60 %.";
+                    to 2 brokers, then the highest score is 50 %.";
     assert_eq!(verdict(&cluster, &[]), expected);
 }
 

@@ -18,8 +18,8 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::split::SplitPlan;
 use crate::planner::{
-    Avoided, Budget, ClusterLoad, Constrained, Constraints, Context, Findings, Newcomers,
-    Placement, Plan, Profiles, Shedder,
+    Avoided, Budget, ClusterLoad, Constrained, Constraints, Context, Findings, Placement, Plan,
+    Profiles, Shedder,
 };
 use crate::protocol::{self, Answer, Windows};
 use crate::table::Table;
@@ -280,6 +280,7 @@ impl Balancer {
                     .saturating_mul(self.speedup)
             });
         }
+        load.recently_moved.extend(self.moved.keys().cloned());
         self.in_table = in_flight::in_table(table, &self.context.avoided, &self.retried);
         if self.shedder.is_reference() {
             self.keeps_queue = false;
@@ -293,26 +294,8 @@ impl Balancer {
             load.recently_moved.extend(self.refused_bundles(table));
             self.context.barred = self.barred(table);
             self.limit_destinations(now, &load);
-            self.context.newcomers = self.newcomers(&load);
         }
-        load.recently_moved.extend(self.moved.keys().cloned());
         load
-    }
-
-    /// Returns the exceptions to the default cool-down. One that the user has set has none. So far,
-    /// `load` lists only the bundles that must stay for another reason.
-    fn newcomers(&self, load: &ClusterLoad) -> Newcomers {
-        if self.config.cool_down != Config::default().cool_down
-            || self.shedder.cool_down().is_some()
-        {
-            return Newcomers::default();
-        }
-        let cooling_down = self
-            .moved
-            .iter()
-            .filter(|(bundle, _)| !load.recently_moved.contains(*bundle))
-            .map(|(bundle, moved)| (bundle, moved.at));
-        Newcomers::new(self.members.arrivals(), cooling_down)
     }
 
     /// Lists each bundle with the broker that will have it. Those that are changing must stay.

@@ -17,7 +17,7 @@ use crate::planner::{
 const MOVING_FRACTION_DIVISOR: usize = 16;
 
 /// A bundle of this many times the amount that evens out two brokers still halves their difference.
-pub(crate) const OVERSHOOT_MAX: f64 = 1.5;
+const OVERSHOOT_MAX: f64 = 1.5;
 
 /// The safety rules, and the moves accepted so far.
 #[derive(Debug)]
@@ -212,9 +212,7 @@ impl<'a> Guard<'a> {
         from: &BrokerState<'a>,
         to: &BrokerState<'a>,
     ) -> Result<(), KeepReason> {
-        if self.legality.is_cooling_down_for(movable.bundle, to.id) {
-            Err(KeepReason::RecentlyMoved)
-        } else if let Some(barred) = self.legality.bar(movable.proposed(from.id, to.id)) {
+        if let Some(barred) = self.legality.bar(movable.proposed(from.id, to.id)) {
             Err(KeepReason::NoLegalDestination { barred })
         } else if to.load.bundles.contains_key(movable.bundle) || self.is_moving(movable.bundle) {
             Err(KeepReason::Disputed)

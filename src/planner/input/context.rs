@@ -1,7 +1,7 @@
 //! The input of a round besides the load and the constraints.
 
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::planner::{Avoided, ClusterLoad, LoadReport, Newcomers, Profiles};
+use crate::planner::{Avoided, ClusterLoad, LoadReport, Profiles};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,6 @@ pub struct Context {
     /// The time since the round before; `None` if it is unknown.
     pub elapsed: Option<Duration>,
     /// The time since this leader's first round; `None` takes the first reports for lasting load.
-    /// If it is set, `avg` and `payback` decide as they do in a leader: by the cluster's even level.
     pub observed: Option<Duration>,
     /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
     /// so a strategy need not look at this.
@@ -31,13 +30,12 @@ pub struct Context {
     pub noise: f64,
     /// Whether a move may raise the sum of the squared scores if it brings two scores together.
     /// That sum is lowest where large machines are hotter than small ones, so a leader allows this.
-    /// Other callers are promised that the sum falls.
+    /// Other callers are promised that the sum falls, and that `avg` evens out a pair even if that
+    /// gives an empty broker more than its share.
     #[doc(hidden)]
     pub equalizes_scores: bool,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.
     pub(crate) barred: BTreeMap<Namespace, BTreeSet<BrokerId>>,
-    /// The brokers to which `avg` and `payback` may move bundles that are in their cool-down.
-    pub(crate) newcomers: Newcomers,
 }
 
 /// How many more moves may begin. Default: any number.
@@ -51,12 +49,6 @@ pub struct Budget {
 }
 
 impl Context {
-    /// Whether a leader plans, or a dry run that predicts one. Callers without a context are
-    /// promised fixed thresholds, and that `avg` evens out each pair whatever the other brokers have.
-    pub(crate) const fn is_leader(&self) -> bool {
-        self.observed.is_some() || self.equalizes_scores
-    }
-
     pub(crate) fn is_barred(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
         let brokers = self.barred.get(bundle.namespace());
         brokers.is_some_and(|brokers| brokers.contains(broker))

@@ -18,7 +18,7 @@ pub struct Plan {
     pub unloads: Vec<Unload>,
     /// The verdict about each broker.
     pub brokers: BTreeMap<BrokerId, BrokerVerdict>,
-    /// The verdict about each pair, the hottest broker first. A broker can be in several.
+    /// The verdict about each pair, the largest difference first.
     pub pairs: Vec<PairVerdict>,
     /// The global planner's verdict about the whole cluster, if it searched.
     pub search: Option<SearchVerdict>,

@@ -26,9 +26,6 @@ pub struct LoadModel {
     pub(super) groups: Vec<Group>,
     /// The measured load of each group, which replaces its shape.
     pub(super) trace: Option<LoadTrace>,
-    /// Whether brokers saturate. They do not if a recording shows one above its limit, or for a
-    /// table of load, which says nothing about capacity.
-    pub(super) enforces_cpu_limit: bool,
     /// The factor of all traffic that events have set, and those of single namespaces.
     pub(super) factor: f64,
     pub(super) factors: BTreeMap<Namespace, f64>,
@@ -85,7 +82,6 @@ impl LoadModel {
             brokers,
             groups,
             trace: None,
-            enforces_cpu_limit: true,
             factor: 1.0,
             factors: BTreeMap::new(),
             topics: Vec::new(),
@@ -121,7 +117,6 @@ impl LoadModel {
     pub fn set_trace(&mut self, step: Duration, rows: Vec<Vec<f32>>) {
         let rows = rows.into();
         self.trace = Some(LoadTrace { step, rows });
-        self.enforces_cpu_limit = false;
     }
 
     /// The same model with this random seed.

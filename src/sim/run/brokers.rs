@@ -150,6 +150,5 @@ impl Loads {
 /// What a broker would report now; `None` if it is not alive.
 fn load(model: &LoadModel, brokers: &impl Brokers, broker: &BrokerId) -> Option<BrokerLoad> {
     let alive = brokers.is_alive(broker).then_some(broker)?;
-    let demand = model.report(alive, brokers.served_by(alive), brokers.now())?;
-    Some(model.throttle(demand))
+    model.report(alive, brokers.served_by(alive), brokers.now())
 }

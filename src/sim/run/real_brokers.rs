@@ -14,7 +14,7 @@ use crate::planner::{self, Avoided, ClusterLoad, Constrained, Shared, Shedder};
 use crate::protocol::{Action, Answer, Protocol, Request, Ticket};
 use crate::sim::scenario::{self, Scenario};
 use crate::sim::{Delays, Failure, Outcome, SimulatedCluster, Span};
-use crate::state::{RULES_VERSION, Record, Row};
+use crate::state::{OFFERS_SINCE, Record, Row};
 use crate::table::class::EntryClass;
 use crate::table::{self, Reader, ReaderEvent, Table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,7 +94,7 @@ impl RealBrokers {
             },
             ..Delays::default()
         };
-        let builder = SimulatedCluster::builder(scenario.seed).rules(RULES_VERSION);
+        let builder = SimulatedCluster::builder(scenario.seed).rules(1);
         let mut builder = builder.log(make_log).delays(delays);
         for broker in scenario.owners.keys() {
             builder = builder.broker(broker.clone());
@@ -107,6 +107,7 @@ impl RealBrokers {
         for broker in scenario.load.brokers().filter(|_| !hooks.is_empty()) {
             let handler = hooks.handler(broker);
             builder = builder.hooks_of(broker.clone(), move || handler.clone());
+            builder = builder.rules(OFFERS_SINCE);
         }
         if scenario.load.prepares && !hooks.disturbs_acquire() {
             builder = builder.opening_in_prepare();

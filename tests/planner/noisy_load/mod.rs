@@ -4,7 +4,6 @@
 
 mod cluster;
 mod common_jumps;
-mod levels;
 mod progress;
 mod restraint;
 mod scale_out;

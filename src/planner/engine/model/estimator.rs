@@ -8,7 +8,6 @@ use super::shortfall::{Shortfall, median_score};
 use super::trend::{Growth, Trend};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::ClusterLoad;
-use crate::planner::engine::thresholds::SATURATED_POINTS;
 use crate::planner::input::score;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,8 +42,6 @@ struct Track {
     levels: Vec<Level>,
     /// One for each dimension.
     series: Vec<Series>,
-    /// Whether its last report showed the CPU at its limit.
-    was_saturated: bool,
 }
 
 /// The history of a broker whose report is missing. The levels of its bundles are [`Departure`]s.
@@ -207,14 +204,6 @@ impl Estimator {
             {
                 track.series = absence.series;
             }
-            // A saturated broker throttles its bundles, so all of them grow when some leave. Taken
-            // for noise, that would hide that it is still saturated, and raise the price of moves.
-            let is_saturated = is_saturated(report);
-            let has_shed = report.load.bundles.len() < track.bundles.len();
-            if track.was_saturated && is_saturated && has_shed {
-                track.levels.fill(Level::default());
-            }
-            track.was_saturated = is_saturated;
             track.series.resize(width, Series::default());
             arrived.push(track.list(report.load.bundles.keys(), width, &mut departed));
             self.tracks.insert(report.id.clone(), track);
@@ -242,12 +231,6 @@ impl Estimator {
         });
         has_departures
     }
-}
-
-/// Whether the CPU is at its limit. A report far above the limit shows that nothing enforces it.
-fn is_saturated(report: &Report<'_>) -> bool {
-    let percent = report.load.cpu.and_then(|cpu| cpu.percent());
-    percent.is_some_and(|percent| (percent - 100.0).abs() <= 100.0 - SATURATED_POINTS)
 }
 
 /// Returns the entries of a row at the given indexes, and a new entry where there is no index.

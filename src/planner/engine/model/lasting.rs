@@ -2,7 +2,7 @@
 
 use super::dimension::{Dimension, Report};
 use super::estimator::Estimator;
-use super::level::{REPORT_INTERVAL, ROUNDING, Smoothing};
+use super::level::{ROUNDING, Smoothing};
 use super::node::Node;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::engine::worth::Uncertainty;
@@ -20,10 +20,6 @@ pub(crate) struct LastingLoad<'a> {
     estimated: Option<Arc<ClusterLoad>>,
     /// See [`Context::equalizes_scores`].
     pub(crate) equalizes_scores: bool,
-    /// See [`Context::is_leader`].
-    pub(crate) is_leader: bool,
-    /// Whether the leader is so new that all its rounds may have seen the same reports.
-    pub(crate) is_first_report: bool,
     reported: Cow<'a, ClusterLoad>,
     weights: Weights,
     /// Empty if no broker has noise.
@@ -68,8 +64,6 @@ impl<'a> LastingLoad<'a> {
         Self {
             estimated,
             equalizes_scores: context.equalizes_scores,
-            is_leader: context.is_leader(),
-            is_first_report: context.observed.is_some_and(|time| time < REPORT_INTERVAL),
             reported,
             weights,
             uncertainties,

@@ -3,11 +3,8 @@
 use super::background::BURST_MEMORY;
 use super::level::{MEMORY, REPORT_INTERVAL, SHORT_MEMORY, Smoothing, is_jump};
 
-/// A residual of this many standard deviations is not noise. Bursts often reach four.
-const OUTLIER_DEVIATIONS: f64 = 6.0;
-
-/// The same for the drift. It is an average, in which a single burst counts less.
-const DRIFT_DEVIATIONS: f64 = 4.0;
+/// A residual or a drift of this many standard deviations is not noise.
+const OUTLIER_DEVIATIONS: f64 = 4.0;
 
 /// The standard deviation of the drift, relative to that of the samples, if each sample is
 /// independent of the one before. It follows from the two memories and the report interval.
@@ -111,12 +108,11 @@ impl Noise {
     /// Records the drift of this round, and returns whether it shows a step.
     ///
     /// The drift has its own variance, because some load wanders for minutes and then returns.
-    /// `step_within_heavy_noise_typically_takes_at_most_twice_as_long` needs this second detector.
     pub(super) fn record_drift(&mut self, drift: f64, smoothing: Smoothing) -> bool {
         // With long rounds, a single sample makes most of the short average.
         let share = DRIFT_SHARE_MIN.max(smoothing.short_weight - smoothing.weight);
         let deviation = self.drift_variance.sqrt().max(share * self.deviation());
-        let is_step = drift.abs() > DRIFT_DEVIATIONS * deviation;
+        let is_step = drift.abs() > OUTLIER_DEVIATIONS * deviation;
         if is_step {
             self.averaged_for = self.averaged_for.min(SHORT_MEMORY.as_secs_f64());
         }

@@ -192,7 +192,7 @@ impl Series {
     }
 
     /// Guesses the noise from single rounds. Until it has been measured, every change would
-    /// otherwise look like a step (`new_leader_moves_less_than_a_tenth_of_the_load_while_it_learns`).
+    /// otherwise look like a step.
     fn guess_noise(&mut self, residuals: &Residuals, smoothing: Smoothing) {
         self.noise.assume_at_least(residuals.scatter());
         self.early_residual_max = self.early_residual_max.max(residuals.total.abs());

@@ -24,7 +24,7 @@ pub(super) struct HitCounter {
 impl HitCounts {
     /// Counts a round in which a pair is over the low threshold.
     fn hit(&mut self, pair: &Pair<'_>, config: &Config) {
-        let is_low = pair.difference() < pair.high_threshold(config);
+        let is_low = pair.difference() < config.high_threshold_points;
         self.low = self.low.saturating_add(1);
         self.high = if is_low {
             0
@@ -55,9 +55,9 @@ impl HitCounter {
             // brokers must exceed it, or a threshold of 0 would count even for the coldest.
             let is_hot_half = 2 * index >= ranking.len();
             let is_hit = if is_hot_half {
-                pair.difference() >= pair.low_threshold(config)
+                pair.difference() >= config.low_threshold_points
             } else {
-                pair.difference() > pair.low_threshold(config)
+                pair.difference() > config.low_threshold_points
             };
             if is_hit {
                 let mut counts = before.remove(hot.id).unwrap_or_default();
@@ -74,7 +74,7 @@ impl HitCounter {
     pub(super) fn count_like_reference(&mut self, pairs: &[Pair<'_>], config: &Config) {
         let mut has_hits = false;
         for pair in pairs {
-            let is_below = pair.difference() < pair.low_threshold(config);
+            let is_below = pair.difference() < config.low_threshold_points;
             has_hits |= !is_below;
             // The broker in the middle is paired with itself and counted twice.
             for broker in [pair.hot.id, pair.cold.id] {
@@ -100,15 +100,15 @@ impl HitCounter {
             // Pulsar lets a broker shed with the hits of its partner.
             Mode::Reference => hot.max(cold),
             // Hits against the coldest broker do not count for a partner that is closer.
-            Mode::Safe if pair.difference() < threshold.max(pair.low_threshold(config)) => 0,
+            Mode::Safe if pair.difference() < threshold.max(config.low_threshold_points) => 0,
             Mode::Safe => hot,
         };
         let low = Hits {
-            count: count(hot.low, cold.low, pair.low_threshold(config)),
+            count: count(hot.low, cold.low, config.low_threshold_points),
             needed: config.low_hits,
         };
         let high = Hits {
-            count: count(hot.high, cold.high, pair.high_threshold(config)),
+            count: count(hot.high, cold.high, config.high_threshold_points),
             needed: config.high_hits,
         };
         PairVerdict {

@@ -4,7 +4,6 @@ use super::config::Config;
 use super::select::Chosen;
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::kept_bundles::KeptBundles;
 use crate::planner::{BrokerLoad, PairVerdict, Plan, StopReason};
 use std::collections::BTreeSet;
 
@@ -13,9 +12,7 @@ use std::collections::BTreeSet;
 pub(super) struct RankedBroker<'a> {
     pub(super) id: &'a BrokerId,
     pub(super) load: &'a BrokerLoad,
-    pub(super) points: f64,
-    /// The factor for the thresholds by which it must lead.
-    pub(super) threshold_scale: f64,
+    points: f64,
 }
 
 /// Returns the brokers that take part, coldest first.
@@ -26,12 +23,7 @@ pub(super) fn rank<'a>(
     let mut ranking: Vec<_> = draft
         .scored_brokers(unsettled)
         .into_iter()
-        .map(|(id, load, points)| RankedBroker {
-            id,
-            load,
-            points,
-            threshold_scale: 1.0,
-        })
+        .map(|(id, load, points)| RankedBroker { id, load, points })
         .collect();
     // The brokers come by name and the sort is stable, so names break ties.
     ranking.sort_by(|a, b| a.points.total_cmp(&b.points));
@@ -50,22 +42,14 @@ impl Pair<'_> {
     pub(super) fn difference(&self) -> f64 {
         self.hot.points - self.cold.points
     }
-
-    pub(super) fn low_threshold(&self, config: &Config) -> f64 {
-        config.low_threshold_points * self.hot.threshold_scale
-    }
-
-    pub(super) fn high_threshold(&self, config: &Config) -> f64 {
-        config.high_threshold_points * self.hot.threshold_scale
-    }
 }
 
 /// Checks that a pair is *due*: its scores have differed enough for long enough.
-pub(super) fn check_due(verdict: &PairVerdict, threshold: f64) -> Result<(), StopReason> {
-    if verdict.difference < threshold {
+pub(super) fn check_due(verdict: &PairVerdict, config: &Config) -> Result<(), StopReason> {
+    if verdict.difference < config.low_threshold_points {
         return Err(StopReason::BelowThreshold {
             difference: verdict.difference,
-            threshold,
+            threshold: config.low_threshold_points,
         });
     }
     if !verdict.low.suffice() && !verdict.high.suffice() {
@@ -99,14 +83,6 @@ impl Decision<'_> {
         self.outcome
             .as_ref()
             .is_ok_and(|chosen| !chosen.barred.is_empty())
-    }
-
-    /// Drops the reasons for the bundles that stay, once a later pair has examined them again.
-    pub(super) fn forget_kept_bundles(&mut self) {
-        if let Ok(chosen) = &mut self.outcome {
-            chosen.barred = Vec::new();
-            chosen.kept_bundles = KeptBundles::default();
-        }
     }
 
     /// Adds the reasons to a plan, which already has the moves.

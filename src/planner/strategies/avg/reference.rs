@@ -22,12 +22,12 @@ pub(super) fn plan(
 
     for pair in &pairs {
         let verdict = hits.verdict(pair, config);
-        let outcome = check_due(&verdict, config.low_threshold_points).and_then(|()| {
+        let outcome = check_due(&verdict, config).and_then(|()| {
             // Pulsar restarts the counts before it knows whether any bundle can move.
             hits.forget(pair.hot.id);
             hits.forget(pair.cold.id);
             let partners = Partners::new(pair, config.weights);
-            let wanted = partners.by_traffic(config)?;
+            let wanted = partners.wanted(config)?;
             Ok(partners.choose(wanted, Mode::Reference, &mut draft))
         });
         Decision { verdict, outcome }.explain_in(&mut draft.plan);

@@ -1,35 +1,27 @@
 //! One round of safe mode. [`Round::plan`] lists its steps.
 
-use super::amount::{Gap, with_slack};
 use super::config::EVEN_RATIO;
-use super::free::{FreeBroker, FreeBrokers, Role};
 use super::pair::{Decision, Pair, RankedBroker, check_due, rank};
-use super::select::{Chosen, Partners};
-use super::{AvgShedder, Config};
+use super::select::{Chosen, Partners, biggest_bundle};
+use super::{AvgShedder, Config, metric};
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::{BrokerState, OVERSHOOT_MAX};
+use crate::planner::engine::guard::BrokerState;
 use crate::planner::engine::model::LastingLoad;
 use crate::planner::engine::rebalancer::Rebalancer;
-use crate::planner::engine::thresholds;
-use crate::planner::{
-    Constraints, Measure, Mode, Newcomers, Plan, StopReason, Wanted, Weights, score,
-};
-use std::collections::BTreeMap;
-
-/// A broker within this share of the low threshold from the even level needs no further partner.
-const TOLERANCE: f64 = 1.0 / 3.0;
+use crate::planner::{Constraints, Mode, Plan, StopReason, Wanted, Weights, score};
+use std::collections::{BTreeMap, VecDeque};
 
 /// How many of the free brokers at the other end of the ranking one tries as its partner. Without a
 /// limit, a cluster in which nothing can move would try every possible pair in every round.
 const PARTNERS_TRIED: usize = 4;
 
 /// What a round balances.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug)]
 pub(super) enum Basis {
     /// Resources score the brokers, and traffic sizes the bundles.
     Resources,
-    /// A metric does both.
-    Metric,
+    /// A metric does both. `level` is the score of every broker in an even cluster.
+    Metric { level: f64 },
 }
 
 impl Basis {
@@ -37,7 +29,7 @@ impl Basis {
         match self {
             Self::Resources => config.weights,
             // The metric takes the place of CPU usage, and must count even if CPU has no weight.
-            Self::Metric => Weights::default(),
+            Self::Metric { .. } => Weights::default(),
         }
     }
 }
@@ -47,11 +39,9 @@ pub(super) struct Round<'a> {
     shedder: &'a mut AvgShedder,
     basis: Basis,
     weights: Weights,
-    uses_level: bool,
     draft: Draft<'a>,
     /// The brokers that take part, coldest first.
     ranking: Vec<RankedBroker<'a>>,
-    free: FreeBrokers<'a>,
 }
 
 impl<'a> Round<'a> {
@@ -71,24 +61,14 @@ impl<'a> Round<'a> {
 
         // A broker whose report predates its last move would shed or receive the same load again.
         let unsettled = shedder.unreported.unsettled(load);
-        let mut ranking = rank(&mut draft, &unsettled);
-        if lasting.is_leader && shedder.config.has_default_thresholds() {
-            scale_thresholds(&mut ranking, weights);
-        }
+        let ranking = rank(&mut draft, &unsettled);
         Self {
             shedder,
             basis,
             weights,
-            uses_level: uses_level(lasting, &ranking),
             draft,
-            free: FreeBrokers::new(&ranking, weights),
             ranking,
         }
-    }
-
-    /// Lets bundles in their cool-down move to the brokers that have joined since.
-    pub(super) const fn admit(&mut self, newcomers: &'a Newcomers) {
-        self.draft.guard.legality.newcomers = Some(newcomers);
     }
 
     pub(super) fn plan(mut self) -> Plan {
@@ -110,43 +90,28 @@ impl<'a> Round<'a> {
 
     /// Pairs the hottest free broker with the coldest, until none is left.
     fn pair_brokers(&mut self) -> Vec<Decision<'a>> {
-        let mut decisions: Vec<Decision<'a>> = Vec::new();
-        while let Some(hot) = self.free.take_hottest() {
-            let decision = self.find_partner(&hot);
-            match decision {
-                Some(decision) if hot.role == Role::Unpaired => decisions.push(decision),
-                None if hot.role == Role::Unpaired => {
-                    self.draft.stop(hot.ranked.id, StopReason::Middle)
-                }
-                Some(decision) if decision.has_moves() => {
-                    let mut earlier = decisions.iter_mut();
-                    if let Some(last) = earlier.rfind(|pair| pair.verdict.hot == *hot.ranked.id) {
-                        last.forget_kept_bundles();
-                    }
-                    decisions.push(decision);
-                }
-                // A broker that has shed needs no reason why it sheds no more.
-                _ => {}
+        let mut free = VecDeque::from(self.ranking.clone());
+        let mut decisions = Vec::new();
+        while let Some(hot) = free.pop_back() {
+            let Some(&cold) = free.front() else {
+                self.draft.stop(hot.id, StopReason::Middle);
+                break;
+            };
+            let decision = self.decide(&Pair { hot, cold });
+            if self.is_blocked(&decision) {
+                // The cold broker stays free for the next hot one. Otherwise a single large bundle
+                // on the hottest broker would keep a new broker empty forever.
+                let alternative = self.try_other_partners(hot, &mut free);
+                decisions.push(alternative.unwrap_or(decision));
+            } else if decision.lacks_hits() && self.has_due_partner(cold, &free) {
+                // The cold broker does not wait for this one while another is ready to shed.
+                decisions.push(decision);
+            } else {
+                free.pop_front();
+                decisions.push(decision);
             }
         }
         decisions
-    }
-
-    /// Returns `None` if no broker is free.
-    fn find_partner(&mut self, hot: &FreeBroker<'a>) -> Option<Decision<'a>> {
-        let decision = self.decide(hot, 0)?;
-        if self.is_blocked(&decision) {
-            // The cold broker stays free for the next hot one. Otherwise a single large bundle on
-            // the hottest broker would keep a new broker empty forever.
-            return self.try_other_partners(hot).or(Some(decision));
-        }
-        // The cold broker does not wait for this one while another is ready to shed.
-        let stays_free =
-            hot.role == Role::Source || decision.lacks_hits() && self.has_due_partner();
-        if !decision.has_moves() && !stays_free {
-            self.free.remove(0);
-        }
-        Some(decision)
     }
 
     /// Whether a pair is due, but can move nothing.
@@ -157,135 +122,44 @@ impl<'a> Round<'a> {
         decision.verdict.is_due() && !decision.has_moves() && !may_divert
     }
 
-    /// Whether one of the hottest free brokers would be due in a pair with the coldest.
-    fn has_due_partner(&self) -> bool {
+    /// Whether one of the hottest free brokers would be due in a pair with this cold one.
+    fn has_due_partner(&self, cold: RankedBroker<'a>, free: &VecDeque<RankedBroker<'a>>) -> bool {
         let AvgShedder { hits, config, .. } = &*self.shedder;
-        let mut free = self.free.coldest_first().map(|broker| broker.ranked);
-        let Some(cold) = free.next() else {
-            return false;
-        };
-        let mut hottest = free.rev().take(PARTNERS_TRIED);
-        hottest.any(|hot| hits.verdict(&Pair { hot, cold }, config).is_due())
+        let mut hottest = free.iter().skip(1).rev().take(PARTNERS_TRIED);
+        hottest.any(|&hot| hits.verdict(&Pair { hot, cold }, config).is_due())
     }
 
-    /// Sheds to the first broker after the coldest that can take a bundle.
-    fn try_other_partners(&mut self, hot: &FreeBroker<'a>) -> Option<Decision<'a>> {
-        let resource = hot.fullest(self.weights);
-        let mut largest_tried = 0.0;
-        let mut partners = Vec::new();
-        for (index, cold) in self.free.coldest_first().enumerate() {
+    /// Sheds to the first broker after the coldest that can take a bundle, and removes it from `free`.
+    fn try_other_partners(
+        &mut self,
+        hot: RankedBroker<'a>,
+        free: &mut VecDeque<RankedBroker<'a>>,
+    ) -> Option<Decision<'a>> {
+        let capacity = capacity_for(hot, self.weights);
+        let mut largest_tried = capacity(*free.front()?);
+        for (index, &cold) in free.iter().enumerate().skip(1) {
             // A larger machine may have room for a bundle that fits on none of the colder ones.
-            let capacity = cold.capacity(resource);
-            if cold.role != Role::Source && (index < PARTNERS_TRIED || capacity > largest_tried) {
-                largest_tried = capacity.max(largest_tried);
-                partners.push(index);
+            if index >= PARTNERS_TRIED && capacity(cold) <= largest_tried {
+                continue;
+            }
+            largest_tried = largest_tried.max(capacity(cold));
+            let decision = self.decide(&Pair { hot, cold });
+            if decision.has_moves() {
+                free.remove(index);
+                return Some(decision);
             }
         }
-        let mut others = partners.into_iter().skip(1);
-        others.find_map(|index| self.decide(hot, index).filter(Decision::has_moves))
+        None
     }
 
-    /// Pairs a broker with the free one at an index, and adds their moves to the plan.
-    fn decide(&mut self, hot: &FreeBroker<'a>, index: usize) -> Option<Decision<'a>> {
-        let cold = *self.free.coldest_first().nth(index)?;
-        let pair = Pair {
-            hot: hot.ranked,
-            cold: cold.ranked,
-        };
-        let threshold = pair.low_threshold(&self.shedder.config);
-        let verdict = self.shedder.hits.verdict(&pair, &self.shedder.config);
-        let outcome = check_due(&verdict, threshold).and_then(|()| {
-            let level = self.free.level(hot, index, self.weights);
-            let partners = Partners {
-                hot: hot.state,
-                cold: cold.state,
-                has_shed: hot.role == Role::Source,
-            };
-            let chosen = self.even_out(&pair, partners, level)?;
-            if chosen.count > 0 {
-                self.free.remove(index);
-                self.free_again(&pair, &chosen.partners, level);
-            }
-            Ok(chosen)
-        });
-        Some(Decision { verdict, outcome })
-    }
-
-    /// After the moves of a pair, lets the broker that is further from the level take another
-    /// partner. The other one is done, so a round has fewer pairs than brokers.
-    fn free_again(&mut self, pair: &Pair<'a>, after: &Partners<'a>, level: f64) {
-        let excess = after.hot.score() - level;
-        let room = level - after.cold.score();
-        if self.aims_at_level() && excess.max(room) > self.tolerance(pair) {
-            self.free.insert(if excess > room {
-                FreeBroker {
-                    ranked: pair.hot,
-                    state: after.hot,
-                    role: Role::Source,
-                }
-            } else {
-                FreeBroker {
-                    ranked: pair.cold,
-                    state: after.cold,
-                    role: Role::Destination,
-                }
-            });
-        }
-    }
-
-    fn tolerance(&self, pair: &Pair<'a>) -> f64 {
-        TOLERANCE * pair.low_threshold(&self.shedder.config)
-    }
-
-    /// Whether brokers are brought to the even level. A configured `unload_ratio_max` says by
-    /// itself how much a broker sheds in a round.
-    fn aims_at_level(&self) -> bool {
-        self.uses_level && self.shedder.config.unload_ratio_max == EVEN_RATIO
+    fn decide(&mut self, pair: &Pair<'a>) -> Decision<'a> {
+        let verdict = self.shedder.hits.verdict(pair, &self.shedder.config);
+        let outcome = check_due(&verdict, &self.shedder.config).and_then(|()| self.even_out(pair));
+        Decision { verdict, outcome }
     }
 
     /// Adds the moves of a pair that is due to the plan.
-    fn even_out(
-        &mut self,
-        pair: &Pair<'a>,
-        partners: Partners<'a>,
-        level: f64,
-    ) -> Result<Chosen<'a>, StopReason> {
-        let most = self.most(pair, &partners)?;
-        let gap = Gap::new(&partners, pair.hot.points, most.measure);
-        // Load that takes a broker past the level would have to move a second time.
-        let mut wanted = most;
-        if self.uses_level || self.basis == Basis::Metric {
-            wanted.amount = wanted.amount.min(with_slack(gap.room(level)));
-        }
-        if self.aims_at_level() {
-            // Bundles rarely add up to the amount. If every source stopped above the level, a new
-            // broker would lack the sum of their remainders.
-            let lowest = level - self.tolerance(pair);
-            wanted.amount = wanted.amount.min(with_slack(gap.excess(lowest)));
-        }
-        let mut chosen = partners.choose(wanted, Mode::Safe, &mut self.draft);
-
-        if chosen.count == 0 {
-            // A larger bundle still narrows the gap. To reverse the pair is only worthwhile for the
-            // hottest broker that can shed, and must not exceed a ratio that the user lowered
-            // (`bundle_slightly_above_half_the_difference_moves`).
-            let may_overshoot = self.draft.is_empty()
-                && chosen.barred.is_empty()
-                && self.shedder.config.unload_ratio_max >= EVEN_RATIO;
-            let limit = most.amount * if may_overshoot { OVERSHOOT_MAX } else { 1.0 };
-            if let Some(amount) = partners.next_larger(wanted, limit, &mut self.draft.guard) {
-                chosen = partners.choose(Wanted { amount, ..wanted }, Mode::Safe, &mut self.draft);
-            }
-        }
-        if chosen.count == 0 {
-            // The room on this partner does not limit what may be diverted to other brokers.
-            chosen.amount.wanted = chosen.amount.wanted.max(most.amount);
-        }
-        Ok(chosen)
-    }
-
-    /// Returns what would move if the cluster had no other brokers.
-    fn most(&self, pair: &Pair<'a>, partners: &Partners<'a>) -> Result<Wanted, StopReason> {
+    fn even_out(&mut self, pair: &Pair<'a>) -> Result<Chosen<'a>, StopReason> {
         for broker in [pair.hot, pair.cold] {
             if !broker.load.traffic.is_sound() {
                 let broker = broker.id.clone();
@@ -293,20 +167,57 @@ impl<'a> Round<'a> {
             }
         }
         let config = &self.shedder.config;
-        let to_even = |measure| with_slack(Gap::new(partners, pair.hot.points, measure).to_even());
-        if self.basis == Basis::Metric {
-            return Ok(Wanted {
-                measure: Measure::Messages,
-                amount: to_even(Measure::Messages) * config.unload_ratio_max / EVEN_RATIO,
-                minimum: 0.0,
-            });
+        let partners = Partners::new(pair, self.weights);
+        let wanted = match self.basis {
+            Basis::Resources => self.limit_to_share(pair, partners.wanted(config)?),
+            Basis::Metric { level } => metric::wanted(pair.hot.load, pair.cold.load, level, config),
+        };
+        let chosen = partners.choose(wanted, Mode::Safe, &mut self.draft);
+
+        // If nothing fits, a somewhat larger bundle still narrows the gap. That is only worthwhile
+        // for the hottest broker that can shed, and must not exceed a ratio that the user lowered.
+        let may_overshoot = self.draft.is_empty()
+            && chosen.barred.is_empty()
+            && config.unload_ratio_max >= EVEN_RATIO;
+        let guard = &self.draft.guard;
+        if may_overshoot
+            && let Some(amount) = guard.next_larger(pair.hot.load, wanted.measure, wanted.amount)
+        {
+            return Ok(partners.choose(Wanted { amount, ..wanted }, Mode::Safe, &mut self.draft));
         }
-        // The minimums apply to the difference at the start of the round, like the thresholds.
-        let mut most = Partners::new(pair, self.weights).by_traffic(config)?;
-        if self.aims_at_level() {
-            most.amount = to_even(most.measure);
+        Ok(chosen)
+    }
+
+    /// Limits what an empty broker receives to its share of all traffic. It still gets half of what
+    /// it would otherwise, and enough for any bundle that would have fitted.
+    ///
+    /// If the cluster more than doubles, half of an old broker exceeds that share. The excess
+    /// would be missing on the other new brokers until its bundles have cooled down.
+    fn limit_to_share(&self, pair: &Pair<'a>, wanted: Wanted) -> Wanted {
+        let lasting = self.draft.guard.lasting;
+        let is_leader = lasting.is_some_and(|lasting| lasting.equalizes_scores);
+        if !is_leader || !pair.cold.load.bundles.is_empty() {
+            return wanted;
         }
-        Ok(most)
+        let capacity = capacity_for(pair.hot, self.weights);
+        let mut all_traffic = 0.0;
+        let mut all_capacity = 0.0;
+        for &broker in &self.ranking {
+            if broker.load.traffic.is_sound() {
+                all_traffic += wanted.measure.of(&broker.load.traffic);
+                all_capacity += capacity(broker);
+            }
+        }
+        let share = all_traffic * capacity(pair.cold) / all_capacity;
+        // A small machine is level with its partner long before it has the wanted amount.
+        let room = Partners::new(pair, self.weights).traffic_for_equal_scores(wanted.measure);
+        // Constraints may keep most brokers out of this traffic, and then the share is too low.
+        let limit = share.max(wanted.amount.min(room) / 2.0);
+        let limit = limit.max(biggest_bundle(pair.hot.load, wanted.measure));
+        Wanted {
+            amount: wanted.amount.min(limit),
+            ..wanted
+        }
     }
 
     /// Moves each bundle that the partner may not have to the coldest broker that may. This comes
@@ -342,7 +253,7 @@ impl<'a> Round<'a> {
             }
         }
         for chosen in decisions.iter().flat_map(|decision| &decision.outcome) {
-            let Partners { hot, cold, .. } = chosen.partners;
+            let Partners { hot, cold } = chosen.partners;
             states.insert(hot.id, hot);
             states.insert(cold.id, cold);
         }
@@ -365,24 +276,11 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Whether a round goes by the even level, or only evens out each pair.
-fn uses_level(lasting: &LastingLoad<'_>, ranking: &[RankedBroker<'_>]) -> bool {
-    // One report does not show the noise, so it does not justify rearranging the whole cluster
-    // (`noise_alone_moves_less_than_a_twentieth_of_the_load_per_hour`). An empty broker is no noise.
-    let has_empty_broker = ranking.iter().any(|broker| broker.load.bundles.is_empty());
-    let is_reliable = !lasting.is_first_report || has_empty_broker;
-    // Two brokers alone simply meet in the middle.
-    lasting.is_leader && is_reliable && ranking.len() > 2
-}
-
-/// Adapts the thresholds of each broker to the even level of the cluster.
-fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weights) {
-    let mut others = FreeBrokers::new(ranking, weights);
-    let Some(hottest) = others.take_hottest() else {
-        return;
-    };
-    let level = others.level(&hottest, 0, weights);
-    for broker in ranking {
-        broker.threshold_scale = thresholds::scale(broker.points, level);
+/// Returns a function that gives a broker's limit of the resource of which `hot` uses the most.
+fn capacity_for(hot: RankedBroker<'_>, weights: Weights) -> impl Fn(RankedBroker<'_>) -> f64 {
+    let fullest = score(hot.load, weights, Mode::Safe).and_then(|score| score.resource);
+    move |broker| {
+        let resource = fullest.and_then(|kind| broker.load.resource(kind));
+        resource.map_or(0.0, |resource| resource.limit)
     }
 }

@@ -1,19 +1,22 @@
 //! Chooses which bundles of the hotter broker go to the colder one.
 
+use super::config::Config;
 use super::pair::Pair;
 use crate::planner::engine::candidates::{Candidate, Candidates};
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::{AfterMove, BrokerState, Guard, MovableBundle, by};
+use crate::planner::engine::guard::{AfterMove, BrokerState, MovableBundle, by};
 use crate::planner::engine::kept_bundles::KeptBundles;
-use crate::planner::{Amount, KeepReason, Mode, Wanted, Weights};
+use crate::planner::{Amount, BrokerLoad, KeepReason, Measure, Mode, StopReason, Wanted, Weights};
+
+/// Traffic says little about the scores if machines differ in size or run other programs. Safe mode
+/// goes by the scores where traffic explains less than this share of their difference.
+const EXPLAINED_SHARE_MIN: f64 = 0.25;
 
 /// The two brokers of a pair that is due, with their load after the moves so far.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Partners<'a> {
     pub(super) hot: BrokerState<'a>,
     pub(super) cold: BrokerState<'a>,
-    /// Whether the hot broker has shed to another partner in this round.
-    pub(super) has_shed: bool,
 }
 
 impl<'a> Partners<'a> {
@@ -21,56 +24,72 @@ impl<'a> Partners<'a> {
         Self {
             hot: BrokerState::new(pair.hot.id, pair.hot.load, weights),
             cold: BrokerState::new(pair.cold.id, pair.cold.load, weights),
-            has_shed: false,
         }
+    }
+
+    /// Returns how much traffic should move: in messages if they reach their minimum, else in bytes.
+    pub(super) fn wanted(&self, config: &Config) -> Result<Wanted, StopReason> {
+        let wanted = |measure, minimum| Wanted {
+            measure,
+            amount: self.difference(measure, config.mode) * config.unload_ratio_max,
+            minimum,
+        };
+        let messages = wanted(Measure::Messages, config.message_rate_min);
+        let bytes = wanted(Measure::Bytes, config.throughput_min);
+        if messages.is_enough() {
+            Ok(messages)
+        } else if bytes.is_enough() {
+            Ok(bytes)
+        } else {
+            Err(StopReason::BelowMinimum { messages, bytes })
+        }
+    }
+
+    /// Returns the lead of the hot broker as traffic. Moving half of it evens out the pair.
+    fn difference(&self, measure: Measure, mode: Mode) -> f64 {
+        let hot_traffic = measure.of(&self.hot.load.traffic);
+        let by_traffic = hot_traffic - measure.of(&self.cold.load.traffic);
+        if mode == Mode::Reference {
+            return by_traffic;
+        }
+        let by_scores = 2.0 * self.traffic_for_equal_scores(measure);
+        if by_traffic < EXPLAINED_SHARE_MIN * by_scores {
+            by_scores
+        } else {
+            by_traffic
+        }
+    }
+
+    /// Returns the traffic whose move would make both scores equal.
+    pub(super) fn traffic_for_equal_scores(&self, measure: Measure) -> f64 {
+        let Self { hot, cold } = self;
+        // Moving everything would take the hot broker to 0, and raise the cold one by `rise`.
+        let everything = hot.projection.load_share_of(&hot.load.traffic);
+        let rise = cold.projection.with(&everything).scores().worst() - cold.score();
+        let share = (hot.score() - cold.score()) / (hot.score() + rise);
+        measure.of(&hot.load.traffic) * share
     }
 
     /// Adds moves of up to the wanted traffic to a plan.
     pub(super) fn choose(self, wanted: Wanted, mode: Mode, draft: &mut Draft<'a>) -> Chosen<'a> {
-        let Self {
-            hot,
-            cold,
-            has_shed,
-        } = self;
+        let Self { hot, cold } = self;
         let selection = Selection {
             mode,
             draft,
             hot,
             cold,
-            has_shed,
             wanted,
         };
         selection.choose()
     }
+}
 
-    /// Returns the traffic of the smallest bundle between the wanted amount and `limit` that can
-    /// move. If none can, it returns the smallest, so that the plan says why.
-    pub(super) fn next_larger(
-        &self,
-        wanted: Wanted,
-        limit: f64,
-        guard: &mut Guard<'a>,
-    ) -> Option<f64> {
-        let mut larger = Vec::new();
-        for (bundle, load) in &self.hot.load.bundles {
-            let Some(load) = load else { continue };
-            let traffic = wanted.measure.of(&load.short_term);
-            if traffic > wanted.amount && traffic <= limit && guard.keep(bundle, load).is_none() {
-                larger.push((traffic, bundle, load));
-            }
-        }
-        larger.sort_by(|a, b| a.0.total_cmp(&b.0));
-        let can_move = larger.iter().find(|&&(_, bundle, load)| {
-            let load_share = self.hot.projection.load_share_of(&load.short_term);
-            let movable = MovableBundle {
-                bundle,
-                load,
-                load_share,
-            };
-            guard.check(&movable, &self.hot, &self.cold).is_ok()
-        });
-        can_move.or(larger.first()).map(|&(traffic, ..)| traffic)
-    }
+/// Returns the traffic of a broker's biggest bundle.
+pub(super) fn biggest_bundle(broker: &BrokerLoad, measure: Measure) -> f64 {
+    let bundles = broker.bundles.values().flatten();
+    bundles
+        .map(|bundle| measure.of(&bundle.short_term))
+        .fold(0.0, f64::max)
 }
 
 /// The decisions about the bundles of a pair's hotter broker.
@@ -102,7 +121,6 @@ struct Selection<'r, 'a> {
     draft: &'r mut Draft<'a>,
     hot: BrokerState<'a>,
     cold: BrokerState<'a>,
-    has_shed: bool,
     wanted: Wanted,
 }
 
@@ -127,9 +145,6 @@ impl<'a> Selection<'_, 'a> {
                 traffic,
                 ..
             } = candidate;
-            if self.has_shed && self.draft.guard.is_moving(bundle) {
-                continue;
-            }
             if let Some(rule) = self.keep(&candidate, remaining) {
                 kept_bundles.add(bundle, rule);
                 continue;
@@ -168,7 +183,6 @@ impl<'a> Selection<'_, 'a> {
             partners: Partners {
                 hot: self.hot,
                 cold: self.cold,
-                has_shed: self.has_shed,
             },
         }
     }
