@@ -144,9 +144,9 @@ impl Journal {
         let mut longest = Vec::new();
         for owners in self.ownerships.values() {
             let handovers = owners.iter().zip(owners.iter().skip(1));
-            let pauses = handovers.filter_map(|((_, stopped), (resumed, _))| {
-                deploy.contains(stopped).then(|| resumed.since(*stopped))
-            });
+            let pauses = handovers
+                .filter(|((_, stopped), _)| deploy.contains(stopped))
+                .map(|((_, stopped), (resumed, _))| resumed.since(*stopped));
             longest.extend(pauses.max());
         }
         longest.sort_unstable();
