@@ -190,14 +190,8 @@ impl Source {
         // Changes share entries, so a slow log calls for more moves at once, and not for fewer.
         let short = SHORT_PAUSE.as_secs_f64() + 2.0 * self.round.log_time();
         let acceptable = short.max(self.baseline * SLOWDOWN_MAX);
-        let ratio = acceptable / hook_time;
-        let factor = if ratio > 1.0 {
-            // The limit doubles if hooks have not slowed down at all.
-            let growth = (ratio - 1.0) / (SLOWDOWN_MAX - 1.0);
-            GROWTH_MAX.min(1.0 + growth)
-        } else {
-            ratio
-        };
+        // If hooks queue, their time is proportional to the limit.
+        let factor = GROWTH_MAX.min(acceptable / hook_time);
         let scaled = (self.limit as f64 * factor).round() as usize;
         self.limit = scaled.clamp(self.limit_min, MOVES_MAX);
 
