@@ -4,6 +4,7 @@
 
 pub use crate::balance::placement::placement_for;
 pub use crate::channel::claim_first::claim_before_acquire;
+pub use crate::planner::restrict::restrict_namespace;
 #[cfg(feature = "sim")]
 pub use crate::sim::cluster::{HookPool, SimulatedService};
 pub use crate::table::class::EntryClass;

@@ -2,7 +2,8 @@
 
 use crate::ids::{BrokerId, Namespace};
 use crate::log::Members;
-use crate::planner::{Allowed, Constraints, Rules};
+use crate::planner::restrict::restrict_namespace;
+use crate::planner::{Constraints, Rules};
 use crate::protocol::Protocol;
 use std::collections::BTreeSet;
 
@@ -21,20 +22,20 @@ pub(crate) fn constraints(protocol: &Protocol, brokers: &[BrokerId]) -> Constrai
             continue;
         }
         previous = Some(namespace);
-        if let Some(allowed) = restrict(given, members, brokers, namespace) {
-            constraints.allowed.insert(namespace.clone(), allowed);
+        if let Some(usable) = usable_brokers(given, members, brokers, namespace) {
+            restrict_namespace(&mut constraints, namespace, usable);
         }
     }
     constraints
 }
 
 /// Narrows the allowed brokers of a namespace to those that serve it. Returns `None` if all do.
-fn restrict(
+fn usable_brokers(
     given: &Constraints,
     members: &Members,
     brokers: &[BrokerId],
     namespace: &Namespace,
-) -> Option<Allowed> {
+) -> Option<BTreeSet<BrokerId>> {
     let serving = brokers
         .iter()
         .filter(|broker| members.serves(broker, namespace));
@@ -43,21 +44,5 @@ fn restrict(
     }
     let rules = Rules::new(given, serving.clone());
     let usable = serving.filter(|broker| rules.bar(namespace, broker).is_none());
-    let usable: BTreeSet<_> = usable.cloned().collect();
-    // A primary takes no bundles of unlisted namespaces, so no other broker may become one.
-    let is_primary = |broker: &&BrokerId| {
-        let host = broker.as_str().rsplit_once(':').map(|(host, _)| host);
-        let mut names = given
-            .allowed
-            .get(namespace)
-            .into_iter()
-            .flat_map(|given| &given.primary);
-        names.any(|name| name == *broker || Some(name.as_str()) == host)
-    };
-    Some(Allowed {
-        primary: usable.iter().filter(is_primary).cloned().collect(),
-        secondary: usable,
-        // `usable` already reflects the given minimum, so the secondaries must always be allowed.
-        primaries_min: usize::MAX,
-    })
+    Some(usable.cloned().collect())
 }

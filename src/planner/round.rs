@@ -4,6 +4,7 @@ use super::engine::legality::{Legality, ProposedMove};
 use super::engine::rules::Rules;
 use super::payback::{self, Forecast};
 use super::repair::repair;
+use super::restrict::restrict_namespace;
 use super::{
     BrokerVerdict, ClusterLoad, Constraints, Context, Findings, Move, Placement, Plan, Score,
     Shedder, StopReason, Trigger,
@@ -41,7 +42,7 @@ pub(crate) fn plan_round(
         shedder.plan_with(load, &narrowed, context)
     };
     if !context.barred.is_empty() {
-        // A list may name a barred broker by its host, and a removed primary is still reserved.
+        // A custom strategy may ignore the lists, and a removed primary is still reserved.
         let rules = Rules::new(constraints, load.brokers.keys());
         plan.moves.retain(|Move { bundle, to, .. }| {
             !context.is_barred(bundle, to) && rules.is_allowed(bundle.namespace(), to)
@@ -75,13 +76,7 @@ fn without_barred<'a>(
             .brokers
             .keys()
             .filter(|broker| rules.is_allowed(namespace, broker) && !barred.contains(*broker));
-        let allowed = narrowed
-            .to_mut()
-            .allowed
-            .entry(namespace.clone())
-            .or_default();
-        allowed.primary.retain(|broker| !barred.contains(broker));
-        (allowed.secondary, allowed.primaries_min) = (usable.cloned().collect(), usize::MAX);
+        restrict_namespace(narrowed.to_mut(), namespace, usable.cloned().collect());
     }
     narrowed
 }

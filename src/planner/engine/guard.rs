@@ -212,7 +212,9 @@ impl<'a> Guard<'a> {
         from: &BrokerState<'a>,
         to: &BrokerState<'a>,
     ) -> Result<(), KeepReason> {
-        if let Some(barred) = self.legality.bar(movable.proposed(from.id, to.id)) {
+        if self.legality.is_cooling_down_for(movable.bundle, to.id) {
+            Err(KeepReason::RecentlyMoved)
+        } else if let Some(barred) = self.legality.bar(movable.proposed(from.id, to.id)) {
             Err(KeepReason::NoLegalDestination { barred })
         } else if to.load.bundles.contains_key(movable.bundle) || self.is_moving(movable.bundle) {
             Err(KeepReason::Disputed)

@@ -2,7 +2,7 @@
 
 use super::rules::{BrokerCounts, Rules};
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::planner::{ClusterLoad, Constraints, DenyReason, KeepReason};
+use crate::planner::{ClusterLoad, Constraints, DenyReason, KeepReason, Newcomers};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 pub(crate) struct Legality<'a> {
     constraints: &'a Constraints,
     load: &'a ClusterLoad,
+    /// Set by the strategies that check [`is_cooling_down_for`](Self::is_cooling_down_for).
+    pub(crate) newcomers: Option<&'a Newcomers>,
     /// The last namespace asked about, and whether it is excluded.
     last_lookup: Cell<Option<(&'a Namespace, bool)>>,
     rules: Rules<'a>,
@@ -51,6 +53,7 @@ impl<'a> Legality<'a> {
         Self {
             constraints,
             load,
+            newcomers: None,
             last_lookup: Cell::new(None),
             rules: Rules::new(constraints, load.brokers.keys()),
             counted: BTreeMap::new(),
@@ -64,11 +67,18 @@ impl<'a> Legality<'a> {
             Some(KeepReason::Pinned)
         } else if self.excludes(bundle.namespace()) {
             Some(KeepReason::ExcludedNamespace)
-        } else if self.load.recently_moved.contains(bundle) {
+        } else if self.load.recently_moved.contains(bundle)
+            && !self.newcomers.is_some_and(|new| new.may_take(bundle))
+        {
             Some(KeepReason::RecentlyMoved)
         } else {
             None
         }
+    }
+
+    /// Whether the cool-down of a bundle applies to this broker, although not to a newer one.
+    pub(crate) fn is_cooling_down_for(&self, bundle: &BundleId, to: &BrokerId) -> bool {
+        self.newcomers.is_some_and(|new| new.excludes(bundle, to))
     }
 
     /// Whether the bundles of a namespace stay. Caches the last answer: bundles mostly come grouped

@@ -1,7 +1,7 @@
 //! The input of a round besides the load and the constraints.
 
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::planner::{Avoided, ClusterLoad, LoadReport, Profiles};
+use crate::planner::{Avoided, ClusterLoad, LoadReport, Newcomers, Profiles};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +36,8 @@ pub struct Context {
     pub equalizes_scores: bool,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.
     pub(crate) barred: BTreeMap<Namespace, BTreeSet<BrokerId>>,
+    /// The brokers to which `avg` and `payback` may move bundles that are in their cool-down.
+    pub(crate) newcomers: Newcomers,
 }
 
 /// How many more moves may begin. Default: any number.

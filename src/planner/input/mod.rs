@@ -4,6 +4,7 @@ pub(super) mod avoided;
 pub(super) mod constraints;
 pub(super) mod context;
 pub(super) mod load;
+pub(super) mod newcomers;
 pub(super) mod profile;
 pub(super) mod score;
 pub(super) mod smoother;

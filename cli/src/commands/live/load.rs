@@ -10,6 +10,7 @@ use deedbook::balance::{Balancer, Config, LeaderBalancer, Reported, Schedule};
 use deedbook::channel::{BalancerMemory, Health};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::{BrokerId, Namespace};
+use deedbook::internal::restrict_namespace;
 use deedbook::log::Members;
 use deedbook::planner::{
     BrokerLoad, ClusterLoad, Constraints, Context, Mode, Profiles, Settings, Strategy,
@@ -215,8 +216,7 @@ impl LiveCluster {
             let mut serving = self.serving(namespace);
             if serving.len() < self.brokers.len() && !given.allowed.contains_key(namespace) {
                 serving.retain(|broker| !is_reserved(broker));
-                let allowed = given.allowed.entry(namespace.clone()).or_default();
-                (allowed.secondary, allowed.primaries_min) = (serving, usize::MAX);
+                restrict_namespace(given, namespace, serving);
             }
         }
     }

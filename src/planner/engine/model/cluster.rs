@@ -6,8 +6,8 @@ use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::engine::legality::{Legality, ProposedMove};
 use crate::planner::engine::worth::{self, RelativeSize};
 use crate::planner::{
-    BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Plan, Score, StopReason,
-    Trigger,
+    BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Newcomers, Plan, Score,
+    StopReason, Trigger,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -82,6 +82,11 @@ impl<'a> Model<'a> {
             model.plan.brokers.insert(broker.clone(), verdict);
         }
         model
+    }
+
+    /// Lets bundles in their cool-down move to the brokers that have joined since.
+    pub(in crate::planner) const fn admit(&mut self, newcomers: &'a Newcomers) {
+        self.legality.newcomers = Some(newcomers);
     }
 
     /// Excludes a broker from shedding and receiving.
@@ -335,6 +340,11 @@ impl<'a> Model<'a> {
         let (from, to) = (self.node(step.from), self.node(step.to));
         if let Some(rule) = self.keep(&step.item) {
             Err(rule)
+        } else if self
+            .legality
+            .is_cooling_down_for(step.item.bundle, to.report.id)
+        {
+            Err(KeepReason::RecentlyMoved)
         } else if self.is_full() || from.moves_left == 0 || to.moves_left == 0 {
             Err(KeepReason::CountReached)
         } else if self.is_moving(&step.item)
