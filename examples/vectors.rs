@@ -3,9 +3,7 @@
 //! `cargo run --release --example vectors [-- FILE...]`; without a file it takes those in
 //! `tests/data`. The exit status is 1 if a decision differs, 2 if a file cannot be evaluated.
 
-#[path = "../tests/pulsar/vectors/mod.rs"]
-mod vectors;
-
+use deedbook_test_support::vectors;
 use std::io::{stderr, stdout};
 use std::process::ExitCode;
 

@@ -1,7 +1,9 @@
 //! Fuzzes the reader of broker settings: properties, JSON or YAML.
 #![no_main]
 
-#[path = "../../cli/tests/command/corpus/broker_conf.rs"]
-mod broker_conf;
+use deedbook_cli::readers;
+use deedbook_test_support::fuzz::broker_conf;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| broker_conf::check(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    broker_conf::check(data, readers::broker_conf);
+});

@@ -1,7 +1,9 @@
 //! Fuzzes the reader of tables of time, shard and load.
 #![no_main]
 
-#[path = "../../cli/tests/command/corpus/load_table.rs"]
-mod load_table;
+use deedbook_cli::readers;
+use deedbook_test_support::fuzz::load_table;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| load_table::check(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    load_table::check(data, readers::load_table);
+});

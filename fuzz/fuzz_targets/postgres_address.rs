@@ -1,7 +1,9 @@
 //! Fuzzes the parser of PostgreSQL addresses.
 #![no_main]
 
-#[path = "../../cli/tests/command/corpus/postgres_address.rs"]
-mod postgres_address;
+use deedbook_postgres::fuzzing::parse_address;
+use deedbook_test_support::fuzz::postgres_address;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| postgres_address::check(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    postgres_address::check(data, parse_address);
+});

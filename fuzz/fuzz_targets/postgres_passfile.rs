@@ -1,7 +1,9 @@
 //! Fuzzes the reader of PostgreSQL's password files.
 #![no_main]
 
-#[path = "../../cli/tests/command/corpus/postgres_passfile.rs"]
-mod postgres_passfile;
+use deedbook_postgres::fuzzing::{find_password, parse_address};
+use deedbook_test_support::fuzz::postgres_passfile;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| postgres_passfile::check(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    postgres_passfile::check(data, parse_address, find_password);
+});

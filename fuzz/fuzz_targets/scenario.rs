@@ -1,8 +1,9 @@
 //! Fuzzes the reader of scenario files.
 #![no_main]
-#![allow(clippy::indexing_slicing, reason = "a broken property is a panic")]
 
-#[path = "../../cli/tests/command/corpus/scenario.rs"]
-mod scenario;
+use deedbook_cli::parse_scenario;
+use deedbook_test_support::fuzz::scenario;
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| scenario::check(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    scenario::check(data, parse_scenario);
+});

@@ -294,34 +294,6 @@ fn measuring_both_traffic_and_a_gauge_is_refused() {
     assert_eq!(field, "balance_by_traffic");
 }
 
-/// All threads use one bundle, which is the worst case for its counters.
-#[test]
-#[ignore = "a measurement; run it with `--profile bench` and `--nocapture`"]
-fn cost_of_recording_traffic() {
-    const CALLS: u32 = 2_000;
-    let broker = start(Channel::join(Cluster::memory(), name("a")).balance_by_traffic());
-    let bundle = here(&broker, 0);
-    let route = || drop(broker.route_key(bundle.bundle().namespace(), 0));
-    let record = || bundle.record_traffic(1, 100);
-    let median = |call: &(dyn Fn() + Sync)| {
-        let mut times = Vec::from_iter((0..1_001).map(|_| {
-            let began = BootClock.now();
-            (0..CALLS).for_each(|_| call());
-            BootClock.now().since(began) / CALLS
-        }));
-        times.sort_unstable();
-        times[500]
-    };
-    for (subject, call) in [("route", &route as &(dyn Fn() + Sync)), ("record", &record)] {
-        let alone = median(call);
-        let contended = std::thread::scope(|scope| {
-            scope.spawn(|| median(call));
-            median(call)
-        });
-        println!("{subject}: {alone:?} on one thread, {contended:?} on two");
-    }
-}
-
 /// A report as an application writes it, with `rate` messages of 500 bytes for each bundle.
 fn manual_report(broker: &Channel, cpu_percent: f64, rate: f64) -> LoadReport {
     let mut load = BundleLoad::default();

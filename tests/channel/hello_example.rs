@@ -1,8 +1,8 @@
 //! Runs the examples that the README and the manual show. `tests/docs.rs` compares their code.
 
+use deedbook_test_support::child_test;
 use std::collections::BTreeMap;
 use std::env;
-use std::process::Command;
 
 // Its `main` is `pub(crate)` for this module.
 #[path = "../../examples/hello.rs"]
@@ -23,8 +23,8 @@ fn hello_opens_a_bundle_before_its_first_request() {
         return;
     }
     let name = "hello_example::hello_opens_a_bundle_before_its_first_request";
-    let output = Command::new(env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture", "--quiet"])
+    let output = child_test(name)
+        .arg("--quiet")
         .env(RUN_EXAMPLE, "1")
         .output()
         .unwrap();

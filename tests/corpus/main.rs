@@ -20,7 +20,7 @@ const TARGETS: [(&str, Target); 8] = [
     ("table_apply", fuzz::table_apply::check),
 ];
 
-/// The targets of the command's readers; `cli/tests/command/corpus` replays them.
+/// The targets of the command's readers; `cli/tests/command/corpus.rs` replays them.
 const CLI_TARGETS: [&str; 7] = [
     "broker_conf",
     "event_files",

@@ -7,7 +7,6 @@ mod ownership_logs;
 mod recorded_decisions;
 mod reports;
 mod rules;
-mod vectors;
 
 use deedbook_test_support::fixtures as support;
 use std::path::{Path, PathBuf};

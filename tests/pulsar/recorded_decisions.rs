@@ -3,9 +3,9 @@
 //! each change must be detected.
 
 use crate::sample;
-use crate::vectors;
-use crate::vectors::cluster::{Cluster, RoundInput};
-use crate::vectors::summary::Summary;
+use deedbook_test_support::vectors;
+use deedbook_test_support::vectors::cluster::{Cluster, RoundInput};
+use deedbook_test_support::vectors::summary::Summary;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -3,10 +3,10 @@
 //! under the native rules.
 
 use crate::sample;
-use crate::vectors::ownership::{CONFLICTS, STATES, judge_conflict, judge_file};
-use crate::vectors::summary::Agreement;
 use deedbook::pulsar::rules::{PULSAR_METADATA_STORE, PULSAR_SYSTEM_TOPIC, PulsarRecord};
 use deedbook::state::State;
+use deedbook_test_support::vectors::ownership::{CONFLICTS, STATES, judge_conflict, judge_file};
+use deedbook_test_support::vectors::summary::Agreement;
 use serde_json::Value;
 use std::fs;
 use std::path::Path;

@@ -20,7 +20,7 @@ fn wait_for(browser: &mut Browser, what: &str) {
 }
 
 #[test]
-#[ignore = "wants Chromium: scripts/verify page"]
+#[ignore = "needs Chromium; part of scripts/verify page"]
 fn page_of_a_cluster_follows_it() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = Cluster::file(folder.path().join("log")).unwrap();
@@ -34,7 +34,8 @@ fn page_of_a_cluster_follows_it() {
     create("acme/orders");
     let mut command = Command::new(env!("CARGO_BIN_EXE_deedbook"))
         .args(["cluster", folder.path().join("log").to_str().unwrap()])
-        .args(["page", "--listen", "127.0.0.1:0"])
+        .args(["page", "--listen"])
+        .arg(deedbook_test_support::loopback(0).to_string())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();

@@ -6,7 +6,7 @@ use snapbox::cmd::Command as Deedbook;
 use std::path::Path;
 
 #[test]
-#[ignore = "wants Chromium: scripts/verify page"]
+#[ignore = "needs Chromium; part of scripts/verify page"]
 fn page_shows_what_moved_and_why() {
     let folder = tempfile::tempdir().unwrap();
     let page = folder.path().join("report.html");

@@ -62,7 +62,7 @@ fn options() -> Options {
 }
 
 #[test]
-#[ignore = "figures; takes a minute"]
+#[ignore = "a measurement; part of scripts/verify etcd-faults"]
 fn append_throughput_is_compared_with_plain_puts() {
     for servers in [1, 3] {
         let etcd = Etcd::start(servers, &[]);
@@ -83,7 +83,7 @@ fn append_throughput_is_compared_with_plain_puts() {
 }
 
 #[test]
-#[ignore = "figures; takes a minute"]
+#[ignore = "a measurement; part of scripts/verify etcd-faults"]
 fn catch_up_and_follow_throughput_is_measured() {
     const FOLLOWERS: usize = 100;
     let etcd = Etcd::start(3, &[]);
@@ -152,7 +152,7 @@ fn create_namespaces(log: &dyn EventLog, author: &Holder, count: u64) -> Positio
 }
 
 #[test]
-#[ignore = "figures; takes a minute"]
+#[ignore = "a measurement; part of scripts/verify etcd-faults"]
 fn snapshot_of_a_million_bundles_is_measured() {
     let etcd = Etcd::start(3, &[]);
     let cluster = etcd.connect(options());
@@ -214,7 +214,7 @@ impl Changes {
 /// Bundles change a hundred thousand times, with regular compactions. Neither the keys nor the
 /// history of etcd grow from that, and the last change causes no more traffic than the first.
 #[test]
-#[ignore = "figures; takes a minute"]
+#[ignore = "a measurement; part of scripts/verify etcd-faults"]
 fn keys_and_history_stay_bounded() {
     let etcd = Etcd::start(1, &[]);
     let cluster = etcd.connect(options().compact_etcd());
@@ -287,7 +287,7 @@ fn pauses(watcher: &Channel) -> std::sync::mpsc::Receiver<Duration> {
 
 /// Three brokers on three servers, with sessions of 10 s and hooks that end at once.
 #[test]
-#[ignore = "figures; takes a minute"]
+#[ignore = "a measurement; part of scripts/verify etcd-faults"]
 fn bulk_moves_are_measured() {
     println!(
         "| bundles | all assigned | transactions a bundle and step | rolling restart | pause: median, longest | a killed broker's |"

@@ -16,12 +16,15 @@ pub mod etcd;
 pub mod failover;
 pub mod fixtures;
 pub mod fuzz;
+pub mod members;
 mod ports;
 #[cfg(all(feature = "postgres", unix))]
 pub mod postgres;
 mod process;
 mod proxy;
+pub mod recipes;
 pub mod scratch;
+pub mod vectors;
 mod wait;
 
 pub use ports::{LOOPBACK, free_address, free_port, loopback};

@@ -13,11 +13,11 @@ use deedbook::state::Body;
 use deedbook::{
     BundleId, Channel, Cluster, Cuts, KeyRange, NextState, OwnershipLog, ServiceUnitState,
 };
+use deedbook_test_support::child_test;
 use std::env;
 use std::fs;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,8 +68,8 @@ fn moves(steps: &[(&BundleId, &str, &str)]) -> Plan {
 /// Runs the example as a process in a directory, and returns what it prints.
 fn run_example(directory: &Path) -> String {
     let name = "ownership_log::both_runs_of_the_example_print_what_the_manual_shows";
-    let output = Command::new(env::current_exe().unwrap())
-        .args(["--exact", name, "--nocapture", "--quiet"])
+    let output = child_test(name)
+        .arg("--quiet")
         .env(RUN_EXAMPLE, "1")
         .current_dir(directory)
         .output()

@@ -25,7 +25,8 @@ fn status_line(client: &TcpStream) -> String {
 fn page_answers_all_connections_while_other_clients_stall() {
     let fixture = Fixture::trimmed();
     let page = Command::new(env!("CARGO_BIN_EXE_deedbook"))
-        .args(["cluster", &fixture.dir(), "page", "--listen", "127.0.0.1:0"])
+        .args(["cluster", &fixture.dir(), "page", "--listen"])
+        .arg(deedbook_test_support::loopback(0).to_string())
         .stdout(Stdio::piped())
         .spawn();
     let mut page = KillOnDrop(page.unwrap());

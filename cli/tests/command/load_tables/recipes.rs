@@ -44,7 +44,7 @@ fn history() -> String {
 }
 
 #[test]
-#[ignore = "needs prometheus, promtool, curl and jq"]
+#[ignore = "needs prometheus, promtool, curl and jq; part of scripts/verify prometheus"]
 fn prometheus_recipe_exports_the_rate_of_each_shard() {
     let files = Files::new();
     let command = |program: &str| {

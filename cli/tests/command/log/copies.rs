@@ -52,8 +52,9 @@ fn copy_has_equal_ownership_and_continues_above_all_positions() {
     drop(log);
     let digest = json(&["log", "digest", &above], 0);
     assert_eq!(digest["digest"], original["digest"]);
-    // This build has no support for etcd.
-    refused(&["log", "copy", &copy, "etcd://127.0.0.1:1/there/"]);
+    // Depending on the build, either etcd is not supported or no server listens there.
+    let absent = format!("etcd://{}/there/", deedbook_test_support::free_address());
+    refused(&["log", "copy", &copy, &absent]);
 }
 
 #[test]

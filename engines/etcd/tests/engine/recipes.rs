@@ -1,19 +1,19 @@
 //! The shell recipes of the operations pages, as they are written, against three servers.
 //!
-//! Only addresses and directories are replaced. Lines that start with `cargo` install the command
-//! or start example brokers; this program stands in for both.
+//! This program sets the pages' variables itself, and skips the lines that give them example values.
+//! Lines that start with `cargo` install the command or start example brokers; it stands in for both.
 
 use deedbook::ids::{Cuts, KeyRange};
 use deedbook::{Channel, Route};
 use deedbook_etcd::{EtcdCluster, Options};
+use deedbook_test_support::recipes::{assert_no_literal_host, page};
 use deedbook_test_support::{
-    LOOPBACK, Process, TIMEOUT, free_port, required_env, scratch, sleep, until,
+    Process, TIMEOUT, free_port, loopback, required_env, scratch, sleep, until,
 };
 use serde_json::Value;
 use std::env;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
-use std::path::Path;
 use std::process::{self, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -33,9 +33,8 @@ fn as_the_command() {
     process::exit(deedbook_cli::run(arguments, &mut out, &mut io::stderr()) as i32);
 }
 
-fn page(name: &str) -> String {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    fs::read_to_string(docs.join(name)).unwrap()
+fn sets_variables(line: &str) -> bool {
+    line.split(' ').next().unwrap().contains('=')
 }
 
 fn recipes(name: &str) -> Vec<String> {
@@ -43,10 +42,12 @@ fn recipes(name: &str) -> Vec<String> {
     let blocks = page.split("```sh\n").skip(1);
     let recipes = blocks.map(|rest| {
         let lines = rest.lines().take_while(|line| *line != "```");
-        let lines = lines.filter(|line| !line.starts_with("cargo "));
+        let lines = lines.filter(|line| !line.starts_with("cargo ") && !sets_variables(line));
         lines.flat_map(|line| [line, "\n"]).collect()
     });
-    recipes.collect()
+    recipes
+        .filter(|recipe: &String| !recipe.is_empty())
+        .collect()
 }
 
 /// Three machines, as ports on this one.
@@ -67,15 +68,12 @@ impl Machines {
         };
         let command = machines.folder.path().join("deedbook");
         fs::write(&command, COMMAND).unwrap();
-        for number in 1..=3 {
-            let own = recipe
-                .replace("--name m1", &format!("--name m{number}"))
-                .replace(
-                    "urls http://10.0.0.1",
-                    &format!("urls http://10.0.0.{number}"),
-                )
-                .replace("/var/lib/etcd/deedbook", &format!("m{number}"));
-            let mut shell = machines.shell(&format!("exec {own}"));
+        for (number, [client, peer]) in (1..).zip(machines.ports) {
+            let name = format!("m{number}");
+            let mut shell = machines.shell(&format!("exec {recipe}"));
+            shell.env("NAME", &name).env("DATA", &name);
+            shell.env("CLIENT", loopback(client).to_string());
+            shell.env("PEER", loopback(peer).to_string());
             shell.env("ETCD_QUOTA_BACKEND_BYTES", "4000000");
             shell.stdout(Stdio::null()).stderr(Stdio::null());
             machines.servers.push(Process::spawn(&mut shell));
@@ -84,25 +82,23 @@ impl Machines {
     }
 
     fn shell(&self, recipe: &str) -> Command {
+        assert_no_literal_host(recipe);
         // Shared memory may not allow programs to run, so the shell reads the script.
         let own = self.folder.path().join("deedbook");
-        let mut recipe = recipe
+        let recipe = recipe
             .replace("deedbook cluster", &format!("sh {} cluster", own.display()))
-            .replace("deedbook log", &format!("sh {} log", own.display()))
-            .replace("//127.0.0.1:2379", "//10.0.0.1:2379")
-            .replace("//etcd:2379", "//10.0.0.1:2379");
-        for (number, ports) in (1..).zip(self.ports) {
-            for (usual, port) in [2379, 2380].into_iter().zip(ports) {
-                let documented = format!("10.0.0.{number}:{usual}");
-                recipe = recipe.replace(&documented, &format!("{LOOPBACK}:{port}"));
-            }
-        }
-        assert!(!recipe.contains("10.0.0."), "{recipe}");
-        let first = format!("{LOOPBACK}:{}", self.ports[0][0]);
+            .replace("deedbook log", &format!("sh {} log", own.display()));
+        let first = loopback(self.ports[0][0]).to_string();
         let mut shell = Command::new("sh");
-        shell.args(["-ec", &recipe]).current_dir(self.folder.path());
+        shell
+            .args(["-euc", &recipe])
+            .current_dir(self.folder.path());
         shell.env_clear().env("PATH", env::var_os("PATH").unwrap());
         shell.env("TESTS", env::current_exe().unwrap());
+        for (number, [client, peer]) in (1..).zip(self.ports) {
+            shell.env(format!("SERVER{number}"), loopback(client).to_string());
+            shell.env(format!("PEER{number}"), loopback(peer).to_string());
+        }
         shell.env("ETCDCTL_ENDPOINTS", &first);
         shell.env("ETCDCTL_DIAL_TIMEOUT", "30s");
         for address in ["ADDRESS", "LOG"] {
@@ -140,7 +136,7 @@ impl Machines {
     fn brokers(&self, prefix: &str) -> [Channel; 2] {
         let endpoints = self
             .ports
-            .map(|[port, _]| format!("http://{LOOPBACK}:{port}"));
+            .map(|[port, _]| format!("http://{}", loopback(port)));
         let brokers = ["broker-1:8080", "broker-3:8080"].map(|name| {
             let options = Options::default().prefix(prefix).wait_for_servers(TIMEOUT);
             let options = options.session_ttl(10 * TIMEOUT);
@@ -151,10 +147,8 @@ impl Machines {
             assert!(broker.wait_ready(TIMEOUT));
             broker
         });
-        let (namespace, two) = (
-            "acme/orders".parse().unwrap(),
-            Cuts::even(KeyRange::FULL, 2),
-        );
+        let namespace = "acme/orders".parse().unwrap();
+        let two = Cuts::even(KeyRange::FULL, 2);
         brokers[0]
             .ensure_namespace(&namespace, two)
             .wait_result()
@@ -215,7 +209,7 @@ impl Machines {
 fn every_recipe_of_the_operations_pages_works_on_three_servers() {
     let mut all = recipes("etcd.md");
     let machines = Machines::start(&all.remove(0));
-    let _brokers = ["brokers/", "try/", "deedbook/"].map(|prefix| machines.brokers(prefix));
+    let _brokers = machines.brokers("brokers/");
     machines.run("deedbook log generate data/ownership --bundles 8 --changes 20");
     for name in ["operations.md", "upgrading.md", "troubleshooting.md"] {
         all.extend(recipes(name));

@@ -22,25 +22,25 @@ pub(crate) fn refusal(url: &str) -> String {
 #[test]
 fn invalid_addresses_are_explained_without_their_password() {
     for (url, advice) in [
-        ("mysql://app:hunter2@127.0.0.1/db", "postgres://"),
-        ("postgres://app:a@hunter2@127.0.0.1/db", "%40"),
-        ("postgres://app:12/hunter2@127.0.0.1/db", "%2F"),
-        ("postgres://127.0.0.1/db?password=a&hunter2=b", "unknown"),
-        ("postgres://127.0.0.1/db&password=hunter2", "separate"),
-        ("postgres://127.0.0.1?user=a;password=hunter2", "separate"),
-        ("postgres://app:hunter2@127.0.0.1:port/db", "port"),
-        ("postgres://127.0.0.1:1?x=1&password=a@hunter2", "unknown"),
-        ("postgres://127.0.0.1:1?Password=a@hunter2", "unknown"),
-        ("PGPASSWORD=hunter2== host=127.0.0.1", "PGPASSWORD"),
+        ("mysql://app:hunter2@db.invalid/db", "postgres://"),
+        ("postgres://app:a@hunter2@db.invalid/db", "%40"),
+        ("postgres://app:12/hunter2@db.invalid/db", "%2F"),
+        ("postgres://db.invalid/db?password=a&hunter2=b", "unknown"),
+        ("postgres://db.invalid/db&password=hunter2", "separate"),
+        ("postgres://db.invalid?user=a;password=hunter2", "separate"),
+        ("postgres://app:hunter2@db.invalid:port/db", "port"),
+        ("postgres://db.invalid:1?x=1&password=a@hunter2", "unknown"),
+        ("postgres://db.invalid:1?Password=a@hunter2", "unknown"),
+        ("PGPASSWORD=hunter2== host=db.invalid", "PGPASSWORD"),
         (
-            "postgres://app:hunter2@127.0.0.1/db?sslmode=yes",
+            "postgres://app:hunter2@db.invalid/db?sslmode=yes",
             "verify-full",
         ),
         (
-            "postgres://app:hunter2@127.0.0.1/db?schema=a%22;--",
+            "postgres://app:hunter2@db.invalid/db?schema=a%22;--",
             "lower-case",
         ),
-        ("postgres://app:hunter2@127.0.0.1/db?schema=", "lower-case"),
+        ("postgres://app:hunter2@db.invalid/db?schema=", "lower-case"),
     ] {
         let message = url.parse::<Address>().expect_err(url).to_string();
         assert!(
@@ -48,10 +48,10 @@ fn invalid_addresses_are_explained_without_their_password() {
             "{message}"
         );
     }
-    let address: Address = "postgres://127.0.0.1/db?password=hunter2&user=app"
+    let address: Address = "postgres://db.invalid/db?password=hunter2&user=app"
         .parse()
         .unwrap();
-    assert_eq!(address.to_string(), "postgres://127.0.0.1/db?user=app");
+    assert_eq!(address.to_string(), "postgres://db.invalid/db?user=app");
 }
 
 #[test]

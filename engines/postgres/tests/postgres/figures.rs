@@ -58,7 +58,7 @@ fn takeover(server: &Postgres, has_claims: bool) -> Duration {
 }
 
 #[test]
-#[ignore = "figures"]
+#[ignore = "a measurement; docs/performance.md has the command"]
 fn takeover_of_1000_bundles_with_and_without_claims() {
     let server = Postgres::start();
     server.restart_with("fsync = on\ncommit_siblings = 0\ncommit_delay = 9000");

@@ -4,15 +4,10 @@ use super::curl::{consume, metric, publish, retry};
 use super::process::{Broker, Running, any_port, example_command};
 use crate::command::succeeds;
 use deedbook_test_support::postgres::Postgres;
+use deedbook_test_support::recipes::page;
 use deedbook_test_support::{LOOPBACK, free_port, loopback, output, until};
-use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
-
-pub(super) fn page(name: &str) -> String {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");
-    std::fs::read_to_string(docs.join(name)).unwrap()
-}
 
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     let (_, rest) = text.split_once(start).expect(start);

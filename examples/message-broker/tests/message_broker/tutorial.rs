@@ -1,23 +1,32 @@
 //! Follows docs/tutorial.md as a reader would, in a new project outside the repository.
 //!
 //! The test saves each program of the page, runs each command, and compares what it prints. It
-//! replaces only ports, the database's address and the path of the clone. The `deedbook` command is
-//! linked into this test instead of being installed.
+//! gives the page's variables the addresses of its own database and ports. The `deedbook` command
+//! is linked into this test instead of being installed.
 
 use super::process::Running;
-use super::recipes::page;
 use crate::command;
 use deedbook_test_support::postgres::Postgres;
-use deedbook_test_support::{LOOPBACK, eventually, free_port, output, until};
+use deedbook_test_support::recipes::{assert_no_literal_host, page};
+use deedbook_test_support::{eventually, free_address, output, until};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+/// A shell variable that holds an address.
+struct Variable {
+    /// The value that the page shows.
+    example: String,
+    /// The value that commands get.
+    actual: String,
+}
+
 /// The state that the reader's shell keeps between commands.
 struct Shell {
     directory: PathBuf,
-    variables: BTreeMap<String, String>,
+    database: String,
+    variables: BTreeMap<String, Variable>,
     /// The commands in the background, which the reader calls `%1`, `%2` and so on.
     jobs: Vec<Running>,
 }
@@ -28,9 +37,10 @@ impl Shell {
         println!("$ {line}");
         if let Some(directory) = line.strip_prefix("cd ") {
             self.directory.push(directory);
-        } else if let Some(assignment) = line.strip_prefix("export ") {
-            let (name, value) = assignment.split_once('=').unwrap();
-            self.variables.insert(name.to_owned(), value.to_owned());
+        } else if let Some(assignments) = line.strip_prefix("export ") {
+            for assignment in assignments.split(' ') {
+                self.export(assignment);
+            }
         } else if let Some(job) = line.strip_suffix(" &") {
             self.start_job(job, expected);
         } else if line == "wait" {
@@ -41,19 +51,45 @@ impl Shell {
             self.inspect_until(arguments, expected);
         } else {
             let printed = output(&mut self.command(line));
-            assert!(matches(expected, &printed), "it printed:\n{printed}");
+            assert!(self.shows(expected, &printed), "it printed:\n{printed}");
         }
     }
 
+    fn export(&mut self, assignment: &str) {
+        let (name, example) = assignment.split_once('=').unwrap();
+        let actual = match name {
+            "DATABASE_URL" => self.database.clone(),
+            _ => free_address(),
+        };
+        let example = example.to_owned();
+        self.variables
+            .insert(name.to_owned(), Variable { example, actual });
+    }
+
+    /// Compares output with the page. An address counts as the name of its variable.
+    fn shows(&self, expected: &str, printed: &str) -> bool {
+        let mut expected = expected.to_owned();
+        let mut printed = printed.to_owned();
+        for (name, variable) in &self.variables {
+            expected = expected.replace(&variable.example, name);
+            printed = printed.replace(&variable.actual, name);
+        }
+        matches(&expected, &printed)
+    }
+
     fn command(&self, line: &str) -> Command {
+        assert_no_literal_host(line);
         let mut line = line.to_owned();
         for (number, job) in (1..).zip(&self.jobs) {
             line = line.replace(&format!("%{number}"), &job.process.id().to_string());
         }
         // Unlike dash, bash replaces itself with a single command, so signals reach the broker.
         let mut command = Command::new("bash");
-        command.args(["-c", &line]).current_dir(&self.directory);
-        command.envs(&self.variables).env("no_proxy", "*");
+        command.args(["-uc", &line]).current_dir(&self.directory);
+        for (name, variable) in &self.variables {
+            command.env(name, &variable.actual);
+        }
+        command.env("no_proxy", "*");
         // Later runs reuse the compiled dependencies.
         let target = Path::new(env!("CARGO_TARGET_TMPDIR")).join("tutorial");
         command.env("CARGO_TARGET_DIR", target);
@@ -66,7 +102,7 @@ impl Shell {
         until(line, || {
             let exit = job.process.try_wait().unwrap();
             assert_eq!(exit, None, "{}", job.output());
-            matches(expected, &job.output())
+            self.shows(expected, &job.output())
         });
         self.jobs.push(job);
     }
@@ -81,11 +117,17 @@ impl Shell {
 
     /// Repeats a `deedbook` command, because the page tells the reader to wait before it.
     fn inspect_until(&self, arguments: &str, expected: &str) {
-        let arguments = arguments.replace("$DATABASE_URL", &self.variables["DATABASE_URL"]);
-        let arguments = Vec::from_iter(arguments.split(' '));
+        assert_no_literal_host(arguments);
+        let arguments = arguments
+            .split(' ')
+            .map(|word| match word.strip_prefix('$') {
+                Some(name) => self.variables[name].actual.as_str(),
+                None => word,
+            });
+        let arguments = Vec::from_iter(arguments);
         let status = eventually(expected, || {
             let (_, printed) = command::run(&arguments);
-            matches(expected, &printed).then_some(printed)
+            self.shows(expected, &printed).then_some(printed)
         });
         println!("{status}");
     }
@@ -127,21 +169,12 @@ fn apply(diff: &str, file: &Path) {
 fn tutorial_works_from_cargo_new_to_a_balanced_cluster() {
     let server = Postgres::start();
     let clone = fs::canonicalize(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).unwrap();
-    let mut page = page("tutorial.md")
-        .replace("../deedbook", clone.to_str().unwrap())
-        .replace("postgres://app:secret@localhost/shop", &server.url());
-    for port in 8081..=8084 {
-        page = page.replace(&format!(":{port}"), &format!(":{}", free_port()));
-    }
-    assert!(page.contains(&server.url()));
-    assert!(
-        !page.contains(&format!("{LOOPBACK}:8")),
-        "the page uses a further port"
-    );
+    let page = page("tutorial.md").replace("../deedbook", clone.to_str().unwrap());
 
     let home = tempfile::tempdir().unwrap();
     let mut shell = Shell {
         directory: home.path().to_owned(),
+        database: server.url(),
         variables: BTreeMap::new(),
         jobs: Vec::new(),
     };

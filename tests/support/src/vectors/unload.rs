@@ -25,19 +25,19 @@ const EQUAL: Weights = Weights {
 /// The settings of the threshold strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct ThresholdSettings {
+pub struct ThresholdSettings {
     #[serde(rename = "loadBalancerBrokerThresholdShedderPercentage")]
-    pub(crate) threshold: f64,
+    pub threshold: f64,
     /// A ratio, despite its name.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
-    pub(crate) history: f64,
+    pub history: f64,
     /// MiB per second.
     #[serde(rename = "loadBalancerBundleUnloadMinThroughputThreshold")]
-    pub(crate) min_throughput: f64,
+    pub min_throughput: f64,
     #[serde(rename = "lowerBoundarySheddingEnabled")]
-    pub(crate) lower_boundary: bool,
+    pub lower_boundary: bool,
     #[serde(flatten)]
-    pub(crate) weights: WeightSettings,
+    pub weights: WeightSettings,
 }
 
 impl Default for ThresholdSettings {
@@ -69,9 +69,9 @@ impl From<ThresholdSettings> for Settings {
 /// The settings of the overload strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct OverloadSettings {
+pub struct OverloadSettings {
     #[serde(rename = "loadBalancerBrokerOverloadedThresholdPercentage")]
-    pub(crate) limit: f64,
+    pub limit: f64,
 }
 
 impl Default for OverloadSettings {
@@ -95,22 +95,22 @@ impl From<OverloadSettings> for Settings {
 /// The settings of the uniform strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct UniformSettings {
+pub struct UniformSettings {
     /// Percent.
     #[serde(rename = "loadBalancerMsgRateDifferenceShedderThreshold")]
-    pub(crate) rate_difference: f64,
+    pub rate_difference: f64,
     #[serde(rename = "loadBalancerMsgThroughputMultiplierDifferenceShedderThreshold")]
-    pub(crate) throughput_factor: f64,
+    pub throughput_factor: f64,
     /// A ratio, despite its name.
     #[serde(rename = "maxUnloadPercentage")]
-    pub(crate) max_unload_ratio: f64,
+    pub max_unload_ratio: f64,
     #[serde(rename = "minUnloadMessage")]
-    pub(crate) min_messages: f64,
+    pub min_messages: f64,
     #[serde(rename = "minUnloadMessageThroughput")]
-    pub(crate) min_throughput: f64,
+    pub min_throughput: f64,
     /// -1: no limit.
     #[serde(rename = "maxUnloadBundleNumPerShedding")]
-    pub(crate) max_bundles: i64,
+    pub max_bundles: i64,
 }
 
 impl Default for UniformSettings {
@@ -173,14 +173,14 @@ pub(super) fn judge_uniform(line: &Line) -> Result<Vec<Agreement>, InvalidLine> 
 
 /// A strategy in reference mode, and the state of its cluster.
 #[derive(Debug)]
-pub(crate) struct Scene {
+pub struct Scene {
     shedder: Box<dyn Shedder>,
     cluster: Cluster,
     names: Names,
 }
 
 impl Scene {
-    pub(crate) fn new(knobs: impl Into<Settings>) -> Result<Self, InvalidLine> {
+    pub fn new(knobs: impl Into<Settings>) -> Result<Self, InvalidLine> {
         Ok(Self {
             shedder: knobs.into().build()?,
             cluster: Cluster::default(),
@@ -189,7 +189,7 @@ impl Scene {
     }
 
     /// One round of shedding.
-    pub(crate) fn shed(&mut self, shown: RoundInput) -> Result<Shed, InvalidLine> {
+    pub fn shed(&mut self, shown: RoundInput) -> Result<Shed, InvalidLine> {
         self.cluster.show(shown);
         let load = self.names.load(&self.cluster)?;
         let plan = self.shedder.plan(&load, &Constraints::default());

@@ -1,9 +1,13 @@
 //! The reader of PostgreSQL's password files. Nothing here connects.
 
-use deedbook_postgres::fuzzing::{find_password, parse_address};
+use std::error::Error;
 
 /// The first matching line decides, no line affects the next, and any password can be escaped.
-pub(crate) fn check(data: &[u8]) {
+pub fn check<A, E: Error>(
+    data: &[u8],
+    parse_address: fn(&str) -> Result<A, E>,
+    find_password: fn(&str, &A) -> Option<String>,
+) {
     let address = parse_address("postgres://app@db:5432/shop").expect("a valid address");
     let find = |file: &str| find_password(file, &address);
     let text = String::from_utf8_lossy(data);

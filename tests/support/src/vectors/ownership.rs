@@ -13,22 +13,22 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// The name prefix of a file of conflicts.
-pub(crate) const CONFLICTS: &str = "conflict_matrix";
+pub const CONFLICTS: &str = "conflict_matrix";
 
 /// The name prefix of a file of tables.
-pub(crate) const STATES: &str = "state_matrix";
+pub const STATES: &str = "state_matrix";
 
 /// The names of the tables that rows of conflicts belong to.
 const TABLES: [&str; 3] = ["version_rules", "broker_rules", "older_broker_rules"];
 
 /// Whether a file name is that of conflicts or tables.
-pub(crate) fn is_known(path: &Path) -> bool {
+pub fn is_known(path: &Path) -> bool {
     let name = path.file_name().and_then(|name| name.to_str());
     name.is_some_and(|name| name.starts_with(CONFLICTS) || name.starts_with(STATES))
 }
 
 /// Compares a file of conflicts or tables, by its content; `None` if it is neither.
-pub(crate) fn judge_file(path: &Path) -> Option<Result<Summary, Failure>> {
+pub fn judge_file(path: &Path) -> Option<Result<Summary, Failure>> {
     let text = std::fs::read_to_string(path).ok()?;
     let text = text.trim_start();
     let begins = |table: &&str| text.starts_with(&format!("[\"{table}\""));
@@ -45,7 +45,7 @@ pub(crate) fn judge_file(path: &Path) -> Option<Result<Summary, Failure>> {
 }
 
 /// Judges the rows of a file.
-pub(crate) fn judge_conflicts(path: &Path, text: &str) -> Result<Summary, Failure> {
+pub fn judge_conflicts(path: &Path, text: &str) -> Result<Summary, Failure> {
     let mut summary = Summary::default();
     for (line, row) in (1..).zip(text.lines()) {
         let malformed = |wrong| Failure::Malformed {
@@ -71,7 +71,7 @@ enum Outcome {
 }
 
 /// Judges one row of a file of conflicts.
-pub(crate) fn judge_conflict(text: &str) -> Result<Agreement, InvalidLine> {
+pub fn judge_conflict(text: &str) -> Result<Agreement, InvalidLine> {
     let row: Value = serde_json::from_str(text)?;
     let table = row.get(0).and_then(Value::as_str).unwrap_or_default();
     let (ours, recorded) = match table {
@@ -255,7 +255,7 @@ struct Older {
 }
 
 /// Judges a file of tables: each cell counts.
-pub(crate) fn judge_states(text: &str) -> Result<Summary, InvalidLine> {
+pub fn judge_states(text: &str) -> Result<Summary, InvalidLine> {
     let states: States = serde_json::from_str(text)?;
     let mut cells = Cells::default();
     let missing = state_of(&states.state_of_missing_data)?;

@@ -12,27 +12,27 @@ use std::fmt::Debug;
 const TOLERANCE: f64 = 1e-9;
 
 /// The bundles that each broker sheds, in the order of selection.
-pub(crate) type Unload = BTreeMap<String, Vec<String>>;
+pub type Unload = BTreeMap<String, Vec<String>>;
 
 /// One number for each broker.
-pub(crate) type Figures = BTreeMap<String, f64>;
+pub type Figures = BTreeMap<String, f64>;
 
 /// Our decisions in a round of shedding.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shed {
-    pub(crate) unload: Unload,
+pub struct Shed {
+    pub unload: Unload,
     /// The destination of each bundle that moves.
-    pub(crate) placement: BTreeMap<String, String>,
+    pub placement: BTreeMap<String, String>,
     /// Counts that are not zero, after the round.
-    pub(crate) hits_high: BTreeMap<String, u64>,
+    pub hits_high: BTreeMap<String, u64>,
     /// Counts that are not zero, after the round.
-    pub(crate) hits_low: BTreeMap<String, u64>,
+    pub hits_low: BTreeMap<String, u64>,
     /// Points.
-    pub(crate) scores: Figures,
+    pub scores: Figures,
     /// Loads with history after the round, as ratios.
-    pub(crate) usage: Figures,
+    pub usage: Figures,
     /// A broker's list that is not sorted by descending load, if there is one.
-    pub(crate) out_of_order: Option<String>,
+    pub out_of_order: Option<String>,
 }
 
 /// A round of shedding as it was recorded. What is not recorded is not compared.
@@ -50,7 +50,7 @@ struct RecordedShed {
 
 impl Shed {
     /// Checks that every list is sorted by descending load.
-    pub(crate) fn check_order(&mut self, cluster: &Cluster) {
+    pub fn check_order(&mut self, cluster: &Cluster) {
         let mut lists = self.unload.iter();
         let out = lists.find(|(_, list)| !cluster.is_descending(list));
         self.out_of_order =
@@ -104,12 +104,12 @@ impl RecordedShed {
 }
 
 /// Whether two numbers are equal within the tolerance.
-pub(crate) fn near(a: &f64, b: &f64) -> bool {
+pub fn near(a: &f64, b: &f64) -> bool {
     (a - b).abs() <= TOLERANCE * a.abs().max(b.abs())
 }
 
 /// Describes the first entry that differs between two maps.
-pub(crate) fn first<V: Debug>(
+pub fn first<V: Debug>(
     what: &str,
     ours: &BTreeMap<String, V>,
     recorded: Option<&BTreeMap<String, V>>,

@@ -1,6 +1,8 @@
 //! Any text as a scenario file, and the first rounds of the scenario.
 
+use deedbook::planner::Settings;
 use deedbook::sim::FastRun;
+use deedbook::sim::scenario::Scenario;
 
 /// The limits of the scenarios that are run.
 const ROUNDS_MAX: u32 = 3;
@@ -8,11 +10,11 @@ const BROKERS_MAX: usize = 16;
 const BUNDLES_MAX: usize = 256;
 
 /// The bytes as a scenario.
-pub(crate) fn check(data: &[u8]) {
+pub fn check(data: &[u8], parse: fn(&str) -> Result<(Scenario, Settings), String>) {
     let Ok(toml) = std::str::from_utf8(data) else {
         return;
     };
-    let (mut scenario, shedder) = match deedbook_cli::parse_scenario(toml) {
+    let (mut scenario, shedder) = match parse(toml) {
         Ok(read) => read,
         Err(reason) => {
             assert!(!reason.is_empty() && !reason.contains('\n'), "{reason:?}");

@@ -6,17 +6,17 @@
 //! rounds.
 #![allow(dead_code, reason = "each test and the example use a part")]
 
-pub(crate) mod avg;
-pub(crate) mod cluster;
-pub(crate) mod command;
-pub(crate) mod decision;
+pub mod avg;
+pub mod cluster;
+pub mod command;
+pub mod decision;
 mod line;
-pub(crate) mod names;
-pub(crate) mod ownership;
-pub(crate) mod placement;
-pub(crate) mod summary;
-pub(crate) mod transfer;
-pub(crate) mod unload;
+pub mod names;
+pub mod ownership;
+pub mod placement;
+pub mod summary;
+pub mod transfer;
+pub mod unload;
 mod weights;
 
 use line::Line;
@@ -26,11 +26,11 @@ use std::path::{Path, PathBuf};
 use summary::{Agreement, Summary};
 
 /// Why a line is invalid.
-pub(crate) type InvalidLine = Box<dyn std::error::Error>;
+pub type InvalidLine = Box<dyn std::error::Error>;
 
 /// Why a file cannot be judged.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     #[error("{path}: {error}", path = path.display())]
     Unreadable { path: PathBuf, error: IoError },
     #[error("{path}, line {line}: {wrong}", path = path.display())]
@@ -115,7 +115,7 @@ fn known() -> String {
 }
 
 /// Judges a whole file.
-pub(crate) fn judge_file(path: &Path) -> Result<Summary, Failure> {
+pub fn judge_file(path: &Path) -> Result<Summary, Failure> {
     if let Some(judged) = ownership::judge_file(path) {
         return judged;
     }
@@ -128,7 +128,7 @@ pub(crate) fn judge_file(path: &Path) -> Result<Summary, Failure> {
 
 /// Compares a file line by line. The first scenario determines the kind of file, or else the file
 /// name does.
-pub(crate) fn judge(path: &Path, text: impl BufRead) -> Result<Summary, Failure> {
+pub fn judge(path: &Path, text: impl BufRead) -> Result<Summary, Failure> {
     let own = || path.to_owned();
     let unreadable = |error| Failure::Unreadable { path: own(), error };
     let mut summary = Summary::default();
@@ -172,7 +172,7 @@ fn by_name(path: &Path) -> Option<Form> {
 }
 
 /// The files of recorded decisions in a folder whose names are known, in order.
-pub(crate) fn known_files(folder: &Path) -> Result<Vec<PathBuf>, IoError> {
+pub fn known_files(folder: &Path) -> Result<Vec<PathBuf>, IoError> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(folder)? {
         let path = entry?.path();

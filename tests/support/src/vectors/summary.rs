@@ -5,7 +5,7 @@ use std::fmt;
 
 /// How our decision in a round compares with the recorded one.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Agreement {
+pub enum Agreement {
     /// The same as recorded.
     Exact,
     /// A decision that Pulsar also makes when its hash maps are in another order, with the kind of
@@ -19,20 +19,20 @@ pub(crate) enum Agreement {
 
 /// The number of rounds of a file with each outcome.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Summary {
-    pub(crate) exact: usize,
-    pub(crate) alternative: usize,
-    pub(crate) not_comparable: usize,
-    pub(crate) different: usize,
+pub struct Summary {
+    pub exact: usize,
+    pub alternative: usize,
+    pub not_comparable: usize,
+    pub different: usize,
     /// The number of alternative and incomparable rounds, by reason.
-    pub(crate) reasons: BTreeMap<(&'static str, &'static str), usize>,
+    pub reasons: BTreeMap<(&'static str, &'static str), usize>,
     /// The scenario, round and description of each difference.
-    pub(crate) differences: Vec<String>,
+    pub differences: Vec<String>,
 }
 
 impl Summary {
     /// Counts the rounds of one scenario.
-    pub(crate) fn add(&mut self, scenario: &str, agreements: Vec<Agreement>) {
+    pub fn add(&mut self, scenario: &str, agreements: Vec<Agreement>) {
         for (round, agreement) in agreements.into_iter().enumerate() {
             match agreement {
                 Agreement::Exact => self.exact += 1,

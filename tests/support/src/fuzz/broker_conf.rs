@@ -1,9 +1,11 @@
 //! Any bytes as the settings of a broker: properties, JSON or YAML.
 
+use deedbook::planner::Settings;
+
 /// The bytes as the file of `--broker-conf`.
-pub(crate) fn check(data: &[u8]) {
+pub fn check<E>(data: &[u8], read: impl Fn(&[u8], &mut Vec<u8>) -> Result<Settings, E>) {
     let mut warnings = Vec::new();
-    if let Ok(settings) = deedbook_cli::readers::broker_conf(data, &mut warnings) {
+    if let Ok(settings) = read(data, &mut warnings) {
         // Numbers out of range are an error, not a panic.
         let _ = settings.build();
     }

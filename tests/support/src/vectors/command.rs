@@ -13,7 +13,7 @@ before it stand the reasons of all rounds that are not exact. Exit status: 0 all
 differs, 2 a file cannot be judged.";
 
 /// Runs the command and returns its exit status.
-pub(crate) fn run(
+pub fn run(
     arguments: impl Iterator<Item = OsString>,
     out: &mut impl Write,
     errors: &mut impl Write,
@@ -32,7 +32,7 @@ pub(crate) fn run(
         files.push(argument.into());
     }
     if files.is_empty() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("data");
         match known_files(&folder) {
             Ok(found) => files = found,
             Err(error) => {

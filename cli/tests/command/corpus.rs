@@ -1,16 +1,13 @@
 //! Replays the fuzz corpus of the command's readers.
 
 use super::root;
+use deedbook_cli::{parse_scenario, readers};
+use deedbook_postgres::fuzzing::{find_password, parse_address};
+use deedbook_test_support::fuzz::{
+    broker_conf, event_files, load_files, load_table, postgres_address, postgres_passfile, scenario,
+};
 use std::fs;
 use std::path::PathBuf;
-
-mod broker_conf;
-mod event_files;
-mod load_files;
-mod load_table;
-mod postgres_address;
-mod postgres_passfile;
-mod scenario;
 
 fn replay(target: &str, check: fn(&[u8])) {
     let files = fs::read_dir(root().join("fuzz/corpus").join(target)).unwrap();
@@ -28,35 +25,45 @@ fn replay(target: &str, check: fn(&[u8])) {
 
 #[test]
 fn broker_settings_corpus_is_replayed() {
-    replay("broker_conf", broker_conf::check);
+    replay("broker_conf", |data| {
+        broker_conf::check(data, readers::broker_conf)
+    });
 }
 
 #[test]
 fn event_file_corpus_is_replayed() {
-    replay("event_files", event_files::check);
+    replay("event_files", |data| {
+        event_files::check(data, readers::events)
+    });
 }
 
 #[test]
 fn load_file_corpus_is_replayed() {
-    replay("load_files", load_files::check);
+    replay("load_files", |data| load_files::check(data, readers::load));
 }
 
 #[test]
 fn load_table_corpus_is_replayed() {
-    replay("load_table", load_table::check);
+    replay("load_table", |data| {
+        load_table::check(data, readers::load_table)
+    });
 }
 
 #[test]
 fn scenario_corpus_is_replayed() {
-    replay("scenario", scenario::check);
+    replay("scenario", |data| scenario::check(data, parse_scenario));
 }
 
 #[test]
 fn postgres_address_corpus_is_replayed() {
-    replay("postgres_address", postgres_address::check);
+    replay("postgres_address", |data| {
+        postgres_address::check(data, parse_address)
+    });
 }
 
 #[test]
 fn postgres_passfile_corpus_is_replayed() {
-    replay("postgres_passfile", postgres_passfile::check);
+    replay("postgres_passfile", |data| {
+        postgres_passfile::check(data, parse_address, find_password)
+    });
 }

@@ -25,14 +25,14 @@ const BUNDLE: &str = "u0";
 /// The settings of placement by usage, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct UsageSettings {
+pub struct UsageSettings {
     #[serde(rename = "loadBalancerAverageResourceUsageDifferenceThresholdPercentage")]
-    pub(crate) difference: f64,
+    pub difference: f64,
     /// A ratio, despite its name.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
-    pub(crate) history: f64,
+    pub history: f64,
     #[serde(flatten)]
-    pub(crate) weights: WeightSettings,
+    pub weights: WeightSettings,
 }
 
 impl Default for UsageSettings {
@@ -46,7 +46,7 @@ impl Default for UsageSettings {
 }
 
 impl UsageSettings {
-    pub(crate) fn config(&self) -> UsageConfig {
+    pub fn config(&self) -> UsageConfig {
         UsageConfig {
             difference_points: self.difference,
             history_ratio: self.history,
@@ -160,15 +160,15 @@ impl Player for LongTerm {
 }
 
 /// Placement by usage. A departed broker stays until the active ones are given.
-pub(crate) struct Usage {
-    pub(crate) placement: LeastResourceUsage,
+pub struct Usage {
+    pub placement: LeastResourceUsage,
     cluster: Cluster,
     listed: BTreeMap<String, Broker>,
     names: Names,
 }
 
 impl Usage {
-    pub(crate) fn new(knobs: &UsageSettings) -> Result<Self, InvalidLine> {
+    pub fn new(knobs: &UsageSettings) -> Result<Self, InvalidLine> {
         Ok(Self {
             placement: LeastResourceUsage::new(SEED, knobs.config())?,
             cluster: Cluster::default(),
@@ -203,18 +203,18 @@ impl Player for Usage {
 }
 
 /// Placement by the load that the brokers smooth themselves.
-pub(crate) struct Reported {
+pub struct Reported {
     placement: LeastReportedUsage,
 }
 
 impl Reported {
-    pub(crate) fn new(knobs: &UsageSettings) -> Result<Self, InvalidLine> {
+    pub fn new(knobs: &UsageSettings) -> Result<Self, InvalidLine> {
         let placement = LeastReportedUsage::new(SEED, knobs.config())?;
         Ok(Self { placement })
     }
 
     /// The best of these candidates.
-    pub(crate) fn best(
+    pub fn best(
         &mut self,
         loads: &BTreeMap<String, Option<f64>>,
         candidates: &[String],
@@ -245,13 +245,13 @@ impl Player for Reported {
 }
 
 /// Round-robin placement.
-pub(crate) struct Turns {
-    pub(crate) placement: RoundRobin,
+pub struct Turns {
+    pub placement: RoundRobin,
     names: Names,
 }
 
 impl Turns {
-    pub(crate) fn after(turns: u32) -> Result<Self, InvalidLine> {
+    pub fn after(turns: u32) -> Result<Self, InvalidLine> {
         Ok(Self {
             placement: RoundRobin::after(turns),
             names: Names::default(),
@@ -259,7 +259,7 @@ impl Turns {
     }
 
     /// The next of these candidates in round-robin order.
-    pub(crate) fn next(&mut self, candidates: &[String]) -> Result<Option<String>, InvalidLine> {
+    pub fn next(&mut self, candidates: &[String]) -> Result<Option<String>, InvalidLine> {
         let candidates: Result<Vec<_>, _> = candidates.iter().map(BrokerId::new).collect();
         let chosen = self
             .placement

@@ -1,14 +1,15 @@
 //! Fuzzes the reader of tables of time, shard and load.
 
-use deedbook_cli::readers::load_table;
+/// Returns the load of each shard in each minute.
+type Reader = fn(&[u8]) -> Result<Vec<Vec<f32>>, String>;
 
-pub(crate) fn check(data: &[u8]) {
-    check_as_file(data);
-    check_as_loads(data);
+pub fn check(data: &[u8], read: Reader) {
+    check_as_file(data, read);
+    check_as_loads(data, read);
 }
 
 /// The same loads, some of them missing, give the same table in both layouts.
-fn check_as_loads(data: &[u8]) {
+fn check_as_loads(data: &[u8], read: Reader) {
     let mut long = "time,shard,value\n".to_owned();
     let mut wide = "time,a,b,c\n".to_owned();
     for (minute, loads) in data.chunks_exact(3).take(50).enumerate() {
@@ -25,15 +26,15 @@ fn check_as_loads(data: &[u8]) {
         wide.push('\n');
     }
     assert_eq!(
-        load_table(long.as_bytes()).ok(),
-        load_table(wide.as_bytes()).ok(),
+        read(long.as_bytes()).ok(),
+        read(wide.as_bytes()).ok(),
         "{wide}"
     );
 }
 
 /// A table that is accepted can be scaled and simulated.
-fn check_as_file(data: &[u8]) {
-    let Ok(rounds) = load_table(data) else {
+fn check_as_file(data: &[u8], read: Reader) {
+    let Ok(rounds) = read(data) else {
         return;
     };
     let shards = rounds.first().map_or(0, Vec::len);

@@ -12,13 +12,13 @@ const NAMESPACE: &str = "public/default";
 
 /// The recorded bundle names. Each maps to a separate range.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
+pub struct Names {
     bundles: BTreeMap<String, BundleId>,
     names: BTreeMap<BundleId, String>,
 }
 
 impl Names {
-    pub(crate) fn bundle(&mut self, name: &str) -> Result<BundleId, InvalidLine> {
+    pub fn bundle(&mut self, name: &str) -> Result<BundleId, InvalidLine> {
         if let Some(bundle) = self.bundles.get(name) {
             return Ok(bundle.clone());
         }
@@ -34,12 +34,12 @@ impl Names {
         Ok(bundle)
     }
 
-    pub(crate) fn name(&self, bundle: &BundleId) -> Result<&String, InvalidLine> {
+    pub fn name(&self, bundle: &BundleId) -> Result<&String, InvalidLine> {
         let name = self.names.get(bundle);
         Ok(name.ok_or_else(|| format!("{bundle} moves, and nobody owns it"))?)
     }
 
-    pub(crate) fn load(&mut self, cluster: &Cluster) -> Result<ClusterLoad, InvalidLine> {
+    pub fn load(&mut self, cluster: &Cluster) -> Result<ClusterLoad, InvalidLine> {
         let mut load = ClusterLoad::default();
         for (name, broker) in &cluster.brokers {
             let mut reported = broker_load(broker);
@@ -61,7 +61,7 @@ impl Names {
 }
 
 /// The names of some brokers, in order.
-pub(crate) fn brokers(names: &[String]) -> Result<Vec<BrokerId>, InvalidLine> {
+pub fn brokers(names: &[String]) -> Result<Vec<BrokerId>, InvalidLine> {
     let brokers: Result<Vec<_>, _> = names.iter().map(BrokerId::new).collect();
     let mut brokers = brokers?;
     brokers.sort();
@@ -91,7 +91,7 @@ fn bundle_load(rates: Rates) -> BundleLoad {
     }
 }
 
-pub(crate) const fn traffic([rate_in, rate_out, bytes_in, bytes_out]: Rates) -> Traffic {
+pub const fn traffic([rate_in, rate_out, bytes_in, bytes_out]: Rates) -> Traffic {
     Traffic {
         message_rate_in: rate_in,
         message_rate_out: rate_out,

@@ -1,8 +1,10 @@
 //! Fuzzes the readers of load reports, load topics and metrics, compressed or not.
 
+use deedbook::planner::ClusterLoad;
+
 /// The bytes as the input of `plan`.
-pub(crate) fn check(data: &[u8]) {
-    let Ok(load) = deedbook_cli::readers::load(data) else {
+pub fn check<E>(data: &[u8], read: fn(&[u8]) -> Result<ClusterLoad, E>) {
+    let Ok(load) = read(data) else {
         return;
     };
     let mut owned = std::collections::BTreeSet::new();

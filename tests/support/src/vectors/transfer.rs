@@ -18,24 +18,24 @@ use std::time::Duration;
 /// The settings of the transfer strategy, under Pulsar's names.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct RecordedSettings {
+pub struct RecordedSettings {
     #[serde(rename = "loadBalancerBrokerLoadTargetStd")]
-    pub(crate) target_std: f64,
+    pub target_std: f64,
     #[serde(rename = "loadBalancerSheddingConditionHitCountThreshold")]
-    pub(crate) hit_count: u32,
+    pub hit_count: u32,
     #[serde(rename = "loadBalancerTransferEnabled")]
-    pub(crate) transfer: bool,
+    pub transfer: bool,
     #[serde(rename = "loadBalancerMaxNumberOfBrokerSheddingPerCycle")]
-    pub(crate) max_brokers: usize,
+    pub max_brokers: usize,
     #[serde(rename = "loadBalanceSheddingDelayInSeconds")]
-    pub(crate) delay_s: u64,
+    pub delay_s: u64,
     #[serde(rename = "loadBalancerBrokerLoadDataTTLInSeconds")]
-    pub(crate) ttl_s: u64,
+    pub ttl_s: u64,
     /// Percent.
     #[serde(rename = "loadBalancerBrokerOverloadedThresholdPercentage")]
-    pub(crate) overloaded: f64,
+    pub overloaded: f64,
     #[serde(rename = "loadBalancerDebugModeEnabled")]
-    pub(crate) debug: bool,
+    pub debug: bool,
 }
 
 impl Default for RecordedSettings {
@@ -54,7 +54,7 @@ impl Default for RecordedSettings {
 }
 
 impl RecordedSettings {
-    pub(crate) fn config(&self) -> Config {
+    pub fn config(&self) -> Config {
         Config {
             mode: Mode::Reference,
             deviation_target: self.target_std,
@@ -73,37 +73,37 @@ impl RecordedSettings {
 /// A broker's report in a round.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Broker {
+pub struct Broker {
     /// None: it has not reported.
-    pub(crate) load: Option<f64>,
+    pub load: Option<f64>,
     /// Bytes in and out, per second.
-    pub(crate) thr: [f64; 2],
+    pub thr: [f64; 2],
     /// Smoothed bytes per second, in and out together.
-    pub(crate) thr_ema: f64,
-    pub(crate) age_s: f64,
-    pub(crate) since_unload_s: Option<f64>,
+    pub thr_ema: f64,
+    pub age_s: f64,
+    pub since_unload_s: Option<f64>,
     /// Bundles with bytes in and out, in the order of the report; none: no such report.
-    pub(crate) top: Option<Vec<(String, f64, f64)>>,
+    pub top: Option<Vec<(String, f64, f64)>>,
 }
 
 /// The complete input of a round.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct RoundInput {
-    pub(crate) brokers: BTreeMap<String, Broker>,
+pub struct RoundInput {
+    pub brokers: BTreeMap<String, Broker>,
     #[serde(default)]
-    pub(crate) recent: Vec<String>,
+    pub recent: Vec<String>,
 }
 
 /// Source, bundle, destination if there is one, reason.
-pub(crate) type Decision = (String, String, Option<String>, String);
+pub type Decision = (String, String, Option<String>, String);
 
 /// Our decisions in a round.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Decided {
-    pub(crate) decisions: BTreeSet<Decision>,
+pub struct Decided {
+    pub decisions: BTreeSet<Decision>,
     /// Why the round was skipped, under Pulsar's name for the reason.
-    pub(crate) skipped: Option<&'static str>,
-    pub(crate) statistics: Option<Statistics>,
+    pub skipped: Option<&'static str>,
+    pub statistics: Option<Statistics>,
     hits: u32,
     /// Brokers that are still in their cool-down after shedding.
     cooling: BTreeSet<String>,
@@ -134,13 +134,13 @@ pub(super) fn judge(line: &Line) -> Result<Vec<Agreement>, InvalidLine> {
 
 /// The strategy in reference mode.
 #[derive(Debug)]
-pub(crate) struct Scene {
+pub struct Scene {
     shedder: TransferShedder,
     names: Names,
 }
 
 impl Scene {
-    pub(crate) fn new(knobs: &RecordedSettings) -> Result<Self, InvalidLine> {
+    pub fn new(knobs: &RecordedSettings) -> Result<Self, InvalidLine> {
         Ok(Self {
             shedder: TransferShedder::new(knobs.config())?,
             names: Names::default(),
@@ -148,7 +148,7 @@ impl Scene {
     }
 
     /// One round.
-    pub(crate) fn decide(&mut self, shown: &RoundInput) -> Result<Decided, InvalidLine> {
+    pub fn decide(&mut self, shown: &RoundInput) -> Result<Decided, InvalidLine> {
         let load = self.load(shown)?;
         let plan = self.shedder.plan(&load, &Constraints::default());
         let verdicts = plan.brokers.iter();
@@ -281,7 +281,7 @@ impl Decided {
 }
 
 /// Pulsar's name for the reason of a move.
-pub(crate) fn why(plan: &Plan, from: &BrokerId, to: Option<&BrokerId>) -> &'static str {
+pub fn why(plan: &Plan, from: &BrokerId, to: Option<&BrokerId>) -> &'static str {
     let uneven = |broker: &BrokerId| match plan.brokers.get(broker)?.triggered {
         Some(Trigger::Uneven(why)) => Some(why),
         _ => None,
@@ -295,7 +295,7 @@ pub(crate) fn why(plan: &Plan, from: &BrokerId, to: Option<&BrokerId>) -> &'stat
 }
 
 /// Pulsar's name for the reason of a skipped round.
-pub(crate) const fn word(skip: Skip) -> &'static str {
+pub const fn word(skip: Skip) -> &'static str {
     match skip {
         Skip::NoReports => "NoBrokers",
         Skip::OldReports => "OutDatedData",

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct WeightSettings {
+pub struct WeightSettings {
     #[serde(rename = "loadBalancerCPUResourceWeight")]
     cpu: f64,
     #[serde(rename = "loadBalancerDirectMemoryResourceWeight")]

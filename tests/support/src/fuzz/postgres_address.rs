@@ -1,9 +1,10 @@
 //! The parser of PostgreSQL addresses. Nothing here connects.
 
-use deedbook_postgres::fuzzing::parse_address;
+use std::error::Error;
+use std::fmt::Display;
 
 /// Any input is refused or printed as one harmless line. As a password, it is never printed.
-pub(crate) fn check(data: &[u8]) {
+pub fn check<A: Display, E: Error>(data: &[u8], parse_address: fn(&str) -> Result<A, E>) {
     let text = String::from_utf8_lossy(data);
     let printed = match parse_address(&text) {
         Ok(address) => address.to_string(),
@@ -15,6 +16,10 @@ pub(crate) fn check(data: &[u8]) {
         "{printed}"
     );
 
+    let assert_prints_as = |text: &str, expected: &str| {
+        let address = parse_address(text).expect("any password can be escaped");
+        assert_eq!(address.to_string(), expected);
+    };
     let encoded = Vec::from_iter(data.iter().map(|byte| format!("%{byte:02x}"))).concat();
     assert_prints_as(
         &format!("postgres://app:{encoded}@db/shop"),
@@ -32,9 +37,4 @@ pub(crate) fn check(data: &[u8]) {
             "postgres://?host=db",
         );
     }
-}
-
-fn assert_prints_as(text: &str, expected: &str) {
-    let address = parse_address(text).expect("any password can be escaped");
-    assert_eq!(address.to_string(), expected);
 }

@@ -1,8 +1,8 @@
 //! Fuzzes the reader of ownership event files, in any format, compressed or not.
 
 /// The bytes as the input of `import pulsar`.
-pub(crate) fn check(data: &[u8]) {
-    if let Ok([events, accepted, dropped]) = deedbook_cli::readers::events(data) {
+pub fn check(data: &[u8], count_events: fn(&[u8]) -> std::io::Result<[u64; 3]>) {
+    if let Ok([events, accepted, dropped]) = count_events(data) {
         assert_eq!(events, accepted + dropped);
     }
 }

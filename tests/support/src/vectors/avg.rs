@@ -132,24 +132,24 @@ impl Compare for Choice<'_> {
 /// releases 3 and 4.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
-pub(crate) struct RecordedSettings {
+pub struct RecordedSettings {
     #[serde(rename = "loadBalancerAvgShedderLowThreshold")]
-    pub(crate) low_threshold: f64,
+    pub low_threshold: f64,
     #[serde(rename = "loadBalancerAvgShedderHighThreshold")]
-    pub(crate) high_threshold: f64,
+    pub high_threshold: f64,
     #[serde(rename = "loadBalancerAvgShedderHitCountLowThreshold")]
-    pub(crate) hit_count_low: i32,
+    pub hit_count_low: i32,
     #[serde(rename = "loadBalancerAvgShedderHitCountHighThreshold")]
-    pub(crate) hit_count_high: i32,
+    pub hit_count_high: i32,
     /// A ratio, despite its name.
     #[serde(rename = "maxUnloadPercentage")]
-    pub(crate) max_unload_ratio: f64,
+    pub max_unload_ratio: f64,
     #[serde(rename = "minUnloadMessage")]
-    pub(crate) min_unload_messages: f64,
+    pub min_unload_messages: f64,
     #[serde(rename = "minUnloadMessageThroughput")]
-    pub(crate) min_unload_throughput: f64,
+    pub min_unload_throughput: f64,
     #[serde(flatten)]
-    pub(crate) weights: WeightSettings,
+    pub weights: WeightSettings,
 }
 
 impl Default for RecordedSettings {
@@ -188,14 +188,14 @@ impl RecordedSettings {
 
 /// The avg strategy in reference mode, for both shedding and placement.
 #[derive(Debug)]
-pub(crate) struct Avg {
+pub struct Avg {
     shedder: AvgShedder,
     placement: Sticky,
     names: Names,
 }
 
 impl Avg {
-    pub(crate) fn new(knobs: &RecordedSettings) -> Result<Self, InvalidLine> {
+    pub fn new(knobs: &RecordedSettings) -> Result<Self, InvalidLine> {
         Ok(Self {
             shedder: AvgShedder::new(knobs.config())?,
             placement: Sticky::new(SEED),
@@ -204,7 +204,7 @@ impl Avg {
     }
 
     /// One round of shedding, which placement follows.
-    pub(crate) fn shed(&mut self, cluster: &Cluster) -> Result<Shed, InvalidLine> {
+    pub fn shed(&mut self, cluster: &Cluster) -> Result<Shed, InvalidLine> {
         let load = self.names.load(cluster)?;
         let plan = self.shedder.plan(&load, &Constraints::default());
         self.placement.adopt(&plan);
@@ -240,7 +240,7 @@ impl Avg {
     }
 
     /// Answers a placement request.
-    pub(crate) fn place(
+    pub fn place(
         &mut self,
         bundle: &str,
         candidates: &[String],

@@ -4,57 +4,57 @@ use serde::Deserialize;
 use std::collections::BTreeMap;
 
 /// A usage and its limit.
-pub(crate) type Pair = [f64; 2];
+pub type Pair = [f64; 2];
 
 /// Messages in and out, and bytes in and out, per second.
-pub(crate) type Rates = [f64; 4];
+pub type Rates = [f64; 4];
 
 /// A broker's report in a round. Missing values are zero, except for the bundles.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Broker {
-    pub(crate) cpu: Option<Pair>,
-    pub(crate) mem: Option<Pair>,
-    pub(crate) dmem: Option<Pair>,
-    pub(crate) bw_in: Option<Pair>,
-    pub(crate) bw_out: Option<Pair>,
+pub struct Broker {
+    pub cpu: Option<Pair>,
+    pub mem: Option<Pair>,
+    pub dmem: Option<Pair>,
+    pub bw_in: Option<Pair>,
+    pub bw_out: Option<Pair>,
     /// Messages in and out, per second.
-    pub(crate) rate: [f64; 2],
+    pub rate: [f64; 2],
     /// Bytes in and out, per second.
-    pub(crate) thr: [f64; 2],
+    pub thr: [f64; 2],
     /// None: as in the round before.
-    pub(crate) bundles: Option<Vec<String>>,
+    pub bundles: Option<Vec<String>>,
     /// The long-term rate of messages in and out.
-    pub(crate) long_rate: Option<Pair>,
+    pub long_rate: Option<Pair>,
     /// The same for bundles that are assigned to it and not yet reported.
-    pub(crate) preallocated: BTreeMap<String, Pair>,
+    pub preallocated: BTreeMap<String, Pair>,
 }
 
 /// The input of a round: all brokers, changed bundle data, and bundles in their grace period.
 #[derive(Clone, Debug, Default, Deserialize)]
-pub(crate) struct RoundInput {
-    pub(crate) brokers: BTreeMap<String, Broker>,
+pub struct RoundInput {
+    pub brokers: BTreeMap<String, Broker>,
     /// None: its data is gone.
     #[serde(default)]
-    pub(crate) bundles: BTreeMap<String, Option<Rates>>,
+    pub bundles: BTreeMap<String, Option<Rates>>,
     #[serde(default)]
-    pub(crate) recent: Vec<String>,
+    pub recent: Vec<String>,
 }
 
 /// The state after some rounds.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     /// With the bundles of each.
-    pub(crate) brokers: BTreeMap<String, Broker>,
+    pub brokers: BTreeMap<String, Broker>,
     /// Bundles that there is data for.
-    pub(crate) bundles: BTreeMap<String, Rates>,
+    pub bundles: BTreeMap<String, Rates>,
     /// Bundles in their grace period.
-    pub(crate) recent: Vec<String>,
+    pub recent: Vec<String>,
 }
 
 impl Cluster {
     /// Applies the input of a round. Brokers that it does not list have left.
-    pub(crate) fn show(&mut self, shown: RoundInput) {
+    pub fn show(&mut self, shown: RoundInput) {
         for (bundle, rates) in shown.bundles {
             match rates {
                 Some(rates) => self.bundles.insert(bundle, rates),
@@ -70,7 +70,7 @@ impl Cluster {
     }
 
     /// Whether bundles are sorted by descending messages or bytes.
-    pub(crate) fn is_descending(&self, bundles: &[String]) -> bool {
+    pub fn is_descending(&self, bundles: &[String]) -> bool {
         let rates = bundles.iter().filter_map(|name| self.bundles.get(name));
         let messages = rates.clone().map(|rates| rates[0] + rates[1]);
         let bytes = rates.map(|rates| rates[2] + rates[3]);

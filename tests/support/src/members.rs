@@ -1,0 +1,51 @@
+//! Checks of the member list, which run on both engines.
+
+use crate::{Proxy, until};
+use deedbook::ids::{BrokerId, Holder};
+use deedbook::log::SessionEnd;
+use deedbook::registry::{GuestRegistry, Registry};
+use std::sync::Arc;
+
+/// The reader must be connected through the proxy, and the writer's sessions must outlast the test.
+pub fn assert_unchanged_list_is_not_sent_again(
+    writer: &dyn Registry,
+    reader: &dyn Registry,
+    proxy: &Proxy,
+) {
+    let [few, many] = [0..3, 3..40].map(|numbers| {
+        let count = numbers.end as usize;
+        let sessions =
+            Vec::from_iter(numbers.map(|number| writer.register(&broker(number)).unwrap()));
+        let listed = reader.members().unwrap();
+        assert_eq!(listed.sessions().len(), count);
+        writer.renew(sessions[0]).unwrap();
+        let before = proxy.response_bytes();
+        assert_eq!(reader.members().unwrap(), listed);
+        proxy.response_bytes() - before
+    });
+    assert!(many < 2 * few, "{few} bytes, then {many}");
+}
+
+/// A listed expiry turns fast failover off. This waits for sessions to expire, so use a short TTL.
+pub fn assert_only_brokers_are_listed_as_expired(brokers: Arc<dyn Registry>) {
+    let guests = GuestRegistry::new(brokers.clone());
+    let register = |registry: &dyn Registry, number| {
+        Holder::new(broker(number), registry.register(&broker(number)).unwrap())
+    };
+    let replaced_guest = register(&guests, 1);
+    let guest = register(&guests, 1);
+    let draining = register(&*brokers, 2);
+    brokers.drain(draining.session).unwrap();
+
+    until("all sessions end", || {
+        brokers.members().unwrap().sessions().is_empty()
+    });
+    let members = brokers.members().unwrap();
+    assert_eq!(members.end_of(&draining), SessionEnd::Expired);
+    assert_eq!(members.end_of(&guest), SessionEnd::Unknown);
+    assert_eq!(members.end_of(&replaced_guest), SessionEnd::Unknown);
+}
+
+fn broker(number: u64) -> BrokerId {
+    format!("broker-{number}:8080").parse().unwrap()
+}
