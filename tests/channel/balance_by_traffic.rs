@@ -3,7 +3,7 @@
 use crate::setup::*;
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Splitter};
 use deedbook::channel::{Builder, StartError};
-use deedbook::clock::{BootClock, Clock, ManualClock};
+use deedbook::clock::{Clock, ManualClock};
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::planner::split::{self, NoSplitReason};

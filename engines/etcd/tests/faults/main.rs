@@ -100,7 +100,7 @@ fn cluster_survives_suspending_the_leading_server() {
 /// Needs etcd 3.4.31, 3.5.13 or later: in earlier versions, a leading server that resumes may
 /// revoke all leases.
 #[test]
-#[ignore = "a drill of two minutes"]
+#[ignore = "takes two minutes; run it by name, with a recent etcd in ETCD_SERVER"]
 fn sessions_survive_suspending_each_server_in_turn() {
     let workload = three_servers();
     let registry = workload.cluster.server.connect(options()).registry();
