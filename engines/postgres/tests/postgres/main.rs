@@ -30,3 +30,4 @@ mod switchover;
 mod tls;
 mod upgrade;
 mod workers;
+mod write_back;
