@@ -196,7 +196,7 @@ fn matching_names<T: Clone + Ord>(
 ) -> Vec<T> {
     let found: Vec<T> = match pattern(text) {
         Some(pattern) if !all.contains(name) => {
-            let found = all.iter().filter(|one| fits(&pattern, one));
+            let found = all.iter().filter(|name| fits(&pattern, name));
             found.cloned().collect()
         }
         _ => Vec::new(),

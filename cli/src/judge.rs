@@ -58,7 +58,7 @@ impl Gain {
         let gains: Vec<f64> = gains.collect();
         let runs = gains.len().max(1) as f64;
         let mean = gains.iter().sum::<f64>() / runs;
-        let squares: f64 = gains.iter().map(|one| (one - mean).powi(2)).sum();
+        let squares: f64 = gains.iter().map(|gain| (gain - mean).powi(2)).sum();
         Self {
             runs: gains.len(),
             better: gains.iter().filter(|gain| **gain > 0.0).count(),

@@ -57,7 +57,7 @@ pub(crate) struct Range {
 impl Range {
     pub(crate) fn new(values: impl Iterator<Item = Option<f64>>) -> Self {
         // Missing values sort after all others.
-        let mut values: Vec<f64> = values.map(|one| one.unwrap_or(f64::INFINITY)).collect();
+        let mut values: Vec<f64> = values.map(|value| value.unwrap_or(f64::INFINITY)).collect();
         values.sort_by(f64::total_cmp);
         let at = |index: usize| values.get(index).copied().filter(|value| value.is_finite());
         Self {

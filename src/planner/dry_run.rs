@@ -14,7 +14,7 @@ pub struct DryRun {
     shedder: Box<dyn Shedder>,
     rounds: u32,
     rounds_max: u32,
-    told: Plan,
+    plan: Plan,
     findings: Option<Findings>,
     context: Context,
 }
@@ -82,7 +82,7 @@ impl DryRun {
             rounds: 0,
             // One round more than the longest wait: after that the strategy waits for nothing.
             rounds_max: settings.rounds_waited().saturating_add(1),
-            told: Plan::default(),
+            plan: Plan::default(),
             findings: None,
             context: Context::default(),
             settings,
@@ -110,9 +110,9 @@ impl DryRun {
         self.rounds += 1;
         let (plan, findings) = plan_round(&mut *self.shedder, load, constraints, &self.context);
         self.findings = findings;
-        let earlier = std::mem::replace(&mut self.told, plan);
+        let earlier = std::mem::replace(&mut self.plan, plan);
         for (broker, verdict) in earlier.brokers {
-            if let Some(later) = self.told.brokers.get_mut(&broker)
+            if let Some(later) = self.plan.brokers.get_mut(&broker)
                 && waits(later)
                 && !waits(&verdict)
             {
@@ -122,13 +122,13 @@ impl DryRun {
         let key = |pair: &PairVerdict| (pair.hot.clone(), pair.cold.clone());
         let earlier = earlier.pairs.into_iter().filter(PairVerdict::is_due);
         let mut due: BTreeMap<_, _> = earlier.map(|pair| (key(&pair), pair)).collect();
-        for later in self.told.pairs.iter_mut().filter(|pair| !pair.is_due()) {
+        for later in self.plan.pairs.iter_mut().filter(|pair| !pair.is_due()) {
             if let Some(pair) = due.remove(&key(later)) {
                 *later = pair;
             }
         }
-        let moves = !self.told.moves.is_empty() || !self.told.unloads.is_empty();
-        !moves && self.rounds < self.rounds_max && self.told.brokers.values().any(waits)
+        let moves = !self.plan.moves.is_empty() || !self.plan.unloads.is_empty();
+        !moves && self.rounds < self.rounds_max && self.plan.brokers.values().any(waits)
     }
 
     /// Returns the result for the load shown.
@@ -137,8 +137,8 @@ impl DryRun {
         DryRunResult {
             settings: self.settings,
             rounds: self.rounds,
-            effect: self.told.effect(load),
-            plan: self.told,
+            effect: self.plan.effect(load),
+            plan: self.plan,
         }
     }
 }

@@ -197,10 +197,7 @@ fn one_plan_evens_each_job_and_the_totals() {
         assert!(is_even(&counts(&load)));
         for job in ["t/0", "t/1", "t/2", "t/3"] {
             let of_job = load.brokers.values().map(|report| {
-                let jobs = report
-                    .bundles
-                    .keys()
-                    .filter_map(|one| one.namespace().job());
+                let jobs = report.bundles.keys().filter_map(|id| id.namespace().job());
                 jobs.filter(|(name, _)| *name == job).count()
             });
             assert!(is_even(&Vec::from_iter(of_job)), "{job}");

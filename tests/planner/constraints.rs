@@ -76,11 +76,17 @@ fn is_bound_to_one(settings: &Settings) -> bool {
 
 /// Returns the bundles that leave the hot broker, with their destinations if the plan has them.
 fn given(plan: &Plan) -> Vec<(&BundleId, Option<&str>)> {
-    let moves = plan.moves.iter().filter(|one| one.from.as_str() == "hot");
-    let moves = moves.map(|one| (&one.bundle, Some(one.to.as_str())));
-    let unloads = plan.unloads.iter().filter(|one| one.from.as_str() == "hot");
+    let moves = plan
+        .moves
+        .iter()
+        .filter(|planned| planned.from.as_str() == "hot");
+    let moves = moves.map(|planned| (&planned.bundle, Some(planned.to.as_str())));
+    let unloads = plan
+        .unloads
+        .iter()
+        .filter(|planned| planned.from.as_str() == "hot");
     moves
-        .chain(unloads.map(|one| (&one.bundle, None)))
+        .chain(unloads.map(|planned| (&planned.bundle, None)))
         .collect()
 }
 
@@ -102,12 +108,12 @@ fn only_to(constraints: &Constraints, to: Option<&str>, barred: Option<DenyReaso
         let Some(to) = to else {
             assert!(given.is_empty(), "{settings:?}: {given:?}");
             let kept = &plan.brokers[&broker("hot")].kept;
-            let said = |rule: &KeepReason| match (rule, barred) {
+            let is_expected = |rule: &KeepReason| match (rule, barred) {
                 (KeepReason::NoLegalDestination { barred }, Some(expected)) => *barred == expected,
                 _ => false,
             };
             assert!(
-                kept.iter().any(|(_, rule)| said(rule)) || !explains_bundles(&settings),
+                kept.iter().any(|(_, rule)| is_expected(rule)) || !explains_bundles(&settings),
                 "{settings:?}: {kept:?}"
             );
             continue;

@@ -4,7 +4,7 @@
 
 use crate::support::load::{broker, messages, settle};
 use crate::support::shedding::{
-    apply_plan_to, cluster, leave, plan, rule, verdict_of, with_traffic,
+    apply_plan_to, cluster, departure_count, plan, rule, verdict_of, with_traffic,
 };
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::planner::overload::{self, OverloadShedder};
@@ -24,7 +24,7 @@ fn threshold(mode: Mode) -> threshold::Config {
 
 /// The reference keeps percents in single precision.
 fn assert_points(ours: f64, theirs: f64) {
-    assert!((ours - theirs).abs() < 1e-4, "{ours}, told {theirs}");
+    assert!((ours - theirs).abs() < 1e-4, "{ours}, expected {theirs}");
 }
 
 /// 90 and 10 make both brokers 50, but their scores 86 and 14. 36 more points leave the first one:
@@ -41,8 +41,8 @@ fn history_scoring_overestimates_a_broker_after_its_unloads() {
         let plan = plan(&mut shedder, &cluster(&[&points(a), &points(b)]));
         assert_points(verdict_of(&plan, "a").smoothed.unwrap(), score_a);
         assert_points(verdict_of(&plan, "b").smoothed.unwrap(), score_b);
-        assert!(leave(&plan, "a") > 0, "{a} and {b}");
-        assert_eq!(leave(&plan, "b"), 0);
+        assert!(departure_count(&plan, "a") > 0, "{a} and {b}");
+        assert_eq!(departure_count(&plan, "b"), 0);
     }
 }
 
@@ -56,7 +56,7 @@ fn history_scoring_unloads_too_much() {
     for _ in 0..10 {
         let plan = plan(&mut shedder, &load);
         let colder = load.brokers[&broker("a")].bundles.len() < 50;
-        shed_while_colder += usize::from(colder && leave(&plan, "a") > 0);
+        shed_while_colder += usize::from(colder && departure_count(&plan, "a") > 0);
         apply_plan_to(&mut load, &plan, "b");
     }
     assert!(shed_while_colder > 3, "{shed_while_colder} rounds");
@@ -78,8 +78,12 @@ fn avg_strategy_sheds_once() {
         for round in 1..=100 {
             let plan = plan(&mut shedder, &load);
             let expected = if round == 2 { 40 } else { 0 };
-            assert_eq!(leave(&plan, "a"), expected, "{mode:?}, round {round}");
-            assert_eq!(leave(&plan, "b"), 0, "{mode:?}, round {round}");
+            assert_eq!(
+                departure_count(&plan, "a"),
+                expected,
+                "{mode:?}, round {round}"
+            );
+            assert_eq!(departure_count(&plan, "b"), 0, "{mode:?}, round {round}");
             apply_plan_to(&mut load, &plan, "b");
         }
     }
@@ -110,7 +114,7 @@ fn threshold_strategy_moves_nothing_on_unequal_machines() {
             ..threshold(mode)
         };
         let filled = plan(&mut ThresholdShedder::new(config).unwrap(), &load);
-        assert!(leave(&filled, "b") > 0, "{mode:?}");
+        assert!(departure_count(&filled, "b") > 0, "{mode:?}");
     }
 }
 
@@ -130,9 +134,13 @@ fn uniform_strategy_sheds_at_50000_against_30000_messages() {
             let plan = plan(&mut UniformShedder::new(config).unwrap(), &load);
             // A fifth of the difference of 20,000.
             let expected = if uneven { 4 } else { 0 };
-            assert_eq!(leave(&plan, "a"), expected, "{mode:?}, {thousands}");
-            let said = if uneven { "gives" } else { "even_enough" };
-            assert_eq!(rule(&plan, "a"), said, "{mode:?}, {thousands}");
+            assert_eq!(
+                departure_count(&plan, "a"),
+                expected,
+                "{mode:?}, {thousands}"
+            );
+            let reason = if uneven { "gives" } else { "even_enough" };
+            assert_eq!(rule(&plan, "a"), reason, "{mode:?}, {thousands}");
         }
     }
 }
@@ -154,7 +162,11 @@ fn uniform_strategy_sheds_at_450_against_100_megabytes() {
             let plan = plan(&mut UniformShedder::new(config).unwrap(), &load);
             // A fifth of the difference of 350.
             let expected = if uneven { 70 } else { 0 };
-            assert_eq!(leave(&plan, "a"), expected, "{mode:?}, {megabytes}");
+            assert_eq!(
+                departure_count(&plan, "a"),
+                expected,
+                "{mode:?}, {megabytes}"
+            );
             let amount = verdict_of(&plan, "a").amount.map(|amount| amount.measure);
             assert_eq!(amount, uneven.then_some(Measure::Bytes), "{mode:?}");
         }
@@ -174,7 +186,7 @@ fn overload_strategy_considers_only_its_limit() {
         };
         let mut shedder = OverloadShedder::new(config).unwrap();
         let shed = plan(&mut shedder, &all);
-        let everywhere = ["a", "b", "c"].map(|name| leave(&shed, name) > 0);
+        let everywhere = ["a", "b", "c"].map(|name| departure_count(&shed, name) > 0);
         assert_eq!(everywhere, [mode == Mode::Reference; 3], "{mode:?}");
         let quiet = plan(&mut shedder, &none);
         assert_eq!(rule(&quiet, "a"), "within_limit", "{mode:?}");

@@ -28,14 +28,14 @@ fn every_broker_and_every_bundle_is_explained() {
                 let gives = plan.brokers[name].stopped.is_none();
                 assert_eq!(plan.cause(name).is_some(), gives, "{strategy}: {name}");
                 for bundle in of.bundles.keys().filter(|_| explains_bundles(strategy)) {
-                    let said = plan.outcome(bundle, &load);
-                    let known = match said {
+                    let outcome = plan.outcome(bundle, &load);
+                    let known = match outcome {
                         BundleOutcome::Moves { because, .. } => gives && because.is_some(),
                         BundleOutcome::Kept { owner, .. } => owner == name,
                         BundleOutcome::OwnerGivesNothing { owner, .. } => owner == name && !gives,
                         _ => false,
                     };
-                    assert!(known, "{strategy}: {bundle}: {said}");
+                    assert!(known, "{strategy}: {bundle}: {outcome}");
                 }
             }
         }

@@ -70,7 +70,7 @@ proptest! {
         let mut avg = AvgShedder::new(eager()).unwrap();
         let of_avg = avg.plan(&load, &Constraints::default());
         let bundles = |plan: &Plan| -> Vec<_> {
-            plan.moves.iter().map(|one| (one.bundle.clone(), one.to.clone())).collect()
+            plan.moves.iter().map(|planned| (planned.bundle.clone(), planned.to.clone())).collect()
         };
         prop_assert_eq!(bundles(&plans[0]), bundles(&of_avg));
         let found = plans.iter().filter_map(|plan| plan.search);
@@ -214,7 +214,11 @@ fn compared(load: &ClusterLoad) -> Comparison {
 fn reached(load: &ClusterLoad, plan: &Plan) -> Reached {
     let brokers = load.brokers.values();
     let all: f64 = brokers.map(|broker| broker.traffic.messages()).sum();
-    let moved: f64 = plan.moves.iter().map(|one| one.load.messages()).sum();
+    let moved: f64 = plan
+        .moves
+        .iter()
+        .map(|planned| planned.load.messages())
+        .sum();
     (hottest(&after(load, plan, Measure::Messages)), moved / all)
 }
 

@@ -5,11 +5,11 @@
 mod avg_shedder;
 mod budgets;
 mod by_count;
-mod complaints;
 mod constraints;
 mod documented_examples;
 mod explanations;
 mod global_planner;
+mod known_faults;
 mod noisy_load;
 mod payback;
 mod placement_constraints;

@@ -92,7 +92,10 @@ fn placement_is_independent_of_names() {
         let load = distinct_cluster(rng);
         let (brokers, other) = (named(&load), reversed(&load));
         let rename = |name: &BrokerId| {
-            let at = brokers.iter().position(|one| one == name).unwrap();
+            let at = brokers
+                .iter()
+                .position(|candidate| candidate == name)
+                .unwrap();
             brokers[brokers.len() - 1 - at].clone()
         };
         for kind in BY_LOAD {
@@ -170,12 +173,12 @@ fn placement_is_independent_of_unchosen_brokers() {
             let chosen = shown(kind, Mode::Safe, 1, &load).place(&next, &brokers);
             let others: Vec<_> = brokers
                 .iter()
-                .filter(|one| Some(*one) != chosen.as_ref())
+                .filter(|candidate| Some(*candidate) != chosen.as_ref())
                 .collect();
             let other = others[below(rng, others.len())];
             let without: Vec<_> = brokers
                 .iter()
-                .filter(|one| *one != other)
+                .filter(|candidate| *candidate != other)
                 .cloned()
                 .collect();
             let again = shown(kind, Mode::Safe, 1, &load).place(&next, &without);

@@ -103,8 +103,12 @@ fn placed(constraints: &Constraints, mut check: impl FnMut(&str, &Plan, &Plan)) 
 fn every_unloaded_bundle_goes_to_another_broker() {
     placed(&Constraints::default(), |what, before, plan| {
         assert!(!before.unloads.is_empty(), "{what}");
-        let wanted: Vec<_> = before.unloads.iter().map(|one| &one.bundle).collect();
-        let moved: Vec<_> = plan.moves.iter().map(|one| &one.bundle).collect();
+        let wanted: Vec<_> = before
+            .unloads
+            .iter()
+            .map(|planned| &planned.bundle)
+            .collect();
+        let moved: Vec<_> = plan.moves.iter().map(|planned| &planned.bundle).collect();
         assert_eq!(moved, wanted, "{what}");
         for moving in &plan.moves {
             assert_eq!(moving.from, broker("a"), "{what}");
@@ -129,7 +133,10 @@ fn constraints_hold_for_every_placement() {
     constraints.allowed.insert("t/n0".parse().unwrap(), allowed);
     placed(&constraints, |what, _, plan| {
         assert!(!plan.moves.is_empty(), "{what}");
-        assert!(plan.moves.iter().all(|one| one.to == broker("b")), "{what}");
+        assert!(
+            plan.moves.iter().all(|planned| planned.to == broker("b")),
+            "{what}"
+        );
     });
 }
 
@@ -150,14 +157,14 @@ fn bundle_barred_from_every_broker_stays_with_a_reason() {
             let no_room = |(_, kept): &&(BundleId, KeepReason)| {
                 matches!(kept, KeepReason::NoLegalDestination { .. })
             };
-            let said = verdict.kept.iter().filter(no_room).count();
-            assert!(said >= wanted - moves, "{what}");
+            let explained = verdict.kept.iter().filter(no_room).count();
+            assert!(explained >= wanted - moves, "{what}");
             assert_eq!(verdict.stopped.is_some(), moves == 0, "{what}: {verdict:?}");
             let amount = verdict.amount.unwrap();
             let carried: f64 = plan
                 .moves
                 .iter()
-                .map(|one| amount.measure.of(&one.load))
+                .map(|planned| amount.measure.of(&planned.load))
                 .sum();
             assert!((amount.reached - carried).abs() < 1.0, "{what}: {amount:?}");
         });

@@ -34,7 +34,7 @@ fn assert_measured(plan: &Plan, case: &str) {
     }
     assert!(plan.unloads.is_empty(), "{case}: no destination");
     for (name, verdict) in &plan.brokers {
-        let gives = plan.moves.iter().any(|one| one.from == *name);
+        let gives = plan.moves.iter().any(|planned| planned.from == *name);
         assert_eq!(verdict.stopped.is_none(), gives, "{case}: {name}");
     }
 }
@@ -247,7 +247,7 @@ fn moves(plan: &Plan, rename: impl Fn(&str) -> String) -> BTreeSet<[String; 3]> 
         ]
     };
     moves
-        .map(|one| texts(one).map(|name| rename(&name)))
+        .map(|planned| texts(planned).map(|name| rename(&name)))
         .collect()
 }
 

@@ -31,8 +31,8 @@ fn history_alone_sheds_nothing_and_is_named_as_the_reason() {
         assert!((smoothed - expected).abs() < 1e-9, "{round}: {smoothed}");
         assert!(plan.moves.is_empty(), "{round}");
         let far = expected >= 60.0;
-        let said = if far { "history_only" } else { "near_average" };
-        assert_eq!(rule(&plan, "a"), said, "{round}: {smoothed}");
+        let reason = if far { "history_only" } else { "near_average" };
+        assert_eq!(rule(&plan, "a"), reason, "{round}: {smoothed}");
     }
 }
 
@@ -45,7 +45,7 @@ fn new_leader_uses_the_current_load() {
     let mut shedder = ThresholdShedder::new(threshold::Config::default()).unwrap();
     let plan = plan(&mut shedder, &load);
     assert!(!plan.moves.is_empty());
-    assert!(plan.moves.iter().all(|one| one.to == broker("c")));
+    assert!(plan.moves.iter().all(|planned| planned.to == broker("c")));
 }
 
 /// The most loaded broker sheds if another one is far below the average, but not if that is below
@@ -116,8 +116,11 @@ fn reason_gives_the_amount_and_the_minimum() {
         ..threshold::Config::default()
     };
     let plan = plan(&mut ThresholdShedder::new(config).unwrap(), &load);
-    let said = verdict_of(&plan, "a").stopped.as_ref().unwrap().to_string();
-    assert_eq!(said, "wanted 35000000.0 B/s, below the minimum of 36000000");
+    let reason = verdict_of(&plan, "a").stopped.as_ref().unwrap().to_string();
+    assert_eq!(
+        reason,
+        "wanted 35000000.0 B/s, below the minimum of 36000000"
+    );
 }
 
 #[test]
@@ -224,7 +227,7 @@ fn disabled_measure_is_ignored() {
     };
     let plan = plan(&mut UniformShedder::new(config).unwrap(), &load);
     assert!(verdict_of(&plan, "b").triggered.is_some());
-    assert!(plan.moves.iter().all(|one| one.from == broker("b")));
+    assert!(plan.moves.iter().all(|planned| planned.from == broker("b")));
 }
 
 /// A share of the difference moves, never less than the minimum, and never an idle bundle.
@@ -237,7 +240,7 @@ fn idle_bundles_and_small_amounts_stay() {
         ..uniform::Config::default()
     };
     let first = plan(&mut UniformShedder::new(config()).unwrap(), &load);
-    let moved: f64 = first.moves.iter().map(|one| one.load.bytes()).sum();
+    let moved: f64 = first.moves.iter().map(|planned| planned.load.bytes()).sum();
     assert!((95e6..=100e6).contains(&moved), "{moved}");
     let load = cluster(&[&[0.5, 0.5], &[]]);
     let second = plan(&mut UniformShedder::new(config()).unwrap(), &load);
@@ -280,7 +283,7 @@ fn bundles_shed_by_bytes_are_placed_by_bytes() {
     let plans = until_quiet(&mut shedder, &mut load);
     // Up to 40 MB/s it is the idlest by bytes, whatever its messages.
     let first = plans[0].moves.iter().take(6);
-    assert!(first.clone().all(|one| one.to == broker("b")));
+    assert!(first.clone().all(|planned| planned.to == broker("b")));
     let mut moved = BTreeSet::new();
     for one in plans.iter().flat_map(|plan| &plan.moves) {
         assert!(moved.insert(one.bundle.clone()), "{one} again");
@@ -323,7 +326,7 @@ fn transfer_strategy_waits_and_ignores_unusable_reports() {
     assert!(
         plan.moves
             .iter()
-            .all(|one| one.from == broker("d") && one.to == broker("c"))
+            .all(|planned| planned.from == broker("d") && planned.to == broker("c"))
     );
     assert!(!plan.moves.is_empty());
 }

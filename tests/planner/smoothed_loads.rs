@@ -141,7 +141,7 @@ fn immovable_bundles_are_omitted() {
     excluded.insert("t/out".parse().unwrap());
     let smoothed = Smoother::default().smooth(&load, &constraints);
     let top = smoothed.top_bundles.unwrap();
-    let names: Vec<_> = top.iter().map(|one| one.namespace().as_str()).collect();
+    let names: Vec<_> = top.iter().map(|id| id.namespace().as_str()).collect();
     assert_eq!(names, ["t/n"]);
 }
 

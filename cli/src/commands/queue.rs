@@ -89,7 +89,7 @@ pub(super) fn run(printer: &mut Printer<'_>, seed: u64, seconds: u32) -> Result<
         memory,
         failed: Vec::new(),
     };
-    output.judge();
+    output.add_verdict();
     printer.verdict(&output, output.failed.is_empty())
 }
 
@@ -233,7 +233,7 @@ impl Run {
 }
 
 impl Output {
-    fn judge(&mut self) {
+    fn add_verdict(&mut self) {
         let mut failed = Vec::new();
         let all = || self.rates.iter().chain(&self.backlog).chain(&self.memory);
         for run in all() {

@@ -12,8 +12,8 @@ use std::fs;
 fn run(args: &[&str]) -> (Value, String, i32) {
     let output = deedbook().args(args).arg("--json").output().unwrap();
     let json = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    let said = String::from_utf8(output.stderr).unwrap();
-    (json, said, output.status.code().unwrap())
+    let message = String::from_utf8(output.stderr).unwrap();
+    (json, message, output.status.code().unwrap())
 }
 
 fn bundle_stats(messages: u32) -> Value {
@@ -112,8 +112,8 @@ fn drain_or_plan_says_how_many_bundles_it_leaves_out() {
         let verdict = plan(input, flags)["verdict"].take();
         assert!(verdict.as_str().unwrap().contains(says), "{verdict}");
         for output in ["--commands", "--compare"] {
-            let (_, said, _) = run(&[&["plan", input, output], flags].concat());
-            assert!(said.contains(says), "{output}: {said}");
+            let (_, message, _) = run(&[&["plan", input, output], flags].concat());
+            assert!(message.contains(says), "{output}: {message}");
         }
     }
     let complete = plan(&sample("scale-out"), &drain);
@@ -148,8 +148,9 @@ fn export_without_its_compacted_part_is_explained_and_writes_no_log() {
         let reason = reason.as_str().unwrap();
         assert!(reason.contains("readCompacted") && reason.contains(line));
         let log = folder.path().join("log");
-        let (_, said, status) = run(&["import", "pulsar", &path, "--out", log.to_str().unwrap()]);
-        assert!(status == 2 && said.contains(reason) && !log.exists());
+        let (_, message, status) =
+            run(&["import", "pulsar", &path, "--out", log.to_str().unwrap()]);
+        assert!(status == 2 && message.contains(reason) && !log.exists());
     }
 }
 
@@ -175,8 +176,8 @@ fn recipe_decides_whether_an_export_is_complete() {
         ),
     ] {
         let (_folder, path) = file_with(&[begin.as_bytes(), events, end.as_bytes()].concat());
-        let (output, said, status) = run(&["import", "pulsar", &path]);
-        assert_eq!((&*said, status), ("", i32::from(missing.is_some())));
+        let (output, message, status) = run(&["import", "pulsar", &path]);
+        assert_eq!((&*message, status), ("", i32::from(missing.is_some())));
         let reason = output["missing_history"].as_str();
         assert!(
             reason.unwrap_or("none").contains(missing.unwrap_or("none")),
@@ -237,7 +238,7 @@ fn history_is_simulated_to_its_end_or_with_a_warning() {
     let [hot, idle] = crate::load_reports::reports();
     let history = folder(&[("1/b.json", &idle), ("2/a.json", &hot), ("2/b.json", &idle)]);
     let path = history.path().to_str().unwrap();
-    let (output, said, _) = run(&["simulate", path, "--rounds", "2"]);
+    let (output, message, _) = run(&["simulate", path, "--rounds", "2"]);
     assert_eq!(
         output["rounds"][1]["brokers"][0]["score"]
             .as_f64()
@@ -245,9 +246,9 @@ fn history_is_simulated_to_its_end_or_with_a_warning() {
             .round(),
         90.0
     );
-    assert_eq!(said, "");
-    let (_, said, _) = run(&["simulate", path, "--rounds", "1"]);
-    assert!(said.contains("only 1 of 2 points in time"), "{said}");
+    assert_eq!(message, "");
+    let (_, message, _) = run(&["simulate", path, "--rounds", "1"]);
+    assert!(message.contains("only 1 of 2 points in time"), "{message}");
 }
 
 #[test]

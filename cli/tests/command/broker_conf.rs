@@ -173,9 +173,9 @@ fn avg_shedder_for_only_one_of_shedding_and_placement_is_a_warning() {
         let text = format!("{SHEDDING}.{shedder}\nloadBalancerLoadPlacementStrategy=a.{placement}");
         let (_folder, path) = conf(&text);
         let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
-        let said = String::from_utf8(run.output().unwrap().stderr).unwrap();
-        assert!(said.contains(says.unwrap_or("")), "{said}");
-        assert_eq!(said.is_empty(), says.is_none(), "{said}");
+        let printed = String::from_utf8(run.output().unwrap().stderr).unwrap();
+        assert!(printed.contains(says.unwrap_or("")), "{printed}");
+        assert_eq!(printed.is_empty(), says.is_none(), "{printed}");
     }
 }
 
@@ -191,11 +191,11 @@ fn missing_shedder_is_a_warning() {
     ] {
         let (_folder, path) = conf(text);
         let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
-        let said = String::from_utf8(run.args(flags).output().unwrap().stderr).unwrap();
+        let printed = String::from_utf8(run.args(flags).output().unwrap().stderr).unwrap();
         assert_eq!(
-            said.contains("assuming AvgShedder"),
+            printed.contains("assuming AvgShedder"),
             warns,
-            "{text}: {said}"
+            "{text}: {printed}"
         );
     }
 }

@@ -45,7 +45,7 @@ fn only_the_chosen_faults_happen() {
     let struck = found["faults"].as_object().unwrap().keys();
     assert_eq!(struck.collect::<Vec<_>>(), ["lost-appends", "pause"]);
     let unknown = deedbook().args(CHAOS).args(["--faults", "flood"]);
-    let told = unknown.assert().code(2).get_output().stderr.clone();
-    let told = String::from_utf8(told).unwrap();
-    assert!(told.contains("expected one of crash, death"), "{told}");
+    let output = unknown.assert().code(2).get_output().stderr.clone();
+    let output = String::from_utf8(output).unwrap();
+    assert!(output.contains("expected one of crash, death"), "{output}");
 }

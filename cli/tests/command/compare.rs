@@ -32,7 +32,9 @@ fn experiment_with(name: &str, seeds: &str) -> Value {
 fn measure(found: &Value, variant: &str, name: &str) -> [Option<f64>; 3] {
     let lookup = |list: &Value, name: &str| {
         let mut list = list.as_array().unwrap().iter();
-        list.find(|one| one["name"] == name).unwrap().clone()
+        list.find(|variant| variant["name"] == name)
+            .unwrap()
+            .clone()
     };
     let measures = &lookup(&found["variants"], variant)["measures"];
     let figure = lookup(measures, name);

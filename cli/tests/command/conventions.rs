@@ -171,9 +171,9 @@ fn output_that_cannot_be_written_is_a_failure() {
         .stderr(Stdio::piped())
         .output()
         .unwrap();
-    let said = String::from_utf8(run.stderr).unwrap();
+    let printed = String::from_utf8(run.stderr).unwrap();
     let expected = "error: cannot write the output: No space left on device (os error 28)\n";
-    assert_eq!((run.status.code(), said.as_str()), (Some(2), expected));
+    assert_eq!((run.status.code(), printed.as_str()), (Some(2), expected));
 }
 
 #[test]

@@ -25,7 +25,9 @@ fn path(cluster: &TempDir) -> &str {
 /// The new owner of each bundle, in the order of their names.
 fn owners(plan: &Value) -> Vec<&str> {
     let moves = plan["drained"]["moves"].as_array().unwrap().iter();
-    moves.map(|one| one["to"].as_str().unwrap()).collect()
+    moves
+        .map(|planned| planned["to"].as_str().unwrap())
+        .collect()
 }
 
 /// The same brokers run in a simulated cluster, with the real protocol.

@@ -53,8 +53,11 @@ fn deep_nesting_is_refused_by_every_reader() {
         ),
         (&["plan", &reports, "--broker-conf"], "- ".repeat(100_000)),
     ] {
-        let said = refusal(command, text.as_bytes());
-        assert!(said.contains("more than 64 levels"), "{command:?}: {said}");
+        let printed = refusal(command, text.as_bytes());
+        assert!(
+            printed.contains("more than 64 levels"),
+            "{command:?}: {printed}"
+        );
     }
 }
 
@@ -92,8 +95,8 @@ fn small_archives_that_expand_hugely_are_refused() {
             "250 times its size",
         ),
     ]) {
-        let said = refusal(command, &content);
-        assert!(said.contains(says), "{command:?}: {said}");
+        let printed = refusal(command, &content);
+        assert!(printed.contains(says), "{command:?}: {printed}");
     }
 }
 
@@ -127,10 +130,10 @@ fn file_names_and_other_input_cannot_forge_a_line() {
     ] {
         let output = deedbook().current_dir(input.path()).args(args);
         let output = output.output().unwrap();
-        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(said.contains("\\nFORGED"), "{args:?}: {said}");
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(printed.contains("\\nFORGED"), "{args:?}: {printed}");
         let is_forged = |line: &str| line.trim_start().starts_with("FORGED");
-        assert!(!said.lines().any(is_forged), "{args:?}: {said}");
+        assert!(!printed.lines().any(is_forged), "{args:?}: {printed}");
     }
 }
 

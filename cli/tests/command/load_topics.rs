@@ -80,10 +80,10 @@ fn both_topics_give_the_plan_of_the_load_reports() {
         let both = format!("{brokers}\n{bundles}");
         let folder = folder(&[("brokers.txt", brokers), ("bundles.txt", bundles)]);
         for args in [&["."][..], &["bundles.txt", "brokers.txt"]] {
-            let (plan, said) = plan_of(folder.path(), args);
+            let (plan, printed) = plan_of(folder.path(), args);
             assert_eq!(plan["moves"], expected["moves"], "{form}");
             assert_eq!(plan["brokers"], expected["brokers"], "{form}");
-            assert_eq!(said, "", "{form}");
+            assert_eq!(printed, "", "{form}");
         }
         let run = deedbook()
             .args(["plan", "--json", "-"])
@@ -143,29 +143,29 @@ fn newest_message_counts_and_missing_load_is_reported() {
     old.1["cpu"]["usage"] = json!(1.0);
     brokers.insert(0, old);
     let text = consumed(&brokers, "") + &consumed(&bundles, "");
-    let (plan_now, said) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
+    let (plan_now, printed) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan_now["moves"], plan(&sample("scale-out"), &[])["moves"]);
-    assert_eq!(said, "");
+    assert_eq!(printed, "");
 
     let text = consumed(&brokers, "") + &consumed(&bundles[..1], "") + &left("broker-2:8080");
-    let (plan, said) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
+    let (plan, printed) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 1);
     let expected = "warning: broker-2:8080 has withdrawn its load; it has left, or will publish it \
                     again\n";
-    assert_eq!(said, expected);
+    assert_eq!(printed, expected);
     let files = [
         ("a.txt", consumed(&brokers, "") + &left(KEY)),
         ("b.txt", consumed(&bundles, "")),
     ];
-    let (_, said) = plan_of(folder(&files).path(), &["."]);
-    assert!(said.contains("left out last published"), "{said}");
+    let (_, printed) = plan_of(folder(&files).path(), &["."]);
+    assert!(printed.contains("left out last published"), "{printed}");
 
     let text = consumed(&brokers, "") + &consumed(&bundles[..1], "");
-    let (plan, said) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
+    let (plan, printed) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 2);
     let expected = "warning: broker-2:8080 has published no load for its bundles; save the topic \
                     for longer\n";
-    assert_eq!(said, expected);
+    assert_eq!(printed, expected);
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn report_below_the_log_of_a_tool_is_read() {
     };
     let [hot, idle] = reports().map(below_log);
     let folder = folder(&[("1.txt", hot), ("2.txt", idle)]);
-    let (plan_now, said) = plan_of(folder.path(), &["."]);
+    let (plan_now, printed) = plan_of(folder.path(), &["."]);
     assert_eq!(plan_now, plan(&sample("scale-out"), &[]));
-    assert_eq!(said, "");
+    assert_eq!(printed, "");
 }

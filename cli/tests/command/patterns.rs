@@ -64,7 +64,7 @@ fn unmatched_names_are_reported() {
     let run = deedbook()
         .args(["plan", folder, "--constraints", &file])
         .assert();
-    let said = String::from_utf8(run.code(0).get_output().stderr.clone()).unwrap();
+    let output = String::from_utf8(run.code(0).get_output().stderr.clone()).unwrap();
     for (name, key) in [
         ("brocker-.*", "drained"),
         ("acme/b9/0x00000000_0xffffffff", "pinned"),
@@ -74,7 +74,7 @@ fn unmatched_names_are_reported() {
         ("acme/y", "anti_affinity"),
     ] {
         let line = format!("warning: no report has {name} ({key} in {file})\n");
-        assert!(said.contains(&line), "{line}{said}");
+        assert!(output.contains(&line), "{line}{output}");
     }
-    assert_eq!(said.lines().count(), 6, "{said}");
+    assert_eq!(output.lines().count(), 6, "{output}");
 }

@@ -29,8 +29,11 @@ fn plan_reports_metrics_placement_rules_and_headroom() {
         (&hot["resource"], number(&hot["score"])),
         (&json!("backlog"), 120.0)
     );
-    let said = text(&[&["plan", &reports], &weighted[..]].concat());
-    assert!(said.contains("no room for the loss of broker"), "{said}");
+    let output = text(&[&["plan", &reports], &weighted[..]].concat());
+    assert!(
+        output.contains("no room for the loss of broker"),
+        "{output}"
+    );
     let nowhere = r#"places={"acme/orders":{"require":{"zone":["c"]}}}"#;
     let found = plan(&reports, &[&flags[..], &[nowhere]].concat());
     assert_eq!(found["findings"]["misplaced"], json!(["acme/orders"]));
@@ -45,8 +48,8 @@ fn plan_reports_metrics_placement_rules_and_headroom() {
 #[test]
 fn scenario_sets_labels_and_move_costs() {
     let flags = ["--seeds", "1", "--measure", "unavailable", "--json"];
-    let said = text(&[&["simulate", "scenarios/zones.toml"], &flags[..]].concat());
-    let found: Value = serde_json::from_str(&said).unwrap();
+    let output = text(&[&["simulate", "scenarios/zones.toml"], &flags[..]].concat());
+    let found: Value = serde_json::from_str(&output).unwrap();
     let seconds = number(&found["variants"][0]["measures"][0]["median"]);
     assert_eq!((seconds / 300.0).floor(), 8.0);
 }

@@ -156,7 +156,7 @@ fn every_bundle_of_the_samples_has_an_explanation_by_every_strategy() {
                 .iter()
                 .flat_map(|row| array(row, "kept"));
             let moves = array(&avg, "moves").iter().chain(stays);
-            for bundle in moves.map(|one| one["bundle"].as_str().unwrap()) {
+            for bundle in moves.map(|planned| planned["bundle"].as_str().unwrap()) {
                 let flags = ["--mode", mode, "--compare", "--explain", bundle];
                 for row in array(&plan(&sample(name), &flags), "explained") {
                     assert_ne!(row["bundle"]["rule"], "unknown", "{name} {bundle}");

@@ -43,6 +43,9 @@ fn queues_and_a_scenario_exclude_each_other() {
 fn run_that_consumes_nothing_has_no_share_of_the_throughput() {
     let args = ["simulate", "--queue", "--seconds", "1"];
     let run = deedbook().args(args).assert();
-    let said = String::from_utf8_lossy(&run.get_output().stdout);
-    assert!(said.contains("of fixed") && !said.contains("NaN"), "{said}");
+    let output = String::from_utf8_lossy(&run.get_output().stdout);
+    assert!(
+        output.contains("of fixed") && !output.contains("NaN"),
+        "{output}"
+    );
 }

@@ -274,7 +274,7 @@ fn reporting_settings_that_need_an_interval_cause_a_warning_without_one() {
     ] {
         fs::write(&path, format!("[reporting]\n{settings}\n{THREE_BROKERS}")).unwrap();
         let run = deedbook().arg("simulate").arg(&path).assert().code(0);
-        let said = String::from_utf8_lossy(&run.get_output().stderr);
-        assert_eq!(said.contains("without `interval`"), warns, "{settings}");
+        let output = String::from_utf8_lossy(&run.get_output().stderr);
+        assert_eq!(output.contains("without `interval`"), warns, "{settings}");
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn plain() -> Vec<String> {
 }
 
 /// The standard error of a command on these files.
-fn said(files: &[(&str, String)], args: &[&str], status: i32) -> String {
+fn printed(files: &[(&str, String)], args: &[&str], status: i32) -> String {
     let folder = folder(files);
     let run = deedbook().current_dir(folder.path()).args(args);
     String::from_utf8(run.assert().code(status).get_output().stderr.clone()).unwrap()
@@ -78,8 +78,8 @@ fn scrapes_give_the_plan_of_the_load_reports() {
         assert_eq!(moved(&found), moved(&expected));
         assert_eq!(found["verdict"], expected["verdict"]);
         assert_eq!(found["notes"], Value::Array(Vec::new()));
-        said(&files, &["simulate", "."], 0);
-        said(
+        printed(&files, &["simulate", "."], 0);
+        printed(
             &files,
             &[
                 "tune",
@@ -121,22 +121,22 @@ fn unusable_scrape_names_its_cause() {
             "without pulsar_lb_cpu_usage",
         ),
     ] {
-        let said = said(&[("a.prom", text)], &["plan", "."], 2);
-        assert!(said.contains(says), "{said}");
+        let printed = printed(&[("a.prom", text)], &["plan", "."], 2);
+        assert!(printed.contains(says), "{printed}");
     }
 }
 
 #[test]
 fn commands_for_brokers_without_a_port_come_with_a_warning() {
-    let said = said(
+    let printed = printed(
         &[("a.prom", plain().concat())],
         &["plan", ".", "--commands"],
         0,
     );
-    assert!(said.contains("no port for broker-1"), "{said}");
+    assert!(printed.contains("no port for broker-1"), "{printed}");
     assert!(
-        said.contains("broker-2 exports no pulsar_bundle_*"),
-        "{said}"
+        printed.contains("broker-2 exports no pulsar_bundle_*"),
+        "{printed}"
     );
 }
 

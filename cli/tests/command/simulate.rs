@@ -114,11 +114,11 @@ fn six_brokers_shed_after_eight_rounds_over_the_low_threshold() {
 fn directory_of_load_reports_is_a_scenario() {
     let found = json(&["simulate", "scenarios/reports/six-brokers"], 0);
     // As with the scenario of that name, until its first event.
-    let told = simulate("six-brokers");
+    let output = simulate("six-brokers");
     for round in 0..8 {
         assert_eq!(
             rounds(&found)[round]["moves"],
-            rounds(&told)[round]["moves"]
+            rounds(&output)[round]["moves"]
         );
     }
     assert!(found["moves"].as_u64() > Some(0));

@@ -91,7 +91,7 @@ fn simulation_moves_the_halves_of_a_split() {
                 .as_array()
                 .unwrap()
                 .iter()
-                .map(move |one| (round, one))
+                .map(move |split| (round, split))
         })
         .collect();
     let (round, made) = made[0];

@@ -72,8 +72,8 @@ fn verdict_mentions_incomplete_input() {
     let path = partly.path().join("1.json");
     let text = fs::read_to_string(&path).unwrap();
     fs::write(&path, text.replace("\"cpu\"", "\"other\"")).unwrap();
-    let said = verdict(&partly, &[]);
+    let output = verdict(&partly, &[]);
     let expected = "Nothing moves. The load of broker-1:8080 is unknown. The hottest of the \
                     others, broker-2:8080 at 10 %";
-    assert!(said.starts_with(expected), "{said}");
+    assert!(output.starts_with(expected), "{output}");
 }

@@ -44,11 +44,11 @@ impl Browser {
                 .ok()
         };
         let mut process = names.iter().find_map(start).expect("Chromium is not here");
-        let said = BufReader::new(process.stderr.take().unwrap()).lines();
-        let mut said = said.map(Result::unwrap_or_default);
-        let address = said.find_map(|line| Some(line.split_once("listening on ")?.1.to_owned()));
+        let output = BufReader::new(process.stderr.take().unwrap()).lines();
+        let mut output = output.map(Result::unwrap_or_default);
+        let address = output.find_map(|line| Some(line.split_once("listening on ")?.1.to_owned()));
         // It keeps writing, so the pipe must stay open.
-        std::thread::spawn(move || said.for_each(drop));
+        std::thread::spawn(move || output.for_each(drop));
         let (socket, _) = connect(address.unwrap()).unwrap();
         if let MaybeTlsStream::Plain(stream) = socket.get_ref() {
             stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -111,7 +111,7 @@ impl Browser {
     }
 
     /// Evaluates an expression after the page has been drawn.
-    pub(crate) fn see(&mut self, expression: &str) -> Value {
+    pub(crate) fn evaluate(&mut self, expression: &str) -> Value {
         let drawn = "new Promise(done => requestAnimationFrame(() => requestAnimationFrame(done)))";
         let expression = format!("{drawn}.then(() => ({expression}))");
         let params =

@@ -16,7 +16,7 @@ fn wait_for(browser: &mut Browser, what: &str) {
         "new Promise(done => {{ const look = () => ({what}) ? done(true) : setTimeout(look, 50); \
          look(); }})"
     );
-    assert_eq!(browser.see(&wait), true);
+    assert_eq!(browser.evaluate(&wait), true);
 }
 
 #[test]
@@ -40,8 +40,8 @@ fn page_of_a_cluster_follows_it() {
         .spawn()
         .unwrap();
     let mut url = String::new();
-    let mut said = BufReader::new(command.stdout.take().unwrap());
-    said.read_line(&mut url).unwrap();
+    let mut output = BufReader::new(command.stdout.take().unwrap());
+    output.read_line(&mut url).unwrap();
     let url = url.trim();
 
     let mut browser = Browser::start();
@@ -50,15 +50,15 @@ fn page_of_a_cluster_follows_it() {
     // A broker can be ready before it is elected.
     let is_well = "document.querySelector('h1')?.textContent.startsWith('All is well')";
     wait_for(&mut browser, is_well);
-    let heading = browser.see("document.querySelector('h1').textContent");
+    let heading = browser.evaluate("document.querySelector('h1').textContent");
     let expected = format!("All is well: 1 broker, 1 bundle in 1 namespace; {NAME} leads.");
     assert_eq!(heading, expected.as_str());
-    assert_eq!(browser.see("document.images.length"), 0);
+    assert_eq!(browser.evaluate("document.images.length"), 0);
     create("acme/more");
     let has_more = "document.querySelector('h1').textContent.includes('in 2 namespaces')";
     wait_for(&mut browser, has_more);
     let strips = "[...document.querySelectorAll('.strip > svg g')].map(of => of.classList[0])";
-    assert_eq!(browser.see(strips), json!(["free", "free"]));
+    assert_eq!(browser.evaluate(strips), json!(["free", "free"]));
     let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
     broker.place(&bundle).wait_result().unwrap();
     wait_for(&mut browser, "document.querySelector('.strip .served')");
@@ -69,10 +69,10 @@ fn page_of_a_cluster_follows_it() {
         return [getComputedStyle(part).fill === legend.backgroundColor, \
             part.getBoundingClientRect().width > 600, \
             top(part) < top(document.querySelector('table'))]; })()";
-    assert_eq!(browser.see(served), json!([true, true, true]));
+    assert_eq!(browser.evaluate(served), json!([true, true, true]));
     browser.take_picture("cluster");
     browser.emulate(390, "dark");
-    let wide = browser.see("document.documentElement.scrollWidth");
+    let wide = browser.evaluate("document.documentElement.scrollWidth");
     assert!(wide.as_u64() <= Some(390), "{wide} wide");
     browser.take_picture("cluster-phone");
     assert_no_errors_or_foreign_requests(&browser.events, url);
@@ -82,7 +82,7 @@ fn page_of_a_cluster_follows_it() {
     command.wait().unwrap();
     wait_for(&mut browser, "!document.getElementById('silence').hidden");
     assert_eq!(
-        browser.see("document.querySelectorAll('.strip > svg').length"),
+        browser.evaluate("document.querySelectorAll('.strip > svg').length"),
         2
     );
 }

@@ -28,14 +28,14 @@ fn page_shows_what_moved_and_why() {
     // Six brokers for each of three strategies, and something in every heat map.
     let lines = "[...document.querySelectorAll('path.broker')]\
         .filter(line => line.getTotalLength() > 100).length";
-    assert_eq!(browser.see(lines), 18);
+    assert_eq!(browser.evaluate(lines), 18);
     let painted = "[...document.querySelectorAll('canvas')]\
         .filter(canvas => canvas.getContext('2d')\
         .getImageData(0, 0, canvas.width, canvas.height).data.some(byte => byte > 0)).length";
-    assert_eq!(browser.see(painted), 3);
+    assert_eq!(browser.evaluate(painted), 3);
     assert!(
         browser
-            .see("document.querySelectorAll('td.best').length")
+            .evaluate("document.querySelectorAll('td.best').length")
             .as_u64()
             > Some(0)
     );
@@ -43,10 +43,10 @@ fn page_shows_what_moved_and_why() {
     let place = "(() => { const mark = document.querySelector('circle.move'); \
         mark.scrollIntoView({ block: 'center' }); const box = mark.getBoundingClientRect(); \
         return [box.x + box.width / 2, box.y + box.height / 2]; })()";
-    let place = browser.see(place);
+    let place = browser.evaluate(place);
     let hover = json!({ "type": "mouseMoved", "x": place[0], "y": place[1] });
     browser.ask("Input.dispatchMouseEvent", hover);
-    let tip = browser.see(
+    let tip = browser.evaluate(
         "document.getElementById('tip').hidden ? '' : document.getElementById('tip').textContent",
     );
     let tip = tip.as_str().unwrap();
@@ -58,13 +58,13 @@ fn page_shows_what_moved_and_why() {
     ];
     assert!(reasons.iter().any(|why| tip.contains(*why)), "{tip}");
     browser.take_picture("hover");
-    let repeat = browser.see("document.querySelector('pre code').textContent");
+    let repeat = browser.evaluate("document.querySelector('pre code').textContent");
     let repeat = repeat.as_str().unwrap();
     assert!(
         repeat.starts_with("deedbook simulate scenarios/six-brokers.toml"),
         "{repeat}"
     );
-    let scenario = browser.see("document.querySelector('details code').textContent");
+    let scenario = browser.evaluate("document.querySelector('details code').textContent");
     assert!(scenario.as_str().unwrap().contains("[[events]]"));
 
     assert_events_are_named(&mut browser);
@@ -81,22 +81,22 @@ fn assert_strips_are_explained(browser: &mut Browser) {
     let names: Vec<_> = (1..=6)
         .map(|number| format!("broker-{number}:8080"))
         .collect();
-    assert_eq!(browser.see(drawn), json!([&names[..]; 3].concat()));
+    assert_eq!(browser.evaluate(drawn), json!([&names[..]; 3].concat()));
     let scales = "document.querySelectorAll('.plot .strips .scale').length";
-    assert_eq!(browser.see(scales), 3);
+    assert_eq!(browser.evaluate(scales), 3);
 
-    let page = browser.see("location.href");
+    let page = browser.evaluate("location.href");
     browser.open(page.as_str().unwrap());
 }
 
 fn assert_events_are_named(browser: &mut Browser) {
-    let events = browser.see("document.querySelector('ol.events').textContent");
+    let events = browser.evaluate("document.querySelector('ol.events').textContent");
     let events = events.as_str().unwrap();
     assert!(events.contains("broker-3:8080 dies"), "{events}");
     let numbers = "[...document.querySelectorAll('.plot svg')]\
         .every(plot => plot.querySelector('text.number').textContent.startsWith('1'))";
     assert_eq!(
-        browser.see(numbers),
+        browser.evaluate(numbers),
         true,
         "a plot lacks the numbers of events"
     );
@@ -106,7 +106,7 @@ fn assert_events_are_named(browser: &mut Browser) {
 fn assert_winner_is_visible(browser: &mut Browser) {
     let edges = "[...document.querySelectorAll('section > .scroll td.winner')]\
         .map(cell => cell.getBoundingClientRect().right)";
-    let edges = browser.see(edges);
+    let edges = browser.evaluate(edges);
     let edges = edges.as_array().unwrap();
     assert_eq!(edges.len(), 5);
     let in_sight = edges.iter().all(|edge| edge.as_f64() <= Some(390.0));
@@ -123,9 +123,9 @@ fn assert_fits_all_sizes(browser: &mut Browser) {
         ("phone-dark", 390, "dark"),
     ] {
         browser.emulate(width, scheme);
-        browser.see("scrollTo(0, 0)");
-        papers.push(browser.see("getComputedStyle(document.body).backgroundColor"));
-        let wide = browser.see("document.documentElement.scrollWidth");
+        browser.evaluate("scrollTo(0, 0)");
+        papers.push(browser.evaluate("getComputedStyle(document.body).backgroundColor"));
+        let wide = browser.evaluate("document.documentElement.scrollWidth");
         assert!(wide.as_u64() <= Some(width.into()), "{name} is {wide} wide");
         browser.take_picture(name);
     }

@@ -64,11 +64,15 @@ impl Plan {
     /// Returns what happens to a bundle of the cluster that this plan was made for, and why.
     #[must_use]
     pub fn outcome<'p>(&'p self, bundle: &BundleId, load: &'p ClusterLoad) -> BundleOutcome<'p> {
-        if let Some(planned) = self.moves.iter().find(|one| one.bundle == *bundle) {
+        if let Some(planned) = self.moves.iter().find(|planned| planned.bundle == *bundle) {
             let because = self.cause(&planned.from);
             return BundleOutcome::Moves { planned, because };
         }
-        if let Some(planned) = self.unloads.iter().find(|one| one.bundle == *bundle) {
+        if let Some(planned) = self
+            .unloads
+            .iter()
+            .find(|planned| planned.bundle == *bundle)
+        {
             let because = self.cause(&planned.from);
             return BundleOutcome::Leaves { planned, because };
         }

@@ -83,8 +83,8 @@ impl Placement for ByPlan {
             return;
         }
         let mut owners: BTreeMap<&BundleId, Vec<&BrokerId>> = BTreeMap::new();
-        for (broker, of) in &load.brokers {
-            let planned = of.bundles.keys();
+        for (broker, report) in &load.brokers {
+            let planned = report.bundles.keys();
             for bundle in planned.filter(|bundle| self.planned.contains_key(*bundle)) {
                 owners.entry(bundle).or_default().push(broker);
             }

@@ -80,7 +80,7 @@ impl Placement for InTurn {
     fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         let next = candidates
             .iter()
-            .find(|one| Some(*one) > self.last.as_ref());
+            .find(|candidate| Some(*candidate) > self.last.as_ref());
         self.last = Some(next.or(candidates.first())?.clone());
         self.last.clone()
     }

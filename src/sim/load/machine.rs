@@ -76,14 +76,16 @@ impl Machine {
         let bandwidth_out = lines(reports, |load| load.bandwidth_out, |t| t.throughput_out);
         let machine = |(number, (broker, load)): (u64, (&BrokerId, &BrokerLoad))| {
             let bundles = load.bundles.values().flatten();
-            let told = bundles.map(|bundle| bundle.short_term).sum();
+            let of_bundles = bundles.map(|bundle| bundle.short_term).sum();
             let machine = Self {
                 cpu: cpu.get(broker).copied(),
                 memory: load.memory,
                 direct_memory: direct_memory.get(broker).copied(),
                 bandwidth_in: bandwidth_in.get(broker).copied(),
                 bandwidth_out: bandwidth_out.get(broker).copied(),
-                own: load.traffic.zip(told, |all, told| (all - told).max(0.0)),
+                own: load
+                    .traffic
+                    .zip(of_bundles, |all, of_bundles| (all - of_bundles).max(0.0)),
                 number,
                 ..Self::default()
             };

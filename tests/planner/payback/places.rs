@@ -86,7 +86,7 @@ fn placement_follows_the_same_rules_and_loads_as_plans() {
         let all: Vec<_> = all.collect();
         brokers
             .each_ref()
-            .map(|one| all.iter().filter(|placed_on| *placed_on == one).count())
+            .map(|place| all.iter().filter(|placed_on| *placed_on == place).count())
     };
     let any = Places::default;
     assert_eq!(placed(any(), None), [0, 0, 8]);

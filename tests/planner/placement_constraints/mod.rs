@@ -40,10 +40,7 @@ fn cluster(owned: &[(&str, &[BundleId])]) -> ClusterLoad {
                 message_rate_in: rate,
                 ..Traffic::default()
             },
-            bundles: bundles
-                .iter()
-                .map(|one| (one.clone(), Some(known)))
-                .collect(),
+            bundles: bundles.iter().map(|id| (id.clone(), Some(known))).collect(),
             ..BrokerLoad::default()
         };
         load.brokers.insert(broker(name), broker_load);

@@ -111,7 +111,7 @@ proptest! {
         let (constraints, load) = (drawn.constraints(), drawn.load());
         for (kind, mut placement) in all_kinds(&constraints, &load) {
             let barred = placement.barred(&bundle("t/n", 9), &candidates);
-            let left = candidates.iter().filter(|one| !barred.contains_key(*one));
+            let left = candidates.iter().filter(|candidate| !barred.contains_key(*candidate));
             prop_assert!(left.eq(&legal), "{kind}: {barred:?}");
             let placed = placement.place(&bundle("t/n", 9), &candidates);
             prop_assert_eq!(placed.is_none(), legal.is_empty(), "{}", kind);

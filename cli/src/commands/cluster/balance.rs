@@ -51,7 +51,7 @@ pub(super) struct Now {
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = parse_duration)]
     within: Duration,
     #[command(flatten)]
-    deciding: StrategyChoice,
+    strategy: StrategyChoice,
 }
 
 #[derive(Debug, Serialize)]
@@ -65,18 +65,18 @@ struct Output {
 
 impl Balance {
     pub(super) fn run(&self, address: &Path, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let (deciding, now) = match self {
+        let (strategy, now) = match self {
             Self::On => return switch(&Guest::join(address)?, Switched::On, printer),
             Self::Off => return switch(&Guest::join(address)?, Switched::Off, printer),
-            Self::Now(now) => (&now.deciding, Some(now)),
-            Self::DryRun(deciding) => (&**deciding, None),
+            Self::Now(now) => (&now.strategy, Some(now)),
+            Self::DryRun(strategy) => (&**strategy, None),
         };
         // A dry run only reads. Joining first keeps the plan fresh.
         let now = now.map(|now| Guest::join(address).map(|guest| (now, guest)));
         let now = now.transpose()?;
         let cluster = LiveCluster::read(address, printer.err)?;
         let (mut moves, mut changes) = (Vec::new(), Vec::new());
-        if let Some(found) = deciding.plan(&cluster, printer.err)? {
+        if let Some(found) = strategy.plan(&cluster, printer.err)? {
             moves = wanted(&found.plan);
             if let Some((now, guest)) = now {
                 let mut limits = Config::default();
@@ -86,7 +86,7 @@ impl Balance {
                 changes = now.execute_moves(&guest, cluster.history, balancer, &moves)?;
             }
         }
-        let all = changes.iter().all(|one| one.done);
+        let all = changes.iter().all(|change| change.done);
         let output = Output {
             moves,
             changes,
@@ -221,7 +221,10 @@ impl fmt::Display for Output {
             );
         }
         if !self.changes.is_empty() {
-            return self.changes.iter().try_for_each(|one| write!(f, "{one}"));
+            return self
+                .changes
+                .iter()
+                .try_for_each(|change| write!(f, "{change}"));
         }
         writeln!(f, "{} would move:", count(self.moves.len(), "bundle"))?;
         for PlannedMove { bundle, from, to } in &self.moves {

@@ -317,9 +317,12 @@ impl Bundles {
             });
         let submitted: Vec<SubmittedCommand> = submitted.collect();
         let began = BootClock.now();
-        let mut changes: Vec<Outcome> = submitted.into_iter().map(|one| one.wait(guest)).collect();
+        let mut changes: Vec<Outcome> = submitted
+            .into_iter()
+            .map(|change| change.wait(guest))
+            .collect();
         add_hooks(guest, &mut changes, began);
-        let all = changes.iter().all(|one| one.done);
+        let all = changes.iter().all(|change| change.done);
         printer.verdict(&Outcomes { changes }, all)
     }
 }
@@ -491,6 +494,8 @@ impl fmt::Display for Outcome {
 
 impl fmt::Display for Outcomes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.changes.iter().try_for_each(|one| write!(f, "{one}"))
+        self.changes
+            .iter()
+            .try_for_each(|change| write!(f, "{change}"))
     }
 }

@@ -66,7 +66,9 @@ impl Delete {
         }));
         let members = channel.members();
         let served_by = channel.read(|table| servers(table, &members, &targets));
-        let is_job = !targets.iter().any(|one| one.namespace.job().is_none());
+        let is_job = !targets
+            .iter()
+            .any(|target| target.namespace.job().is_none());
 
         let name = &self.name;
         let brokers = list(&served_by);
@@ -110,7 +112,7 @@ impl Delete {
             let (job, index) = namespace.job()?;
             (job == name.as_str()).then_some(index)
         };
-        let is_job = !self.namespace && all.keys().any(|one| index_of(one).is_some());
+        let is_job = !self.namespace && all.keys().any(|namespace| index_of(namespace).is_some());
         let is_namespace = all.contains_key(name) && !is_signal(name);
         if is_job && is_namespace && self.keep.is_none() {
             return Err(Error::JobAndNamespace { name: name.clone() });

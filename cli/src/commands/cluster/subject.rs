@@ -183,7 +183,10 @@ mod tests {
         let subject: Subject = "acme/sms/+491234567".parse().unwrap();
         let mut err = Vec::new();
         subject.warn_if_ambiguous(&mut err);
-        let said = String::from_utf8(err).unwrap();
-        assert!(said.contains("persistent://acme/sms/+491234567"), "{said}");
+        let output = String::from_utf8(err).unwrap();
+        assert!(
+            output.contains("persistent://acme/sms/+491234567"),
+            "{output}"
+        );
     }
 }

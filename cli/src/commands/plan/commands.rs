@@ -22,8 +22,11 @@ impl Tool<'_> {
     /// The commands that carry out a plan, in its order. Splits come last, because a split bundle
     /// no longer has its name.
     pub(super) fn commands(self, plan: &Plan, splits: &Splits) -> Vec<AdminCommand> {
-        let moves = plan.moves.iter().map(|one| (&one.bundle, Some(&one.to)));
-        let unloads = plan.unloads.iter().map(|one| (&one.bundle, None));
+        let moves = plan
+            .moves
+            .iter()
+            .map(|planned| (&planned.bundle, Some(&planned.to)));
+        let unloads = plan.unloads.iter().map(|planned| (&planned.bundle, None));
         let moves = moves
             .chain(unloads)
             .map(|(bundle, to)| self.unload(bundle, to));

@@ -73,12 +73,12 @@ impl Compared {
             has_traffic: (load.brokers.values()).any(|broker| broker.traffic != Traffic::default()),
             details,
         };
-        compared.judge(unit.unwrap_or("%"));
+        compared.find_best(unit.unwrap_or("%"));
         compared
     }
 
     /// Finds the strategy that lowers the highest score most. What looks the same is a tie.
-    fn judge(&mut self, unit: &str) {
+    fn find_best(&mut self, unit: &str) {
         let before = self.hottest_before.round();
         let after = |row: &&Comparison| row.hottest_after.map_or(f64::INFINITY, f64::round);
         let mut order: Vec<&Comparison> = self.compared.iter().collect();

@@ -38,9 +38,9 @@ impl Drained {
         }
         let mut forecast = Forecast::new(scoring(&result.settings), load, &input.context.profiles);
         let mut placement = placement(input, &result.settings);
-        for one in &result.plan.moves {
-            forecast.shift(&one.bundle, (&one.from, &one.to));
-            placement.place(&one.bundle, slice::from_ref(&one.to));
+        for planned in &result.plan.moves {
+            forecast.shift(&planned.bundle, (&planned.from, &planned.to));
+            placement.place(&planned.bundle, slice::from_ref(&planned.to));
         }
 
         let others = load.brokers.keys();
@@ -51,24 +51,24 @@ impl Drained {
             verdict
                 .is_some_and(|verdict| matches!(verdict.stopped, Some(StopReason::Avoided { .. })))
         };
-        for one in leaving(load, constraints) {
-            if let Some(reason) = constraints.keep(one.bundle) {
-                drained.kept.push((one.bundle.clone(), reason).into());
+        for planned in leaving(load, constraints) {
+            if let Some(reason) = constraints.keep(planned.bundle) {
+                drained.kept.push((planned.bundle.clone(), reason).into());
                 continue;
             }
-            let barred = placement.barred(one.bundle, &others);
+            let barred = placement.barred(planned.bundle, &others);
             let allowed = others.iter().filter(|broker| !barred.contains_key(*broker));
             let healthy = allowed.filter(|broker| !is_avoided(broker));
             let healthy: Vec<_> = healthy.cloned().collect();
-            let to = placement.place(one.bundle, &healthy);
-            if let Some(to) = to.or_else(|| placement.place(one.bundle, &others)) {
-                forecast.shift(one.bundle, (one.from, &to));
+            let to = placement.place(planned.bundle, &healthy);
+            if let Some(to) = to.or_else(|| placement.place(planned.bundle, &others)) {
+                forecast.shift(planned.bundle, (planned.from, &to));
                 let score = |broker| forecast.score(broker).unwrap_or(f64::INFINITY);
                 drained.moves.push(Move {
-                    bundle: one.bundle.clone(),
-                    from: one.from.clone(),
-                    load: one.load,
-                    from_score_after: score(one.from),
+                    bundle: planned.bundle.clone(),
+                    from: planned.from.clone(),
+                    load: planned.load,
+                    from_score_after: score(planned.from),
                     to_score_after: score(&to),
                     to,
                 });
@@ -78,7 +78,7 @@ impl Drained {
                 let reason = barred.map_or(KeepReason::NoRoom, |barred| {
                     KeepReason::NoLegalDestination { barred }
                 });
-                let kept = (one.bundle.clone(), reason);
+                let kept = (planned.bundle.clone(), reason);
                 drained.kept.push(kept.into());
             }
         }
@@ -113,9 +113,9 @@ impl Drained {
 
 /// A broker's score after the last move that involves it.
 pub(super) fn last_score(broker: &BrokerId, moves: &[Move]) -> Option<f64> {
-    moves.iter().rev().find_map(|one| {
-        let source = (one.from == *broker).then_some(one.from_score_after);
-        source.or_else(|| (one.to == *broker).then_some(one.to_score_after))
+    moves.iter().rev().find_map(|planned| {
+        let source = (planned.from == *broker).then_some(planned.from_score_after);
+        source.or_else(|| (planned.to == *broker).then_some(planned.to_score_after))
     })
 }
 

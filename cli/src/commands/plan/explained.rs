@@ -116,9 +116,12 @@ impl BrokerExplanation {
         let after = score_after(broker, verdict, &plan.moves, &plan.unloads);
         let pairs = plan.pairs.iter();
         let pairs = pairs.filter(|pair| pair.hot == *broker || pair.cold == *broker);
-        let gives = plan.moves.iter().filter(|one| one.from == *broker);
-        let gets = plan.moves.iter().filter(|one| one.to == *broker);
-        let unloads = plan.unloads.iter().filter(|one| one.from == *broker);
+        let gives = plan.moves.iter().filter(|planned| planned.from == *broker);
+        let gets = plan.moves.iter().filter(|planned| planned.to == *broker);
+        let unloads = plan
+            .unloads
+            .iter()
+            .filter(|planned| planned.from == *broker);
         Some(Self {
             verdict: BrokerOutput::new(broker.clone(), verdict.clone(), after, load),
             pairs: pairs.cloned().collect(),

@@ -105,7 +105,7 @@ impl Output {
     fn staying(&self) -> Vec<&BrokerOutput> {
         let gives = |broker: &BrokerOutput| {
             let mut moves = self.drained.moves.iter();
-            moves.any(|one| one.from == broker.broker)
+            moves.any(|planned| planned.from == broker.broker)
         };
         let is_emptied =
             |broker: &BrokerOutput| broker.stopped == Some(StopReason::Drained) && gives(broker);

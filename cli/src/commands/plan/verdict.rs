@@ -53,9 +53,9 @@ impl Output {
         if moves.is_empty() {
             return None;
         }
-        let sources: BTreeSet<&BrokerId> = moves.iter().map(|one| &one.from).collect();
+        let sources: BTreeSet<&BrokerId> = moves.iter().map(|planned| &planned.from).collect();
         let names = Vec::from_iter(sources.iter().map(ToString::to_string)).join(" and ");
-        let targets: BTreeSet<&BrokerId> = moves.iter().map(|one| &one.to).collect();
+        let targets: BTreeSet<&BrokerId> = moves.iter().map(|planned| &planned.to).collect();
         let (bundles, targets) = (count(moves.len(), "bundle"), count(targets.len(), "broker"));
         let highest = self.highest_after(unit);
         let what = format!("Draining {names} moves {bundles} to {targets}");
@@ -104,10 +104,10 @@ impl Output {
     }
 
     fn describe_moves(&self, unit: &str) -> String {
-        let sources = self.moves.iter().map(|one| &one.from);
-        let sources = sources.chain(self.unloads.iter().map(|one| &one.from));
+        let sources = self.moves.iter().map(|planned| &planned.from);
+        let sources = sources.chain(self.unloads.iter().map(|planned| &planned.from));
         let sources: BTreeSet<&BrokerId> = sources.collect();
-        let targets: BTreeSet<&BrokerId> = self.moves.iter().map(|one| &one.to).collect();
+        let targets: BTreeSet<&BrokerId> = self.moves.iter().map(|planned| &planned.to).collect();
         let hot = self
             .brokers
             .iter()

@@ -156,7 +156,7 @@ impl Simulate {
             end: None,
             details: self.details,
         };
-        let mut judge = loaded.reference.shedder(shedder.clone(), &mut scenario)?;
+        let mut reference = loaded.reference.shedder(shedder.clone(), &mut scenario)?;
         let shedder = loaded.reference.shedder(shedder, &mut scenario)?;
         let constraints = scenario.constraints.clone();
         let temporary = tempfile::tempdir().map_err(Error::Temporary)?;
@@ -176,7 +176,7 @@ impl Simulate {
             .as_ref()
             .or(self.log.as_ref())
             .map_or_else(|| TEMPORARY.to_owned(), |log| log.display().to_string());
-        let last = judge.plan(&ending.load, &constraints);
+        let last = reference.plan(&ending.load, &constraints);
         output.end = Some(EndOutput::new(&last, &ending, log));
         output.verdict = output.describe_verdict();
         printer.verdict(&output, ending.agrees())

@@ -106,7 +106,7 @@ impl Tune {
         let is_pulsar_strategy = pulsar_class(base.strategy()).is_some();
         let prices = loaded
             .iter()
-            .map(|one| one.move_price(holdout::search_rounds(one)));
+            .map(|scenario| scenario.move_price(holdout::search_rounds(scenario)));
         let move_price = self.move_price.unwrap_or(prices.fold(MOVE_PRICE, f64::min));
         let mut search = Search::new(&loaded, base, move_price);
         if is_pulsar_strategy && first.conf().is_some() {

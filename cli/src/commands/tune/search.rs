@@ -281,7 +281,9 @@ impl<'a> Search<'a> {
         settings: &[Settings; 2],
         seeds: &[u64],
     ) -> Result<Validation, Error> {
-        let variants = settings.each_ref().map(|one| self.variant(loaded, one));
+        let variants = settings
+            .each_ref()
+            .map(|candidate| self.variant(loaded, candidate));
         let rounds = loaded.scenario.rounds.max;
         let outcomes = self.run_variants(loaded, rounds, &variants, seeds, Outcome::new)?;
         let [current, best]: [Vec<Outcome>; 2] = outcomes.try_into().unwrap_or_default();

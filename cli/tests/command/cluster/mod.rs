@@ -157,12 +157,12 @@ fn text(dir: &str, args: &[&str], code: i32) -> String {
     let run = deedbook().args(["cluster", dir]).args(args);
     let run = run.env("TZ", "UTC").assert().code(code);
     let output = run.get_output();
-    let said = if code == 2 {
+    let printed = if code == 2 {
         &output.stderr
     } else {
         &output.stdout
     };
-    String::from_utf8(said.clone()).unwrap()
+    String::from_utf8(printed.clone()).unwrap()
 }
 
 #[test]
@@ -315,11 +315,11 @@ fn times_use_the_local_time_zone() {
     let who = ["who", LOWER, "--at", "2025-06-01 16:03"];
     let run = deedbook().args(["cluster", &day.dir()]).args(who);
     let run = run.env("TZ", zone).assert().code(0);
-    let said = String::from_utf8(run.get_output().stdout.clone()).unwrap();
+    let printed = String::from_utf8(run.get_output().stdout.clone()).unwrap();
     let expected = format!(
         "At 2025-06-01 16:03:00: a:1 served {LOWER} since 2025-06-01 16:01:01, with fence 7.\n"
     );
-    assert_eq!(said, expected);
+    assert_eq!(printed, expected);
 }
 
 #[test]
@@ -340,18 +340,21 @@ fn all_keys_are_documented() {
 fn unknown_names_are_refused_with_alternatives() {
     let (day, ..) = afternoon();
     let dir = day.dir();
-    let said = text(&dir, &["who", "t/m"], 2);
+    let printed = text(&dir, &["who", "t/m"], 2);
     assert_eq!(
-        said,
+        printed,
         "error: there is no namespace t/m; known namespaces: t/n\n"
     );
-    let said = text(&dir, &["transfer", LOWER, "--to", "a:1"], 2);
-    assert!(said.contains("which can only be inspected"), "{said}");
+    let printed = text(&dir, &["transfer", LOWER, "--to", "a:1"], 2);
+    assert!(printed.contains("which can only be inspected"), "{printed}");
     let empty = tempfile::tempdir().unwrap();
-    let said = text(empty.path().to_str().unwrap(), &["status"], 2);
-    assert!(said.contains("holds no log"), "{said}");
-    let said = text(&dir, &["page", "--listen", "0.0.0.0:0"], 2);
-    assert!(said.contains("the page has no authentication"), "{said}");
+    let printed = text(empty.path().to_str().unwrap(), &["status"], 2);
+    assert!(printed.contains("holds no log"), "{printed}");
+    let printed = text(&dir, &["page", "--listen", "0.0.0.0:0"], 2);
+    assert!(
+        printed.contains("the page has no authentication"),
+        "{printed}"
+    );
 }
 
 /// Reads what was written before, and then what is written while it runs.
@@ -444,15 +447,15 @@ fn log_that_no_process_has_open_serves_nothing() {
     let created = day.write(0, &broker, None, create);
     day.give(1, (&broker, None), LOWER, created, &broker);
     let dir = day.dir();
-    let said = |args: &[&str]| {
+    let printed = |args: &[&str]| {
         let output = deedbook().args(["cluster", &dir]).args(args).output();
         String::from_utf8(output.unwrap().stdout).unwrap()
     };
-    assert!(said(&["who", LOWER]).starts_with("a:1 serves"));
+    assert!(printed(&["who", LOWER]).starts_with("a:1 serves"));
     // As after a crash, the log does not record the end of the session.
     drop(day.log);
-    assert!(said(&[]).starts_with("Nothing is served: 0 brokers"));
-    assert!(said(&["who", LOWER]).starts_with("No broker serves"));
+    assert!(printed(&[]).starts_with("Nothing is served: 0 brokers"));
+    assert!(printed(&["who", LOWER]).starts_with("No broker serves"));
     deedbook().args(["cluster", &dir]).assert().code(1);
 }
 

@@ -36,8 +36,8 @@ fn log(args: &[&str]) -> String {
 }
 
 #[track_caller]
-fn assert_has(said: &str, part: &str) {
-    assert!(said.contains(part), "{said}");
+fn assert_has(printed: &str, part: &str) {
+    assert!(printed.contains(part), "{printed}");
 }
 
 #[test]
@@ -78,8 +78,8 @@ fn offer_is_shown_without_changing_the_owner() {
         &log(&["stat", &dir]),
         "protocol version 2; 1 change being prepared",
     );
-    for said in [log(&["dump", &dir]), log(&["history", &dir, LOWER])] {
-        assert_eq!(said.matches("is offered to a:1").count(), 1, "{said}");
+    for printed in [log(&["dump", &dir]), log(&["history", &dir, LOWER])] {
+        assert_eq!(printed.matches("is offered to a:1").count(), 1, "{printed}");
     }
 }
 
@@ -170,13 +170,16 @@ fn explanations_show_no_reserved_names() {
         let destination = reserved.name();
         let next = (LOWER_TAKEN, Record::Assigning { destination });
         let waiting = day.change(500, &a, Some(epoch), LOWER, next);
-        for said in [
+        for printed in [
             text(&dir, &["who", LOWER], 0),
             text(&dir, &["who", "t/n"], 0),
             log(&["stat", &dir]),
             log(&["at", &dir, &waiting.to_string()]),
         ] {
-            assert!(said.contains(says) && !said.contains("deedbook-"), "{said}");
+            assert!(
+                printed.contains(says) && !printed.contains("deedbook-"),
+                "{printed}"
+            );
         }
         day.give(600, (&a, Some(epoch)), LOWER, waiting, &a);
         let moves = cluster(&dir, &[], 1)["moves"].to_string();

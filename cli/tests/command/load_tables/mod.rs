@@ -183,8 +183,8 @@ fn ambiguous_or_invalid_table_is_refused_with_line_and_cause() {
             "line 6: the row is longer than 1 MiB",
         ),
     ] {
-        let said = refused(&["simulate", &files.write("load.csv", text)]);
-        assert!(said.contains(expected), "{expected}: {said}");
+        let output = refused(&["simulate", &files.write("load.csv", text)]);
+        assert!(output.contains(expected), "{expected}: {output}");
     }
 }
 
@@ -193,10 +193,10 @@ fn dates_without_separators_are_not_taken_for_seconds() {
     let files = Files::new();
     for [first, second] in [["20260131", "20260201"], ["2026013023", "2026013100"]] {
         let text = with_times(first, second);
-        let said = refused(&["simulate", &files.write("load.csv", &text)]);
+        let output = refused(&["simulate", &files.write("load.csv", &text)]);
         assert!(
-            said.contains("line 2: the times may be seconds, or dates"),
-            "{said}"
+            output.contains("line 2: the times may be seconds, or dates"),
+            "{output}"
         );
 
         let stated = text.replace("time", "time (seconds)");
@@ -209,10 +209,10 @@ fn spreadsheet_error_in_place_of_a_time_is_not_taken_for_a_comment() {
     let files = Files::new();
     for error in ["#VALUE!", "#NAME?", "#N/A", "########"] {
         let text = CLEAN.replace("60,b", &format!("{error},b"));
-        let said = refused(&["simulate", &files.write("load.csv", text)]);
+        let output = refused(&["simulate", &files.write("load.csv", text)]);
         assert!(
-            said.contains(&format!("line 5: \"{error}\" is not a time")),
-            "{said}"
+            output.contains(&format!("line 5: \"{error}\" is not a time")),
+            "{output}"
         );
     }
     let commented = format!("{CLEAN}########\n#120,a,7\n# careful!,a,7\n");

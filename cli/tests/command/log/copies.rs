@@ -153,12 +153,12 @@ fn copy_never_replaces_files() {
     let fixture = Fixture::trimmed();
     fs::write(fixture.place("file"), "").unwrap();
     for target in [&fixture.dir(), &fixture.place("file")] {
-        let said = refused(&["log", "backup", &fixture.dir(), target]);
-        assert!(said.contains("is not empty"), "{said}");
+        let output = refused(&["log", "backup", &fixture.dir(), target]);
+        assert!(output.contains("is not empty"), "{output}");
     }
     fs::create_dir(fixture.place("copy.part")).unwrap();
-    let said = refused(&["log", "backup", &fixture.dir(), &fixture.place("copy")]);
-    assert!(said.contains("copy.part exists"), "{said}");
+    let output = refused(&["log", "backup", &fixture.dir(), &fixture.place("copy")]);
+    assert!(output.contains("copy.part exists"), "{output}");
     fs::create_dir(fixture.place("empty")).unwrap();
     json(
         &["log", "backup", &fixture.dir(), &fixture.place("empty")],
@@ -183,7 +183,7 @@ fn damage_is_not_copied() {
     super::damage::flip(&super::damage::segments(&dir)[1], 100);
     let target = folder.path().join("copy");
     let (dir, target) = (dir.to_str().unwrap(), target.to_str().unwrap());
-    let said = refused(&["log", "backup", dir, target]);
-    assert!(said.contains("is damaged at byte"), "{said}");
+    let output = refused(&["log", "backup", dir, target]);
+    assert!(output.contains("is damaged at byte"), "{output}");
     assert!(!Path::new(target).exists());
 }

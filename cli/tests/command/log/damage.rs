@@ -107,8 +107,11 @@ fn repair_drops_records_after_damage_only_with_apply() {
             .args(["log", command, log.dir()])
             .assert()
             .code(2);
-        let said = String::from_utf8(run.get_output().stderr.clone()).unwrap();
-        assert!(said.contains("is damaged at byte 64"), "{command}: {said}");
+        let output = String::from_utf8(run.get_output().stderr.clone()).unwrap();
+        assert!(
+            output.contains("is damaged at byte 64"),
+            "{command}: {output}"
+        );
     }
     // Ownership cannot be rebuilt.
     let found = json(&["log", "verify", log.dir()], 1);
@@ -156,8 +159,11 @@ fn damaged_snapshot_is_reported_and_can_be_skipped() {
     flip(newest, 100);
     let name = newest.file_name().unwrap().to_str().unwrap();
     for command in ["digest", "stat", "compact"] {
-        let said = refused(&["log", command, log.dir()]);
-        assert!(said.contains(name) && said.contains("is damaged"), "{said}");
+        let output = refused(&["log", command, log.dir()]);
+        assert!(
+            output.contains(name) && output.contains("is damaged"),
+            "{output}"
+        );
         if command != "compact" {
             json(&["log", command, log.dir(), "--skip-damaged-snapshots"], 0);
         }
@@ -180,8 +186,8 @@ fn damaged_snapshot_is_reported_and_can_be_skipped() {
     // With the flag, a compaction renames it and writes a new one.
     let run = deedbook().args(["log", "compact", log.dir(), "--skip-damaged-snapshots"]);
     let run = run.assert().code(0);
-    let said = String::from_utf8(run.get_output().stderr.clone()).unwrap();
-    assert!(said.contains(&format!("{name}.damaged")), "{said}");
+    let output = String::from_utf8(run.get_output().stderr.clone()).unwrap();
+    assert!(output.contains(&format!("{name}.damaged")), "{output}");
     assert_eq!(json(&["log", "verify", log.dir()], 0)["sound"], true);
     assert_eq!(json(&["log", "digest", log.dir()], 0)["rows"], 2);
 }
@@ -194,8 +200,8 @@ fn truncated_snapshot_can_be_skipped_as_well() {
     let newest = with_extension(&log.dir, "snapshot").pop().unwrap();
     let bytes = fs::read(&newest).unwrap();
     fs::write(&newest, &bytes[..50]).unwrap();
-    let said = refused(&["log", "stat", log.dir()]);
-    assert!(said.contains("ends within its header"), "{said}");
+    let output = refused(&["log", "stat", log.dir()]);
+    assert!(output.contains("ends within its header"), "{output}");
     for command in ["stat", "digest", "compact"] {
         let found = json(&["log", command, log.dir(), "--skip-damaged-snapshots"], 0);
         assert!(command != "digest" || found["digest"] == digest, "{found}");
@@ -253,9 +259,9 @@ fn sound_log_is_not_repaired_and_losses_are_reported() {
     for snapshot in with_extension(&log.dir, "snapshot") {
         flip(&snapshot, 100);
     }
-    let said = refused(&["log", "repair", log.dir(), "--apply"]);
-    assert!(said.contains("position 1 is missing"), "{said}");
-    assert!(said.contains("restore a backup"), "{said}");
+    let output = refused(&["log", "repair", log.dir(), "--apply"]);
+    assert!(output.contains("position 1 is missing"), "{output}");
+    assert!(output.contains("restore a backup"), "{output}");
     assert_eq!(files(&log.dir).len(), before.len());
 }
 

@@ -83,8 +83,11 @@ fn log_that_is_ahead_of_the_clock_needs_an_explicit_position() {
     json(&["log", "copy", &fixture.dir(), &ahead, "--above", far], 0);
     for command in ["restore", "copy"] {
         let target = fixture.place(command);
-        let said = refused(&["log", command, &ahead, &target]);
-        assert!(said.contains("clock") && said.contains("--above"), "{said}");
+        let output = refused(&["log", command, &ahead, &target]);
+        assert!(
+            output.contains("clock") && output.contains("--above"),
+            "{output}"
+        );
 
         let farther = "8000000000005000";
         json(&["log", command, &ahead, &target, "--above", farther], 0);

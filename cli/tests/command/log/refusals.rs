@@ -17,8 +17,8 @@ fn open_log_can_be_read_but_not_written() {
         &["log", "compact", &dir][..],
         &["log", "repair", &dir, "--apply"],
     ] {
-        let said = refused(args);
-        assert!(said.contains("is open for writing elsewhere"), "{said}");
+        let output = refused(args);
+        assert!(output.contains("is open for writing elsewhere"), "{output}");
     }
 }
 
@@ -48,21 +48,21 @@ fn every_command_reports_a_missing_log() {
         ("restore", &[&target]),
     ];
     for (command, further) in further {
-        let said = |dir: &str| refused(&[&["log", command, dir], further].concat());
+        let output = |dir: &str| refused(&[&["log", command, dir], further].concat());
         assert!(
-            said(&empty).contains("holds no log"),
+            output(&empty).contains("holds no log"),
             "{command}: {}",
-            said(&empty)
+            output(&empty)
         );
         assert!(
-            said(&missing).contains("does not exist"),
+            output(&missing).contains("does not exist"),
             "{command}: {}",
-            said(&missing)
+            output(&missing)
         );
         assert!(
-            said(&file).contains("not a directory"),
+            output(&file).contains("not a directory"),
             "{command}: {}",
-            said(&file)
+            output(&file)
         );
     }
     assert_eq!(fs::read_dir(&empty).unwrap().count(), 0);
@@ -83,11 +83,14 @@ fn newer_format_is_not_reported_as_damage_or_repaired() {
     fs::write(segment, bytes).unwrap();
     let dir = dir.to_str().unwrap();
     for command in ["stat", "dump", "digest", "compact"] {
-        let said = refused(&["log", command, dir]);
-        assert!(said.contains("is newer (version 2)"), "{command}: {said}");
-        assert!(said.contains("upgrade before opening"), "{said}");
+        let output = refused(&["log", command, dir]);
+        assert!(
+            output.contains("is newer (version 2)"),
+            "{command}: {output}"
+        );
+        assert!(output.contains("upgrade before opening"), "{output}");
     }
-    let said = refused(&["log", "repair", dir, "--apply"]);
-    assert!(said.contains("is newer"), "{said}");
+    let output = refused(&["log", "repair", dir, "--apply"]);
+    assert!(output.contains("is newer"), "{output}");
     assert_eq!(json(&["log", "verify", dir], 1)["sound"], false);
 }

@@ -28,7 +28,7 @@ fn history_shows_accepted_changes_and_the_reasons_for_rejected_ones() {
         (&1.into(), &Value::Null)
     );
     let events = found["events"].as_array().unwrap();
-    let told: Vec<_> = events
+    let output: Vec<_> = events
         .iter()
         .map(|event| {
             let text = |key: &str| event[key].as_str().unwrap_or("-").to_owned();
@@ -51,7 +51,7 @@ fn history_shows_accepted_changes_and_the_reasons_for_rejected_ones() {
             after.to_owned(),
         )
     });
-    assert_eq!(told, expected);
+    assert_eq!(output, expected);
     let stale = events[3]["says"].as_str().unwrap();
     assert!(stale.contains("was last changed at 7, not at 5"), "{stale}");
 

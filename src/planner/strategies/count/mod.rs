@@ -154,13 +154,13 @@ impl<'a> Tally<'a> {
             last_moved: None,
             leads: BTreeMap::new(),
         };
-        for (broker, of) in &load.brokers {
+        for (broker, broker_load) in &load.brokers {
             if constraints.drained.contains(broker) {
                 continue;
             }
-            tally.order.insert((of.bundles.len(), broker));
+            tally.order.insert((broker_load.bundles.len(), broker));
             let movable = tally.movable.entry(broker).or_default();
-            for bundle in of.bundles.keys() {
+            for bundle in broker_load.bundles.keys() {
                 let namespace = bundle.namespace();
                 *tally.counts.entry((broker, namespace)).or_default() += 1;
                 if namespace.job().is_none() && tally.legality.keep(bundle).is_none() {

@@ -111,7 +111,7 @@ impl ThresholdShedder {
             if baseline.average == 0.0 {
                 draft.stop(broker.0, StopReason::AllIdle);
             } else {
-                self.judge(draft, broker, baseline);
+                self.shed_if_overloaded(draft, broker, baseline);
             }
         }
         if self.config.lower_boundary && draft.is_empty() && baseline.average != 0.0 {
@@ -134,7 +134,7 @@ impl ThresholdShedder {
     }
 
     /// Sheds from one broker if it is far above the average.
-    fn judge<'a>(
+    fn shed_if_overloaded<'a>(
         &self,
         draft: &mut Draft<'a>,
         broker: (&'a BrokerId, &'a BrokerLoad),

@@ -78,9 +78,9 @@ impl TransferShedder {
     }
 
     fn decide_like_reference(&mut self, draft: &mut Draft<'_>) {
-        for (broker, of) in draft.brokers() {
+        for (broker, report) in draft.brokers() {
             draft.stop(broker, StopReason::NotItsTurn);
-            if let (Some(verdict), Some(smoothed)) = (draft.verdict(broker), &of.smoothed) {
+            if let (Some(verdict), Some(smoothed)) = (draft.verdict(broker), &report.smoothed) {
                 verdict.smoothed = Some(smoothed.usage * 100.0);
             }
         }

@@ -24,11 +24,11 @@ const UNRECORDED: &str = "an outcome of many that ties allow, of which only some
 /// A recorded scenario; rounds count from 0. The types of its settings, rounds and decisions depend
 /// on the strategy.
 #[derive(Debug, Deserialize)]
-pub struct Line {
-    pub name: String,
-    pub config: Map<String, Value>,
-    pub rounds: Vec<Value>,
-    pub expected: Vec<Value>,
+pub(crate) struct Line {
+    pub(crate) name: String,
+    pub(crate) config: Map<String, Value>,
+    pub(crate) rounds: Vec<Value>,
+    pub(crate) expected: Vec<Value>,
     /// The first round in which Pulsar's decision depends on the iteration order of its hash
     /// maps.
     order_dependent_from: Option<usize>,
@@ -42,7 +42,7 @@ pub struct Line {
     list_order_dependent_from: Option<usize>,
     /// For round robin: the initial value of the counter.
     #[serde(default)]
-    pub initial_count: u32,
+    pub(crate) initial_count: u32,
     /// The first round in which double precision gives another decision.
     float_sensitive_from: Option<usize>,
     /// That decision.
@@ -64,49 +64,49 @@ enum Certainty {
 
 /// How our decision differs from a recorded one.
 #[derive(Debug, Default)]
-pub struct Differences {
+pub(crate) struct Differences {
     /// Numbers that do not depend on earlier decisions, so they stay comparable to the end.
-    pub figures: Option<String>,
+    pub(crate) figures: Option<String>,
     /// The decision itself.
-    pub decision: Option<String>,
+    pub(crate) decision: Option<String>,
     /// The order inside lists, if all else is the same.
-    pub order: Option<String>,
+    pub(crate) order: Option<String>,
     /// If the order may vary, only tied bundles may change places.
-    pub out_of_order: Option<String>,
+    pub(crate) out_of_order: Option<String>,
 }
 
 /// One of our strategies, which replays the rounds of a scenario.
-pub trait Player {
+pub(crate) trait Player {
     /// Decides one round. The result can be compared with any recorded decision.
     fn play(&mut self, round: &Value) -> Result<impl Compare, InvalidLine>;
 }
 
 /// Our decision in a round.
-pub trait Compare {
+pub(crate) trait Compare {
     /// How it differs from a recorded one.
     fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine>;
 }
 
 impl Line {
     /// Whether a setting is present.
-    pub fn has_setting(&self, name: &str) -> bool {
+    pub(crate) fn has_setting(&self, name: &str) -> bool {
         self.config.contains_key(name)
     }
 
     /// Whether decisions of this name were recorded.
-    pub fn decides(&self, what: &str) -> bool {
+    pub(crate) fn decides(&self, what: &str) -> bool {
         self.expected
             .iter()
             .any(|recorded| recorded.get(what).is_some())
     }
 
     /// Whether the rounds have a field of this name.
-    pub fn shows(&self, what: &str) -> bool {
+    pub(crate) fn shows(&self, what: &str) -> bool {
         self.rounds.iter().any(|round| round.get(what).is_some())
     }
 
     /// Compares all rounds, with one instance of the strategy.
-    pub fn judge(&self, mut player: impl Player) -> Result<Vec<Agreement>, InvalidLine> {
+    pub(crate) fn judge(&self, mut player: impl Player) -> Result<Vec<Agreement>, InvalidLine> {
         let mut agreements = Vec::with_capacity(self.rounds.len());
         for (index, (round, recorded)) in self.rounds.iter().zip(&self.expected).enumerate() {
             let agreement = player
@@ -187,7 +187,7 @@ impl Line {
     }
 
     /// Reads a line; there must be a decision for each round.
-    pub fn parse(text: &str) -> Result<Self, InvalidLine> {
+    pub(crate) fn parse(text: &str) -> Result<Self, InvalidLine> {
         let line: Self = serde_json::from_str(text)?;
         let (rounds, decisions) = (line.rounds.len(), line.expected.len());
         if rounds != decisions {

@@ -217,8 +217,10 @@ impl Compare {
             });
             variants = placed.collect();
         }
-        let unplaced = variants.iter().filter(|one| one.placement.is_none());
-        let mut shedders = unplaced.filter_map(|one| one.shedder.as_ref());
+        let unplaced = variants
+            .iter()
+            .filter(|variant| variant.placement.is_none());
+        let mut shedders = unplaced.filter_map(|variant| variant.shedder.as_ref());
         match shedders.find(|shedder| is_open(shedder)) {
             Some(open) => Err(Error::NobodyPlaces {
                 strategy: open.strategy(),

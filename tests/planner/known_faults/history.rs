@@ -2,7 +2,9 @@
 
 use super::BOTH;
 use crate::support::load::broker;
-use crate::support::shedding::{apply_plan_to, cluster, leave, plan, rule, sources, verdict_of};
+use crate::support::shedding::{
+    apply_plan_to, cluster, departure_count, plan, rule, sources, verdict_of,
+};
 use deedbook::planner::threshold::{Config, ThresholdShedder};
 use deedbook::planner::{ClusterLoad, Mode, Resource};
 
@@ -42,12 +44,12 @@ fn history_causes_shedding_after_balance_in_reference_mode() {
                 (smoothed - expected).abs() < POINTS,
                 "{mode:?}, round {round}"
             );
-            let said = match mode {
+            let reason = match mode {
                 Mode::Reference => "gives",
                 Mode::Safe if round <= 4 => "unsettled",
                 Mode::Safe => "history_only",
             };
-            assert_eq!(rule(&plan, "a"), said, "{mode:?}, round {round}");
+            assert_eq!(rule(&plan, "a"), reason, "{mode:?}, round {round}");
         }
         // It was 63.95 and keeps falling; the reason names the history.
         let last = plan(&mut shedder, &even);
@@ -109,7 +111,7 @@ fn idle_broker_is_filled_only_with_the_lower_boundary() {
         assert_eq!(sources(&with), ["a"], "{mode:?}");
         // A twentieth of 300 MB/s is 15: two bundles. The safe mode converts the same 5 points to a
         // sixteenth, 18.75: two bundles as well.
-        assert_eq!(leave(&with, "a"), 2, "{mode:?}");
+        assert_eq!(departure_count(&with, "a"), 2, "{mode:?}");
         // A twentieth of 100 MB/s is below the minimum of 10 MiB/s, and the plan says so.
         let load = ten_and_an_idle_one(10);
         let little = plan(&mut shedder(lower_boundary(true, minimum)), &load);
@@ -157,7 +159,7 @@ fn excess_points_convert_to_a_share_of_bytes() {
     let load = cluster(&[&[6.0; 10], &[20.0], &[10.0]]);
     for (mode, bundles, wanted) in [(Mode::Reference, 3, 15e6), (Mode::Safe, 5, 30e6)] {
         let plan = plan(&mut shedder(config(mode)), &load);
-        assert_eq!(leave(&plan, "a"), bundles, "{mode:?}");
+        assert_eq!(departure_count(&plan, "a"), bundles, "{mode:?}");
         let amount = verdict_of(&plan, "a").amount.unwrap();
         assert!(
             (amount.wanted - wanted).abs() < 10.0,
@@ -228,7 +230,7 @@ fn idle_broker_does_not_become_the_hot_one() {
     let mut shedder = shedder(lower_boundary);
     for _ in 0..50 {
         let plan = plan(&mut shedder, &load);
-        assert_eq!(leave(&plan, "d"), 0);
+        assert_eq!(departure_count(&plan, "d"), 0);
         apply_plan_to(&mut load, &plan, "d");
     }
     let filled = load.brokers[&broker("d")].bundles.len();

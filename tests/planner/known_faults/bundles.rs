@@ -3,7 +3,9 @@
 
 use super::BOTH;
 use crate::support::load::{broker, bundle, bundle_load, bytes};
-use crate::support::shedding::{apply_plan_to, cluster, leave, plan, rule, sources, verdict_of};
+use crate::support::shedding::{
+    apply_plan_to, cluster, departure_count, plan, rule, sources, verdict_of,
+};
 use deedbook::ids::{BundleId, Namespace};
 use deedbook::planner::avg::{self, AvgShedder};
 use deedbook::planner::overload::{Config, OverloadShedder};
@@ -101,12 +103,15 @@ fn isolation_restricts_the_destination() {
     for settings in all(Mode::Safe) {
         let strategy = settings.strategy();
         let plan = settings.build().unwrap().plan(&load, &constraints);
-        let to_others = plan.moves.iter().filter(|one| one.to != broker("b"));
+        let to_others = plan
+            .moves
+            .iter()
+            .filter(|planned| planned.to != broker("b"));
         assert_eq!(to_others.count(), 0, "{strategy}");
     }
     let mut shedder = overload(Mode::Safe);
     let plan = shedder.plan(&load, &constraints);
-    assert!(plan.moves.iter().any(|one| one.to == broker("b")));
+    assert!(plan.moves.iter().any(|planned| planned.to == broker("b")));
 }
 
 /// 100 MB/s at 100 %: 20 MB/s should leave. The reference takes the bundle of 60, the biggest one,
@@ -118,12 +123,12 @@ fn reference_mode_sheds_the_largest_bundle() {
     let moved: Vec<_> = reference
         .unloads
         .iter()
-        .map(|one| one.load.bytes())
+        .map(|planned| planned.load.bytes())
         .collect();
     assert_eq!(moved, [60e6]);
     let safe = plan(&mut overload(Mode::Safe), &load);
-    assert!(leave(&safe, "a") > 0);
-    let biggest = safe.moves.iter().map(|one| one.load.bytes());
+    assert!(departure_count(&safe, "a") > 0);
+    let biggest = safe.moves.iter().map(|planned| planned.load.bytes());
     assert!(biggest.fold(0.0, f64::max) <= 20e6, "{:?}", safe.moves);
 }
 
@@ -138,8 +143,8 @@ fn reference_mode_oscillates_a_huge_bundle() {
         for _ in 0..10 {
             let plan = plan(&mut shedder, &load);
             let from = sources(&plan);
-            let loads = plan.moves.iter().map(|one| one.load);
-            let loads = loads.chain(plan.unloads.iter().map(|one| one.load));
+            let loads = plan.moves.iter().map(|planned| planned.load);
+            let loads = loads.chain(plan.unloads.iter().map(|planned| planned.load));
             moves += loads.filter(|load| load.bytes() == 90e6).count();
             let to = if from.contains(&"a".to_owned()) {
                 "b"
@@ -174,7 +179,11 @@ fn load_at_the_limit_is_an_overload() {
                 ..Config::default()
             };
             let plan = plan(&mut OverloadShedder::new(config).unwrap(), &load);
-            assert_eq!(leave(&plan, "a") > 0, gives, "{mode:?}, {limit_points}");
+            assert_eq!(
+                departure_count(&plan, "a") > 0,
+                gives,
+                "{mode:?}, {limit_points}"
+            );
         }
     }
 }
@@ -185,7 +194,7 @@ fn single_and_recently_moved_bundles_stay_at_the_limit() {
     for mode in BOTH {
         let load = cluster(&[&[1.0; 85], &[]]);
         let at = plan(&mut overload(mode), &load);
-        assert_eq!(leave(&at, "a"), 5, "{mode:?}");
+        assert_eq!(departure_count(&at, "a"), 5, "{mode:?}");
         let sole = plan(&mut overload(mode), &cluster(&[&[85.0], &[]]));
         assert!(sources(&sole).is_empty(), "{mode:?}");
         let mut recent = load.clone();
@@ -208,7 +217,7 @@ fn heartbeat_bundles_are_not_candidates() {
     for mode in BOTH {
         let plan = plan(&mut overload(mode), &load);
         assert_eq!(kept(&plan, "a", &heartbeat), Some("excluded_namespace"));
-        assert!(leave(&plan, "a") <= 2, "{mode:?}");
+        assert!(departure_count(&plan, "a") <= 2, "{mode:?}");
         let amount = verdict_of(&plan, "a").amount.unwrap();
         assert!(amount.reached <= 10e6, "{mode:?}: {amount:?}");
     }
@@ -224,9 +233,9 @@ fn bundle_reported_by_two_brokers_moves_at_most_once() {
     other.bundles.insert(bundle(0), twice);
     for mode in BOTH {
         let plan = plan(&mut overload(mode), &load);
-        let moves = plan.moves.iter().map(|one| &one.bundle);
-        let all = moves.chain(plan.unloads.iter().map(|one| &one.bundle));
-        let times = all.filter(|one| **one == bundle(0)).count();
+        let moves = plan.moves.iter().map(|planned| &planned.bundle);
+        let all = moves.chain(plan.unloads.iter().map(|planned| &planned.bundle));
+        let times = all.filter(|id| **id == bundle(0)).count();
         assert!(times <= 1, "{mode:?}: {times}");
     }
 }
@@ -243,7 +252,7 @@ fn reference_mode_moves_a_sole_bundle_that_it_reports_as_kept() {
             ..avg::Config::default()
         };
         let plan = plan(&mut AvgShedder::new(config).unwrap(), &load);
-        assert_eq!(leave(&plan, "a"), moves, "{mode:?}");
+        assert_eq!(departure_count(&plan, "a"), moves, "{mode:?}");
     }
     // None of the other strategies moves it.
     for mode in BOTH {

@@ -1,7 +1,7 @@
 //! The transfer strategy: when it acts, what it sees of a cluster, and what it forgets.
 
 use super::BOTH;
-use crate::support::shedding::{cluster, leave, plan, rule, sources};
+use crate::support::shedding::{cluster, departure_count, plan, rule, sources};
 use deedbook::planner::transfer::{Config, Skip, TransferShedder};
 use deedbook::planner::{ClusterLoad, Mode, Resource, Smoothed, Traffic};
 use std::time::Duration;
@@ -108,12 +108,12 @@ fn cool_down_lasts_until_a_report_after_the_delay() {
 #[test]
 fn truncated_bundle_reports_hide_load_in_reference_mode() {
     let brokers = [(80.0, 80e6), (10.0, 10e6)];
-    for (top, said) in [(1, "sole_reported_bundle"), (10, "gives")] {
+    for (top, reason) in [(1, "sole_reported_bundle"), (10, "gives")] {
         let load = reporting(&brokers, top);
         let reference = plan(&mut shedder(Mode::Reference), &load);
-        assert_eq!(rule(&reference, "a"), said, "{top}");
+        assert_eq!(rule(&reference, "a"), reason, "{top}");
         let safe = plan(&mut shedder(Mode::Safe), &load);
-        assert!(leave(&safe, "a") > 0, "{top}");
+        assert!(departure_count(&safe, "a") > 0, "{top}");
     }
 }
 
@@ -158,7 +158,7 @@ fn swapped_bundles_count_in_debug_mode_only() {
     assert!((after(false) - 50.0).abs() < 1e-4);
     // The safe mode swaps nothing: half of a swap alone would do harm.
     let safe = plan(&mut shedder(Mode::Safe), &load);
-    assert_eq!(leave(&safe, "b"), 0);
+    assert_eq!(departure_count(&safe, "b"), 0);
 }
 
 /// A bundle that was too big to return once is not considered again, although it would fit later:
@@ -176,7 +176,11 @@ fn swap_candidates_are_considered_once() {
     // The report of traffic is older than that of bundles: the idle broker has room for all.
     load.brokers.values_mut().next().unwrap().traffic = Traffic::default();
     let plan = plan(&mut shedder(Mode::Reference), &load);
-    let bytes: Vec<_> = plan.moves.iter().map(|one| one.load.bytes()).collect();
+    let bytes: Vec<_> = plan
+        .moves
+        .iter()
+        .map(|planned| planned.load.bytes())
+        .collect();
     assert_eq!(bytes, [15e6, 60e6]);
 }
 
@@ -186,7 +190,7 @@ fn swap_candidates_are_considered_once() {
 fn zero_load_with_traffic_sheds_nothing_in_safe_mode() {
     let load = reporting(&[(0.0, 0.0), (0.0, 80e6)], 10);
     let reference = plan(&mut shedder(Mode::Reference), &load);
-    assert_eq!(leave(&reference, "b"), 9);
+    assert_eq!(departure_count(&reference, "b"), 9);
     let safe = plan(&mut shedder(Mode::Safe), &load);
     assert!(sources(&safe).is_empty());
 }

@@ -2,7 +2,7 @@
 
 use super::BOTH;
 use crate::support::load::{broker, bytes, messages, settle};
-use crate::support::shedding::{leave, plan, rule, sources, verdict_of, with_traffic};
+use crate::support::shedding::{departure_count, plan, rule, sources, verdict_of, with_traffic};
 use deedbook::planner::uniform::{Config, UniformShedder};
 use deedbook::planner::{ClusterLoad, Measure, Mode, Traffic};
 
@@ -60,7 +60,7 @@ fn messages_and_bytes_are_compared_separately() {
     for mode in BOTH {
         for order in orders(&five) {
             let load = tenths(&order);
-            let place = |rates: (f64, f64)| order.iter().position(|one| *one == rates).unwrap();
+            let place = |rates: (f64, f64)| order.iter().position(|other| *other == rates).unwrap();
             let name = |rates| ["a", "b", "c", "d", "e"][place(rates)];
             for (messages_percent, busiest, measure, wanted) in [
                 (50.0, name(five[2]), Measure::Messages, 12e3),
@@ -91,7 +91,7 @@ fn disabled_measure_is_ignored() {
         for order in orders(&three) {
             let mut load = tenths(&order);
             settle(&mut load, Measure::Messages);
-            let place = order.iter().position(|one| *one == three[1]).unwrap();
+            let place = order.iter().position(|other| *other == three[1]).unwrap();
             let config = Config {
                 bytes_factor: 0.0,
                 message_rate_min: 0.0,
@@ -101,7 +101,7 @@ fn disabled_measure_is_ignored() {
             let plan = plan(&mut shedder(config), &load);
             assert_eq!(sources(&plan), [["a", "b", "c"][place]], "{mode:?}");
             let source = broker(["a", "b", "c"][place]);
-            assert!(plan.moves.iter().all(|one| one.to != source));
+            assert!(plan.moves.iter().all(|planned| planned.to != source));
         }
     }
 }
@@ -118,7 +118,10 @@ fn idle_broker_gets_a_fifth_of_the_difference() {
         let first = plan(&mut shedder(config(mode)), &load);
         let moved: Vec<_> = sources(&first);
         assert_eq!(moved, ["a"], "{mode:?}");
-        assert!((19..=20).contains(&leave(&first, "a")), "100 MB/s of 500");
+        assert!(
+            (19..=20).contains(&departure_count(&first, "a")),
+            "100 MB/s of 500"
+        );
     }
 }
 
@@ -154,7 +157,7 @@ fn reference_mode_moves_bundles_without_traffic() {
             ..config(mode)
         };
         let plan = plan(&mut shedder(config), &load);
-        assert_eq!(leave(&plan, "a"), leaving, "{mode:?}");
+        assert_eq!(departure_count(&plan, "a"), leaving, "{mode:?}");
     }
 }
 
@@ -162,11 +165,11 @@ fn reference_mode_moves_bundles_without_traffic() {
 #[test]
 fn amount_equal_to_the_minimum_moves() {
     for mode in BOTH {
-        for (rate, said) in [(6000.0, "gives"), (5995.0, "too_little")] {
+        for (rate, reason) in [(6000.0, "gives"), (5995.0, "too_little")] {
             let mut load = tenths(&[(rate, 0.0), (1000.0, 0.0)]);
             settle(&mut load, Measure::Messages);
             let plan = plan(&mut shedder(config(mode)), &load);
-            assert_eq!(rule(&plan, "a"), said, "{mode:?}, {rate}");
+            assert_eq!(rule(&plan, "a"), reason, "{mode:?}, {rate}");
         }
     }
 }
@@ -176,9 +179,9 @@ fn amount_equal_to_the_minimum_moves() {
 #[test]
 fn reference_mode_counts_near_zero_traffic_as_one_message() {
     let load = tenths(&[(1.4, 0.0), (1e-7, 0.0)]);
-    for (mode, said) in [(Mode::Reference, "even_enough"), (Mode::Safe, "too_little")] {
+    for (mode, reason) in [(Mode::Reference, "even_enough"), (Mode::Safe, "too_little")] {
         let plan = plan(&mut shedder(config(mode)), &load);
-        assert_eq!(rule(&plan, "a"), said, "{mode:?}");
+        assert_eq!(rule(&plan, "a"), reason, "{mode:?}");
     }
 }
 
@@ -194,7 +197,7 @@ fn each_broker_has_a_stop_reason() {
             ..config(mode)
         };
         let plan = plan(&mut shedder(config), &load);
-        let said = |name| {
+        let reason = |name| {
             verdict_of(&plan, name)
                 .stopped
                 .as_ref()
@@ -202,8 +205,8 @@ fn each_broker_has_a_stop_reason() {
                 .to_string()
         };
         let expected = "wanted 300.0 msg/s, below the minimum of 1000";
-        assert_eq!(said("a"), expected, "{mode:?}");
-        assert!(said("b").contains('a'), "{mode:?}: {}", said("b"));
+        assert_eq!(reason("a"), expected, "{mode:?}");
+        assert!(reason("b").contains('a'), "{mode:?}: {}", reason("b"));
     }
 }
 
@@ -221,7 +224,7 @@ fn safe_mode_sheds_and_places_by_one_measure() {
         let plan = plan(&mut shedder(config), &load);
         assert_eq!(sources(&plan), ["a"], "{mode:?}");
         assert_eq!(plan.moves.is_empty(), mode == Mode::Reference);
-        assert!(plan.moves.iter().all(|one| one.to == broker("b")));
+        assert!(plan.moves.iter().all(|planned| planned.to == broker("b")));
     }
 }
 
@@ -238,8 +241,8 @@ fn thresholds_are_a_percentage_for_messages_and_a_factor_for_bytes() {
     for mode in BOTH {
         for (most, least, uneven) in cases {
             let plan = plan(&mut shedder(config(mode)), &tenths(&[most, least]));
-            let said = rule(&plan, "a") != "even_enough";
-            assert_eq!(said, uneven, "{mode:?}: {most:?} and {least:?}");
+            let is_uneven = rule(&plan, "a") != "even_enough";
+            assert_eq!(is_uneven, uneven, "{mode:?}: {most:?} and {least:?}");
         }
     }
 }
