@@ -14,7 +14,7 @@ use super::witness::WitnessSetting;
 use crate::balance::{LeaderBalancer, Splitter};
 use crate::compactor::Policy;
 use crate::ids::{BrokerId, Namespace};
-use crate::protocol::{Config, Placement};
+use crate::protocol::{Behavior, Config, Placement};
 use crate::state::RULES_VERSION;
 use std::fmt;
 use std::path::PathBuf;
@@ -90,9 +90,10 @@ impl Channel {
 }
 
 impl Builder {
-    pub(crate) fn legacy(broker: BrokerId) -> Self {
+    pub(crate) fn with_behavior(broker: BrokerId, behavior: Behavior) -> Self {
         let mut builder = Self::new(broker);
-        builder.settings.startup.is_legacy = true;
+        builder.settings.startup.behavior = behavior;
+        builder.settings.startup.is_legacy = !behavior.cancels_overdue_hooks;
         builder
     }
 

@@ -5,6 +5,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::pending::Pending;
 use crate::planner::split::Topics;
 use crate::planner::{BrokerLoad, Plan};
+use crate::protocol::Behavior;
 
 impl Channel {
     /// Like [`join`](Self::join), but announces protocol version 1, which disables prepared
@@ -15,7 +16,7 @@ impl Channel {
     /// cancel an overdue `acquire` or `release`.
     #[doc(hidden)]
     pub fn builder(broker: BrokerId) -> Builder {
-        Builder::legacy(broker)
+        Builder::with_behavior(broker, Behavior::LEGACY)
     }
 }
 

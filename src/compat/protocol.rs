@@ -7,8 +7,8 @@ use crate::ids::{BrokerId, BundleId, EntryId, Epoch, Position, SessionToken};
 use crate::log::{AppendResult, Guard, TailItem};
 use crate::planner::{ClusterLoad, Constraints, Placement};
 use crate::protocol::{
-    Answer, Ask, CloseReport, Command, Config, Event, Hook, HookId, HookResult, Merge, Preparation,
-    Protocol, RegistryAnswer, RegistryCall, Request, Startup, Ticket,
+    Answer, Ask, Behavior, CloseReport, Command, Config, Event, Hook, HookId, HookResult, Merge,
+    Preparation, Protocol, RegistryAnswer, RegistryCall, Request, Startup, Ticket,
 };
 use crate::registry::Registration;
 use crate::state::{Entry, RULES_VERSION};
@@ -159,7 +159,7 @@ impl Protocol {
         now: Tick,
     ) -> (Self, Vec<Effect>) {
         let startup = Startup {
-            is_legacy: true,
+            behavior: Behavior::LEGACY,
             ..Startup::default()
         };
         let mut protocol = Self::new(me, config, startup, placement, now);
@@ -175,7 +175,7 @@ impl Protocol {
     /// empty.
     #[doc(alias = "set_protocol_version")]
     pub fn announce_rules(&mut self, version: u32) {
-        self.machine.startup_mut().is_legacy = false;
+        self.machine.startup_mut().behavior = Behavior::CURRENT;
         self.machine.startup_mut().rules = version.clamp(1, RULES_VERSION);
     }
 

@@ -87,4 +87,4 @@ pub use crate::compat::protocol::{Effect, Input};
 pub(crate) use io::ask::Ask;
 pub(crate) use io::event::{Checkup, Command, Event, RegistryCall};
 pub(crate) use io::hook::HookEnd;
-pub(crate) use io::startup::Startup;
+pub(crate) use io::startup::{Behavior, Startup};

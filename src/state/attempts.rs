@@ -5,6 +5,7 @@
 //! whether an entry is accepted. It holds positions instead of times, and a cluster in which
 //! all handovers succeed has no records at all.
 
+use super::{Row, State};
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -181,8 +182,12 @@ impl BundleAttempts {
     }
 
     /// Whether an attempt has failed, and no later one has got as far as a confirmation.
-    pub(crate) const fn is_unserved(&self) -> bool {
-        self.failures > 0 && !self.is_pending()
+    pub(crate) fn is_unserved(&self, row: Option<&Row>) -> bool {
+        // After a crash, this notice precedes `acquire` instead of the confirmation.
+        let is_announced = self.crashes > 0
+            && self.current == Some(AttemptState::Unproven)
+            && Row::state_of(row) == State::Assigning;
+        self.failures > 0 && (is_announced || !self.is_pending())
     }
 
     /// Whether it has failed, but has never taken a process down.

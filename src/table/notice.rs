@@ -17,7 +17,8 @@ const PREFIX: &str = "deedbook-signals:notice-1:";
 pub enum Notice {
     /// Its `acquire` is slow. It confirms the bundle before it serves it.
     Opening,
-    /// Its confirmation does not prove yet that the bundle works there.
+    /// Its confirmation does not prove yet that the bundle works there. After a crash, it writes
+    /// this before it calls `acquire`.
     Unproven,
     /// It serves the bundle.
     Served,

@@ -7,7 +7,7 @@ use deedbook::log::{Append, EventLog, Guard};
 use deedbook::state::{Body, Entry};
 use deedbook::storage::MemoryStorage;
 use deedbook::table::Table;
-use deedbook::{Channel, Cluster, Position};
+use deedbook::{Channel, Cluster, NextState, OwnershipLog, Position};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -34,6 +34,31 @@ fn broker_writes_a_log_that_has_no_threads() {
     let created = broker.create_namespace(&"acme/orders".parse().unwrap(), None);
     created.wait_result().unwrap();
     assert_eq!(broker.read(Table::row_count), 1);
+}
+
+#[test]
+fn broker_with_a_new_name_does_not_wait_for_the_leases_of_a_reopened_log() {
+    let directory = tempfile::tempdir().unwrap();
+    let namespace = "acme/orders".parse().unwrap();
+    let owner = "earlier".parse().unwrap();
+    let mut log = OwnershipLog::open(directory.path()).unwrap();
+    let bundle = log.ensure_namespace(&namespace, None).unwrap().remove(0);
+    for next in [NextState::Assigning { to: &owner }, NextState::Owned] {
+        log.append(&owner, &bundle, next).unwrap().unwrap();
+    }
+    drop(log);
+
+    // The lookup would time out long before a lease has passed.
+    let lease = Duration::from_secs(3_600);
+    let log = Arc::new(FileLog::open(directory.path()).unwrap());
+    let cluster = Cluster::embedded(log, Arc::new(BootClock), lease);
+    let broker = Channel::join(cluster, "a".parse().unwrap())
+        .start()
+        .unwrap();
+    broker.ready().wait().unwrap();
+    let lookup = broker.locate_key(&namespace, 0, Duration::from_secs(60));
+    lookup.wait_result().unwrap();
+    assert_eq!(broker.served().len(), 1);
 }
 
 #[test]

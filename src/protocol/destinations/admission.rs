@@ -100,9 +100,8 @@ impl Destinations {
         session.is_none() || !view.serves(sender, bundle)
     }
 
-    /// For brokers of `Channel::builder`, constraints bind only their own choices.
     fn checks_incoming(&self, view: &BrokerView) -> bool {
-        !self.constraints().is_unrestricted() && !view.startup.is_legacy
+        view.startup.behavior.declines_forbidden_bundles && !self.constraints().is_unrestricted()
     }
 
     fn untried_peers(&self, view: &BrokerView, bundle: &BundleId) -> Vec<BrokerId> {

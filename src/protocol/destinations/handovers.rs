@@ -91,7 +91,7 @@ impl Handovers {
     /// Returns why a broker's window for all namespaces is not open, if it is not.
     pub(crate) fn verdict(&self, now: Tick, broker: &BrokerId) -> Option<Avoided> {
         let member = self.members.get(broker)?;
-        let timed = self.streak(broker, &Scope::All);
+        let timed = self.streak(now, broker, &Scope::All);
         let failures = timed.map_or(0, |timed| timed.streak.failures);
         let hangs = |fault, stall| Avoided {
             fault,
@@ -101,7 +101,7 @@ impl Handovers {
         };
         if let Some(mut stall) = self.offers.stall(now, &self.config, broker) {
             // A broker that has failed before does not get the benefit of the doubt.
-            if stall == Stall::Recent && self.is_probe_stalled(broker) {
+            if stall == Stall::Recent && self.is_probe_stalled(now, broker) {
                 stall = Stall::Long;
             }
             return Some(hangs(AvoidReason::PrepareHangs, Some(stall)));
@@ -144,7 +144,7 @@ impl Handovers {
         if !self.windows.has_failures(broker) {
             return None;
         }
-        let timed = self.streak(broker, &Scope::of(bundle.namespace()))?;
+        let timed = self.streak(now, broker, &Scope::of(bundle.namespace()))?;
         self.describe(now, broker, timed)
     }
 
@@ -183,6 +183,15 @@ impl Handovers {
             }
         }
         self.watch_all(now, table);
+
+        // A probe can take longer to fail than failures take to expire. The next member list comes
+        // well within a session TTL.
+        let until = now.after(self.config.session_ttl);
+        for (broker, member) in &self.members {
+            if member.probes > 0 || self.offers.is_preparing(broker) {
+                self.windows.delay_expiry(now, broker, until);
+            }
+        }
     }
 
     /// Processes a change that the table has applied. Pass its author only if the change has just
@@ -290,7 +299,7 @@ impl Handovers {
         let watched = Watched {
             probed: probed.cloned(),
             is_opening: record.and_then(|record| record.current) == Some(AttemptState::Opening),
-            is_unserved: record.is_some_and(BundleAttempts::is_unserved),
+            is_unserved: record.is_some_and(|record| record.is_unserved(table.get(bundle))),
             failing_since: record
                 .filter(|record| record.failures > 0)
                 .map(|_| failing_since.unwrap_or(now)),
@@ -348,19 +357,18 @@ impl Handovers {
         self.has_quick_broker = self.members.keys().any(|broker| !is_slow(broker));
     }
 
-    /// A streak of a member, unless it was that of an earlier session.
-    fn streak(&self, broker: &BrokerId, scope: &Scope) -> Option<&TimedStreak> {
+    /// A streak of a member, unless it has expired or was that of an earlier session.
+    fn streak(&self, now: Tick, broker: &BrokerId, scope: &Scope) -> Option<&TimedStreak> {
         let timed = self.windows.streak(broker, scope)?;
-        timed
-            .streak
-            .applies_to(self.members.get(broker)?.session)
-            .then_some(timed)
+        let session = self.members.get(broker)?.session;
+        let applies = timed.streak.applies_to(session) && !timed.window.is_open(now);
+        applies.then_some(timed)
     }
 
     /// Whether all open offers to a broker were made after its window had closed.
-    fn is_probe_stalled(&self, broker: &BrokerId) -> bool {
+    fn is_probe_stalled(&self, now: Tick, broker: &BrokerId) -> bool {
         let closed = self
-            .streak(broker, &Scope::All)
+            .streak(now, broker, &Scope::All)
             .filter(|timed| timed.streak.closes_window());
         closed.is_some_and(|timed| {
             self.offers

@@ -9,6 +9,7 @@
 mod admission;
 pub(super) mod handovers;
 pub(super) mod offers;
+pub(super) mod restarts;
 pub(super) mod windows;
 
 use crate::clock::Tick;
@@ -16,8 +17,8 @@ use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, DenyReason, Placement};
 use crate::protocol::destinations::handovers::Handovers;
 use crate::protocol::destinations::offers::OpenOffer;
+use crate::protocol::destinations::restarts::Restarts;
 use crate::protocol::destinations::windows::crash_loops::CrashLoops;
-use crate::protocol::destinations::windows::restarts::RestartMemory;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
@@ -50,8 +51,6 @@ struct Preference {
     rank: Rank,
     /// A broker in a crash loop can open the bundle, but would soon lose it again.
     is_unstable: bool,
-    /// In a restart, a broker that has its share leaves the rest to those that came later.
-    is_full: bool,
     /// While the bundle is served, the brokers that did not take it only lose ties.
     refusal_order: Option<usize>,
 }
@@ -64,7 +63,7 @@ pub(crate) struct Destinations {
     /// The bundles that are sent to this broker. Kept only if it has constraints.
     pub(crate) incoming: BTreeMap<BundleId, admission::Incoming>,
     pub(crate) crash_loops: CrashLoops,
-    pub(crate) restarts: RestartMemory,
+    pub(crate) restarts: Restarts,
     /// The brokers whose window a crash loop has narrowed, as of the last member list.
     unstable: BTreeSet<BrokerId>,
     /// The recent choices, oldest first. Placement counts them, but they may never reach the log.
@@ -77,7 +76,7 @@ impl Destinations {
             placement: Constrained::new(placement, config.constraints.clone()),
             tracker: Handovers::new(config.clone()),
             crash_loops: CrashLoops::default(),
-            restarts: RestartMemory::default(),
+            restarts: Restarts::default(),
             unstable: BTreeSet::new(),
             incoming: BTreeMap::new(),
             chosen: VecDeque::new(),
@@ -133,15 +132,6 @@ impl Destinations {
         }
     }
 
-    /// The broker that was just chosen for a bundle does not get it after all.
-    pub(crate) fn revoke_choice(&mut self, view: &BrokerView, bundle: &BundleId) {
-        if self.chosen.back().is_some_and(|(_, last)| last == bundle) {
-            self.chosen.pop_back();
-        }
-        let row = view.table.get(bundle);
-        self.follow(view, bundle, row, view.table.offer_for(bundle, row));
-    }
-
     /// Informs placement which broker has a bundle, or is about to get it.
     fn follow(
         &mut self,
@@ -194,18 +184,6 @@ impl Destinations {
         except: Option<&BrokerId>,
         worst: Rank,
     ) -> Option<BrokerId> {
-        self.choose_avoiding(view, bundle, except, worst, &[])
-    }
-
-    /// Like [`choose`](Self::choose), for a caller that knows more brokers whose windows are `full`.
-    pub(crate) fn choose_avoiding(
-        &mut self,
-        view: &BrokerView,
-        bundle: &BundleId,
-        except: Option<&BrokerId>,
-        worst: Rank,
-        full: &[&BrokerId],
-    ) -> Option<BrokerId> {
         // Bundles that crashed together have tried the brokers in the same order. After a rollback,
         // that order would send all of them to one broker.
         let starts_afresh = |attempts: &BundleAttempts| {
@@ -222,7 +200,7 @@ impl Destinations {
             .attempts()
             .of(bundle)
             .filter(|attempts| !starts_afresh(attempts));
-        self.choose_with(view, bundle, attempts, except, worst, full)
+        self.choose_with(view, bundle, attempts, except, worst)
     }
 
     /// The next broker to try for a bundle that has just failed on this one. The log shows that
@@ -240,7 +218,7 @@ impl Destinations {
             .cloned()
             .unwrap_or_default();
         attempts.count_failure(&view.me, view.table.get(bundle)?.chosen_at());
-        self.choose_with(view, bundle, Some(&attempts), except, Rank::Standby, &[])
+        self.choose_with(view, bundle, Some(&attempts), except, Rank::Standby)
     }
 
     fn choose_with(
@@ -250,20 +228,18 @@ impl Destinations {
         attempts: Option<&BundleAttempts>,
         except: Option<&BrokerId>,
         worst: Rank,
-        full: &[&BrokerId],
     ) -> Option<BrokerId> {
         // Usually all destinations are equally good, and need no ranking.
         let all = view.members.destinations();
         let are_equal = attempts.is_none()
             && self.unstable.is_empty()
-            && full.is_empty()
             && self.candidates(view, bundle, except, Rank::Healthy).count() == all.len();
         let chosen = if are_equal {
             self.place(bundle, all).or_else(|| {
-                self.choose_by_rank(view, bundle, None, except, Rank::Standby..=worst, full)
+                self.choose_by_rank(view, bundle, None, except, Rank::Standby..=worst)
             })?
         } else {
-            self.choose_by_rank(view, bundle, attempts, except, Rank::Healthy..=worst, full)?
+            self.choose_by_rank(view, bundle, attempts, except, Rank::Healthy..=worst)?
         };
         // A broken bundle tells nothing about its broker, so it does not use up a probe.
         if !attempts.is_some_and(BundleAttempts::is_broken) {
@@ -282,9 +258,8 @@ impl Destinations {
         attempts: Option<&BundleAttempts>,
         except: Option<&BrokerId>,
         ranks: RangeInclusive<Rank>,
-        full: &[&BrokerId],
     ) -> Option<BrokerId> {
-        let unserved = attempts.filter(|attempts| attempts.is_unserved());
+        let unserved = attempts.filter(|attempts| attempts.is_unserved(view.table.get(bundle)));
         let candidates = self.candidates(view, bundle, except, *ranks.end());
         // A bundle that keeps killing brokers is the cause of their crash loops. Avoiding them would
         // endanger the stable ones, and after a rollback it would send all bundles to those.
@@ -300,7 +275,6 @@ impl Destinations {
                     .is_some_and(|attempts| session() >= Some(SessionToken::at(attempts.began))),
                 rank,
                 is_unstable: avoids_crash_loops && self.unstable.contains(broker),
-                is_full: full.contains(&broker),
                 refusal_order: order,
             };
             ranked.entry(preference).or_default().push(broker.clone());
@@ -341,10 +315,7 @@ impl Destinations {
     ) -> Result<(), Refused> {
         let mut first = None;
         for (_, broker) in self.candidates(view, bundle, except, worst) {
-            let barred = self
-                .placement
-                .bar(bundle, broker, std::slice::from_ref(broker));
-            match self.placement.deny(bundle, broker).or(barred) {
+            match self.objecting_rule(bundle, broker) {
                 Some(rule) => first = first.or(Some(rule)),
                 None => return Ok(()),
             }
@@ -353,6 +324,13 @@ impl Destinations {
             bundle: bundle.clone(),
             rule: first,
         })
+    }
+
+    /// The constraint that keeps a bundle from a broker even if there is no other broker.
+    fn objecting_rule(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
+        let alone = std::slice::from_ref(broker);
+        let denied = self.placement.deny(bundle, broker);
+        denied.or_else(|| self.placement.bar(bundle, broker, alone))
     }
 
     /// Returns the broker that a command names, if it may have the bundle.

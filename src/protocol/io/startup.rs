@@ -13,12 +13,43 @@ pub(crate) struct Startup {
     pub(crate) rules_read: u32,
     /// Whether a supervisor guarantees that all earlier processes with this name have exited.
     pub(crate) replaces_predecessor: bool,
-    /// Whether it keeps the promises that `Channel::builder` made before release 0.3.0: a bundle that
-    /// no broker can take becomes free, a drained broker stays empty, and no hook is cancelled for
-    /// being overdue.
+    pub(crate) behavior: Behavior,
+    /// The inverse of [`Behavior::cancels_overdue_hooks`], for the driver.
     pub(crate) is_legacy: bool,
     /// Whether it owns nothing, and only sends requests.
     pub(crate) is_guest: bool,
+}
+
+/// The behaviors in which the ways to start a broker differ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Behavior {
+    /// A bundle that no broker can take waits for one. Otherwise it becomes free.
+    pub(crate) keeps_bundles_wanted: bool,
+    /// Once drained, it takes the bundles that no other broker can serve. Otherwise it stays empty.
+    pub(crate) serves_as_last_resort: bool,
+    /// It cancels an async `acquire` or `release` that is overdue.
+    pub(crate) cancels_overdue_hooks: bool,
+    /// Its commands fail if they have moved a bundle before its `release` had ended.
+    pub(crate) reports_unfinished_releases: bool,
+    /// It checks incoming bundles against its constraints. Otherwise those bind only its own choices.
+    pub(crate) declines_forbidden_bundles: bool,
+    /// As the leader, it waits for more brokers when the first one of a namespace appears.
+    pub(crate) waits_after_restart: bool,
+    /// It uses fast failover without being configured to.
+    pub(crate) has_witness_by_default: bool,
+}
+
+impl Behavior {
+    /// That of `Channel::join`.
+    pub(crate) const CURRENT: Self = Self {
+        keeps_bundles_wanted: true,
+        serves_as_last_resort: true,
+        cancels_overdue_hooks: true,
+        reports_unfinished_releases: true,
+        declines_forbidden_bundles: true,
+        waits_after_restart: true,
+        has_witness_by_default: true,
+    };
 }
 
 impl Default for Startup {
@@ -27,6 +58,7 @@ impl Default for Startup {
             rules: 1,
             rules_read: RULES_VERSION,
             replaces_predecessor: false,
+            behavior: Behavior::CURRENT,
             is_legacy: false,
             is_guest: false,
         }

@@ -128,10 +128,9 @@ impl<'a> Cleanup<'a> {
         // Entries whose bundles are in order cost less to build and to apply.
         due.sort_by_key(|(bundle, _)| *bundle);
         let due = due.into_iter();
-        due.filter_map(|(bundle, row)| {
-            let next = self.without_holder(bundle, row);
-            let next = Some(self.within_windows(bundle, row, next)?);
-            Some(Override { bundle, row, next })
+        due.map(|(bundle, row)| {
+            let next = Some(self.without_holder(bundle, row));
+            Override { bundle, row, next }
         })
         .collect()
     }
@@ -171,9 +170,8 @@ impl<'a> Cleanup<'a> {
     }
 
     fn choose(&mut self, bundle: &BundleId, except: Option<&BrokerId>) -> Option<BrokerId> {
-        let full = self.full_brokers(bundle);
         self.destinations
-            .choose_avoiding(self.view, bundle, except, Rank::Standby, &full)
+            .choose(self.view, bundle, except, Rank::Standby)
     }
 
     /// A live session to finish a split; if possible of another broker than the last one, whose
@@ -246,7 +244,7 @@ impl<'a> Cleanup<'a> {
         let is_live = view.is_live(bundle.namespace());
         let wait = match Destination::from_name(destination) {
             _ if is_alive => config.in_flight_limit,
-            Destination::Unassigned { crashes: 0 }
+            Destination::Unassigned { crashes: 0 | 1 }
                 if is_live && self.awaits_restart(bundle, row) =>
             {
                 return None;
@@ -271,7 +269,9 @@ impl<'a> Cleanup<'a> {
             _ if !is_live => None,
             Destination::Suspended => return None,
             Destination::Broker(_)
-                if !is_alive && self.leadership.may_have_reached(destination, row) =>
+                if !is_alive
+                    && view.may_have_begun(bundle)
+                    && self.leadership.may_have_reached(destination, row) =>
             {
                 view.after_crash(bundle)
             }
@@ -281,7 +281,7 @@ impl<'a> Cleanup<'a> {
             // If no other broker may have it, the assignment remains.
             _ => Some(self.choose(bundle, Some(destination))?),
         };
-        self.within_windows(bundle, row, assigning(next))
+        Some(assigning(next))
     }
 
     /// Removes up to `room` tombstones that are older than `tombstone_delay`. There may be many, so

@@ -39,9 +39,7 @@ pub(crate) struct Leadership {
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
     /// Those of them whose process may still serve, because their lease has not run out.
     unproven: BTreeSet<Holder>,
-    /// Set while the bundles from before a full restart are being assigned.
-    restart: Option<restart::Restart>,
-    /// Those of them for which a client of another broker waits.
+    /// The bundles for which a client of another broker waits during a restart.
     pub(crate) requested: BTreeSet<BundleId>,
     /// Whether the last round left bundles for brokers that may come back.
     pub(crate) awaits_restart: bool,
@@ -53,7 +51,7 @@ pub(crate) struct Leadership {
     next_ending: Tick,
     /// The namespaces that are being deleted, and have changed since the last round.
     pub(crate) ending: BTreeSet<Namespace>,
-    /// When a round for an assignment that gets too old is due, if one is scheduled.
+    /// When a round for a bundle whose wait ends is due, if one is scheduled.
     next_aging: Tick,
     /// No round before this time looks for expired tombstones.
     pub(crate) next_tombstone_scan: Tick,
@@ -77,7 +75,6 @@ impl Leadership {
             members: Vec::new(),
             departed: IdMap::default(),
             ended: None,
-            restart: None,
             requested: BTreeSet::new(),
             awaits_restart: false,
             has_more: false,
@@ -237,11 +234,17 @@ impl Leadership {
             return false;
         };
         let is_older = view.now.since(since) >= limit;
-        let due = since.after(limit);
-        if !is_older && (self.next_aging <= view.now || due < self.next_aging) {
+        if !is_older {
+            self.schedule_round(view, output, since.after(limit));
+        }
+        is_older
+    }
+
+    /// Schedules a round for the end of a wait. An earlier round will do, as it schedules the next.
+    fn schedule_round(&mut self, view: &BrokerView, output: &mut Output, due: Tick) {
+        if self.next_aging <= view.now || due < self.next_aging {
             self.next_aging = due;
             output.set(due, Timer::Cleanup);
         }
-        is_older
     }
 }

@@ -75,8 +75,7 @@ impl Machine {
             if *owner == view.me {
                 self.bundles.on_unreleased(bundle);
             }
-            // Programs for earlier releases expect such a command to succeed.
-            if !view.startup.is_legacy {
+            if view.startup.behavior.reports_unfinished_releases {
                 self.operations.on_unreleased(view, bundle, owner);
             }
         }

@@ -268,7 +268,7 @@ impl Machine {
                 let notice = Notice::Stalled.to_change(bundle, &stalled.to, stalled.version);
                 self.appends.append_notice(notice);
             }
-            if view.startup.is_legacy && is_forced {
+            if !view.startup.behavior.keeps_bundles_wanted && is_forced {
                 self.deferred.add_orphan(view, change);
             }
             if let Some(leadership) = &mut self.leadership {

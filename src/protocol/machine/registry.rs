@@ -89,12 +89,12 @@ impl Machine {
         let is_leaving = self.view.has_leaving_holder();
         let now = self.view.now;
         self.view.members.record_changes(now, &update, is_leaving);
-        if update.ends_outage {
-            self.on_outage_ended();
-        }
 
         self.publish_peers();
         self.destinations.on_members(&self.view);
+        if update.ends_outage {
+            self.destinations.restarts.on_reconnected(&self.view);
+        }
         self.membership().list_members_at_expiry();
         self.touch_offers();
         self.check_for_faults();
@@ -133,17 +133,6 @@ impl Machine {
         self.requests().begin_waiting();
     }
 
-    /// Treats what is in the log so far as older than a restart. The others may have lost their
-    /// sessions to the same outage, even if this one survived it.
-    fn on_outage_ended(&mut self) {
-        let read_to = self.view.table.next();
-        let newest = self.view.members.list().map(Members::newest);
-        let end = read_to.max(newest.unwrap_or_default());
-        if let Some(session) = self.view.session.alive_mut() {
-            session.oldest_peer = Some(SessionToken::at(end));
-        }
-    }
-
     /// Looks for the faults that no event announces, such as a stalled log or a hung broker.
     fn check_for_faults(&mut self) {
         self.check_log();
@@ -164,13 +153,6 @@ impl Machine {
             return;
         };
         self.view.leaving.is_broker |= !member.draining;
-        if let Some(session) = self.view.session.alive_mut() {
-            let mut brokers = list
-                .sessions()
-                .iter()
-                .filter(|(_, info)| !list.is_guest(&info.broker));
-            session.oldest_peer = session.oldest_peer.or_else(|| Some(*brokers.next()?.0));
-        }
 
         let ends_doubt = self.view.session.on_listed(request);
         // The list shows how an earlier session of this broker ended.

@@ -3,6 +3,7 @@
 use super::{Ownership, Want, assigning, releasing};
 use crate::ids::{BrokerId, BundleId};
 use crate::protocol::destinations::Rank;
+use crate::protocol::destinations::windows::{BACKOFF_MAX, BACKOFF_MIN};
 use crate::protocol::io::timers::Timer;
 use crate::state::{Change, Record, Row, StopOrder};
 use crate::table::{Destination, Notice};
@@ -10,10 +11,6 @@ use std::ops::RangeInclusive;
 
 /// The longest wait between two offers of a bundle that no broker takes, in retry intervals.
 const OFFER_INTERVALS_MAX: u32 = 30;
-
-/// The shortest and the longest wait, in retry intervals, before a drained broker gives away a
-/// bundle that has come back. Each such attempt interrupts its keys.
-const RETURN_INTERVALS: RangeInclusive<u32> = 10..=3600;
 
 impl Ownership<'_> {
     /// Hands an owned bundle over to another broker. What is served is offered first. Bundles of
@@ -238,9 +235,10 @@ impl Ownership<'_> {
     }
 
     /// Lengthens the backoff after a handover attempt that has caused a pause or killed a process.
+    /// Windows do not cover this: a broken bundle or a death in `prepare` closes none.
     pub(super) fn on_return(&mut self, bundle: &BundleId) {
         if self.bundles.tried.contains_key(bundle) {
-            self.delay_next_attempt(bundle, RETURN_INTERVALS);
+            self.delay_next_attempt(bundle, BACKOFF_MIN..=BACKOFF_MAX);
         }
     }
 }

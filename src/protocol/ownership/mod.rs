@@ -281,14 +281,23 @@ impl Ownership<'_> {
         }
         let is_unread = view.session.token() >= Some(SessionToken::at(view.table.next()));
         let has_written = || view.table.session_of(&view.me) >= view.session.token();
+        // A process that wrote an assignment to itself was not dead before it.
+        let is_only_author = || view.table.facts().sessions.keys().eq([&view.me]);
         match view.session.addressee(row.version, view.gone_below) {
+            // If `acquire` kills this process, the log has to show that it was running.
+            Addressee::This if !view.may_have_begun(bundle) => {
+                self.notify(Notice::Unproven, bundle, row);
+            }
             Addressee::This => self.acquire(bundle, row, since),
             Addressee::PerhapsLater => self.reconcile_later(bundle),
             // An earlier process was assigned the bundle, and may have died opening it.
-            Addressee::Earlier if !view.session.began_before(row.version) => {
+            Addressee::Earlier
+                if !view.session.began_before(row.version)
+                    && (view.may_have_begun(bundle) || is_only_author()) =>
+            {
                 self.pass_on(bundle, row, view.after_crash(bundle));
             }
-            // This process has lost a session since. The next attempt needs a new fence.
+            // An earlier session was assigned the bundle. The next attempt needs a new fence.
             Addressee::Earlier => {
                 let next = self.next_to_try(bundle, Some(&view.me));
                 self.pass_on(bundle, row, next);

@@ -76,7 +76,7 @@ pub(crate) fn one(
     };
     let opening = opening.filter(|opening| opening.fence == row.fence);
     let attempts = view.table.attempts().of(bundle);
-    let is_failing = attempts.is_some_and(|attempts| attempts.is_unserved())
+    let is_failing = attempts.is_some_and(|attempts| attempts.is_unserved(Some(row)))
         || bundles.has_failed_here(view, bundle)
         || opening.is_some();
     let local = bundles.failures.get(bundle).filter(|_| is_failing);

@@ -38,7 +38,7 @@ impl Requests<'_> {
             None => {
                 let bundle = lookup.bundle(self.view);
                 self.bundles.runs.waiting.prioritize(&bundle);
-                if let Some(notice) = self.destinations.restarts.request(self.view, &bundle) {
+                if let Some(notice) = self.destinations.request_from_leader(self.view, &bundle) {
                     self.appends.append_notice(notice);
                 }
                 self.lookups.wait(ticket, lookup, bundle);

@@ -79,7 +79,6 @@ impl Membership<'_> {
             since: self.now,
             renew_at: sent_at,
             valid_until: sent_at.after(self.config.certain_for()),
-            oldest_peer: None,
             listed_from: self.members.next_request(),
         });
         self.renew_after(sent_at);

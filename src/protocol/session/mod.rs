@@ -68,9 +68,6 @@ pub(crate) struct LiveSession {
     pub(crate) valid_until: Tick,
     /// The first member list requested after it began, and so must contain it.
     pub(crate) listed_from: u64,
-    /// The oldest session of a broker in that list, which may be this one. An outage of the
-    /// registry raises it above all sessions from before.
-    pub(crate) oldest_peer: Option<SessionToken>,
 }
 
 impl Session {
@@ -221,7 +218,6 @@ mod tests {
             renew_at: Tick::ZERO,
             valid_until: Tick::ZERO,
             listed_from: 0,
-            oldest_peer: None,
         });
         let addressees = |session: &Session| {
             [9, 11].map(|at| session.addressee(Position::new(at), SessionToken::default()))

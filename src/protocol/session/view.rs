@@ -152,6 +152,8 @@ impl BrokerView {
     /// How long after a session was seen dead its bundles may be taken.
     pub(crate) fn takeover_delay(&self, dead: &Holder) -> Duration {
         let end = match self.members.list() {
+            // The registry of a reopened log no longer knows the session, but its process is gone.
+            _ if dead.session < self.gone_below => SessionEnd::Expired,
             Some(list) => list.end_of(dead),
             None => SessionEnd::Unknown,
         };
@@ -237,7 +239,7 @@ impl BrokerView {
 
     /// Whether this broker is drained, and takes the bundles that no other broker can serve.
     pub(crate) const fn is_last_resort(&self) -> bool {
-        self.leaving.is_standby() && !self.startup.is_legacy
+        self.leaving.is_standby() && self.startup.behavior.serves_as_last_resort
     }
 
     /// The next destination of a bundle whose broker leaves or is dead.
@@ -246,7 +248,7 @@ impl BrokerView {
         bundle: &BundleId,
         chosen: Option<BrokerId>,
     ) -> Option<BrokerId> {
-        if self.startup.is_legacy {
+        if !self.startup.behavior.keeps_bundles_wanted {
             return chosen;
         }
         self.or_unassigned(bundle, chosen)
@@ -270,6 +272,17 @@ impl BrokerView {
         let crashes = self.table.crashes(bundle).saturating_add(1);
         self.needs_owner(bundle)
             .then(|| Destination::Unassigned { crashes }.name())
+    }
+
+    /// Whether the broker that is assigned a bundle may have called `acquire`.
+    ///
+    /// A broker is listed until its lease ends, so it may have been dead before the assignment. A
+    /// first death therefore only makes the bundle a suspect, which delays nothing. Brokers announce
+    /// their attempts at a suspect, and a further death counts only after such a notice. Announcing
+    /// all attempts would add a round trip to every takeover.
+    pub(crate) fn may_have_begun(&self, bundle: &BundleId) -> bool {
+        let attempts = self.table.attempts().of(bundle);
+        attempts.is_none_or(|attempts| attempts.crashes == 0 || attempts.is_pending())
     }
 
     /// Whether the log shows that the owner of a bundle is still opening it.

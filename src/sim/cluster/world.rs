@@ -14,7 +14,7 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::{MemberLog, Members};
 use crate::planner::Shared;
-use crate::protocol::{Config, Ticket};
+use crate::protocol::{Behavior, Config, Ticket};
 use crate::registry::Registry;
 use crate::sim::event_queue::EventQueue;
 use crate::sim::rng::{Rng, Span};
@@ -76,9 +76,12 @@ pub(super) struct Upgrade {
 }
 
 impl Upgrade {
-    /// Whether brokers behave like those of `Channel::builder`.
-    pub(super) const fn is_legacy(&self) -> bool {
-        self.rules.is_none()
+    /// Brokers that announce no protocol version behave like those of `Channel::builder`.
+    pub(super) const fn behavior(&self) -> Behavior {
+        match self.rules {
+            Some(_) => Behavior::CURRENT,
+            None => Behavior::LEGACY,
+        }
     }
 }
 

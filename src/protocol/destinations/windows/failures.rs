@@ -1,7 +1,7 @@
 //! The windows of brokers whose attempts have failed.
 //!
 //! The table counts the failures, so all brokers agree on them. It has no clock, so each reader
-//! times a backoff from when it first saw the failure. A late reader probes later, never earlier.
+//! times the backoff and the expiry from when it first saw the failure. A late reader waits longer.
 
 use super::{Window, WindowState};
 use crate::clock::Tick;
@@ -84,9 +84,23 @@ impl Windows {
             return;
         };
         for scope in Scope::covering(namespace) {
-            if let Some(timed) = streaks.get_mut(&scope) {
+            if let Some(timed) = streaks.get_mut(&scope)
+                && !timed.window.is_open(now)
+            {
                 timed.window =
                     Window::after_failures(now, self.retry_interval, timed.streak.closings);
+            }
+        }
+    }
+
+    /// Keeps the failures of a broker from expiring before `until`, unless they already have.
+    pub(crate) fn delay_expiry(&mut self, now: Tick, broker: &BrokerId, until: Tick) {
+        let Some(streaks) = self.brokers.get_mut(broker) else {
+            return;
+        };
+        for timed in streaks.values_mut() {
+            if !timed.window.is_open(now) {
+                timed.window.open_from = timed.window.open_from.max(until);
             }
         }
     }

@@ -43,7 +43,7 @@ impl SimulatedCluster {
             startup.rules_read = startup.rules;
         } else {
             startup.rules = self.world.upgrade.rules.unwrap_or(1);
-            startup.is_legacy = self.world.upgrade.is_legacy();
+            startup.behavior = self.world.upgrade.behavior();
         }
         let mut earlier = self
             .world

@@ -93,7 +93,7 @@ impl<'a> Service<'a> {
     /// decides, so that a broker that wrongly believes it is drained is still caught.
     fn stays_empty(&self, node: &Node) -> bool {
         let mut sessions = self.world.members().sessions().iter();
-        self.world.upgrade.is_legacy()
+        !self.world.upgrade.behavior().serves_as_last_resort
             && sessions.any(|(session, info)| {
                 info.broker == node.broker
                     && info.draining

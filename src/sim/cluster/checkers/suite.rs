@@ -335,7 +335,7 @@ impl Checkers {
     ) {
         let author = &world.node(id).protocol;
         let handles_departure = entry.epoch.is_some() || !author.is_destination(author.broker());
-        if !world.upgrade.is_legacy() || !handles_departure {
+        if world.upgrade.behavior().keeps_bundles_wanted || !handles_departure {
             return;
         }
         let service = Service::new(world, faults);

@@ -1,0 +1,164 @@
+//! When the first broker of a namespace or job appears, its bundles wait until brokers stop arriving.
+//!
+//! The first broker may not have the memory for all bundles, and nothing shows reliably how many
+//! will follow. Handing bundles out gradually during the wait would only favour the early brokers,
+//! and take bundles away from those that are about to reclaim them.
+
+use super::Destinations;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Position, SessionToken};
+use crate::protocol::session::view::BrokerView;
+use crate::state::{Change, Row};
+use crate::table::{Destination, Notice};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The wait for the next broker, in retry intervals. It covers processes that are started together,
+/// and is short because a broker that stays alone waits too.
+const WAIT_INTERVALS: u32 = 3;
+
+/// The longest wait after the first broker, in retry intervals. Without it, a broker in a crash
+/// loop would extend the wait forever.
+const WAIT_INTERVALS_MAX: u32 = 10;
+
+/// What every member knows about restarts, whether or not it leads.
+#[derive(Debug, Default)]
+pub(crate) struct Restarts {
+    /// The sessions that have appeared within the longest wait.
+    arrivals: BTreeMap<SessionToken, Arrival>,
+    newest_session: Option<SessionToken>,
+    /// The bundles that this member has requested since the last member list.
+    requested: BTreeSet<BundleId>,
+}
+
+#[derive(Debug)]
+struct Arrival {
+    at: Tick,
+    /// Its place in the log.
+    position: SessionToken,
+    /// The sessions that were alive then.
+    peers: Arc<BTreeSet<SessionToken>>,
+}
+
+impl Restarts {
+    /// Whether any bundle may be waiting.
+    pub(crate) fn has_arrivals(&self) -> bool {
+        !self.arrivals.is_empty()
+    }
+
+    pub(super) fn on_members(&mut self, view: &BrokerView) {
+        // The list may name a new leader, which has to be told again.
+        self.requested.clear();
+        self.arrivals
+            .retain(|_, arrival| view.now < after_intervals(view, arrival.at, WAIT_INTERVALS_MAX));
+
+        let Some(list) = view.members.list() else {
+            return;
+        };
+        let sessions = list.sessions().keys().copied();
+        let mut peers = None;
+        for session in sessions.clone() {
+            if Some(session) <= self.newest_session {
+                continue;
+            }
+            let peers = peers.get_or_insert_with(|| Arc::new(sessions.clone().collect()));
+            let arrival = Arrival {
+                at: view.now,
+                position: session,
+                peers: Arc::clone(peers),
+            };
+            self.arrivals.insert(session, arrival);
+            self.newest_session = Some(session);
+        }
+    }
+
+    /// The registry answers again. This broker counts as an arrival even if its session has survived,
+    /// because the others may lose theirs to the same outage.
+    pub(crate) fn on_reconnected(&mut self, view: &BrokerView) {
+        let (Some(own), Some(list)) = (view.session.token(), view.members.list()) else {
+            return;
+        };
+        let arrival = Arrival {
+            at: view.now,
+            position: SessionToken::at(view.table.next().max(list.newest())),
+            peers: Arc::default(),
+        };
+        self.arrivals.insert(own, arrival);
+    }
+
+    /// When a broker appeared, if that was recently and after the bundle had lost its owner.
+    fn arrival_after(&self, view: &BrokerView, broker: &BrokerId, row: &Row) -> Option<Tick> {
+        let session = view.members.list()?.session_of(broker)?;
+        let arrival = self.arrivals.get(&session)?;
+        let holder = row.record.holder();
+        let has_met_holder = holder.is_some_and(|holder| arrival.peers.contains(&holder.session));
+        let is_later = SessionToken::at(row.version) < arrival.position && !has_met_holder;
+        is_later.then_some(arrival.at)
+    }
+}
+
+impl Destinations {
+    /// Until when a bundle without a live holder waits for more brokers, unless it is requested.
+    pub(crate) fn restart_ends(
+        &self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        row: &Row,
+    ) -> Option<Tick> {
+        if !self.restarts.has_arrivals()
+            || !view.startup.behavior.waits_after_restart
+            || !view.needs_owner(bundle)
+        {
+            return None;
+        }
+
+        let mut arrivals = Vec::new();
+        for broker in view.members.destinations() {
+            if view.serves(broker, bundle) && self.objecting_rule(bundle, broker).is_none() {
+                // One broker that was there before makes this an ordinary takeover.
+                arrivals.push(self.restarts.arrival_after(view, broker, row)?);
+            }
+        }
+        // The leader may have started just ahead of the brokers of this namespace. They can reclaim
+        // their bundles only while the rows still name them.
+        if arrivals.is_empty() {
+            arrivals.extend(self.restarts.arrival_after(view, &view.me, row));
+        }
+
+        let quiet_at = after_intervals(view, *arrivals.iter().max()?, WAIT_INTERVALS);
+        let deadline = after_intervals(view, *arrivals.iter().min()?, WAIT_INTERVALS_MAX);
+        let end = quiet_at.min(deadline);
+        (view.now < end).then_some(end)
+    }
+
+    /// The notice that tells the leader of a waiting lookup, if the leader may be holding its bundle
+    /// back.
+    pub(crate) fn request_from_leader(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+    ) -> Option<Change> {
+        let list = view.members.list()?;
+        let (_, leader) = list.leader_holder()?;
+        let row = view.table.get(bundle)?;
+        let needs_leader = match row.record.holder() {
+            Some(holder) => !list.is_alive(holder.session),
+            None => matches!(
+                view.table.destination(bundle),
+                Some(Destination::Unassigned { .. })
+            ),
+        };
+        if !needs_leader || leader.broker == view.me {
+            return None;
+        }
+        self.restart_ends(view, bundle, row)?;
+
+        // Reading the notice back checks the lookup again, which must not cause another one.
+        let is_first = self.restarts.requested.insert(bundle.clone());
+        is_first.then(|| Notice::Requested.to_change(bundle, &view.me, Position::ZERO))
+    }
+}
+
+fn after_intervals(view: &BrokerView, since: Tick, count: u32) -> Tick {
+    since.after(view.config.retry_interval.saturating_mul(count))
+}
