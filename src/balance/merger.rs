@@ -6,7 +6,7 @@ use super::transfer::Transfer;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position};
 use crate::planner::payback::{self, Forecast};
-use crate::planner::{Avoided, BundleLoad, ClusterLoad, Profiles, split};
+use crate::planner::{Avoided, BundleLoad, ClusterLoad, Estimator, Profiles, split};
 use crate::protocol::{Merge, Protocol};
 use crate::state::{OFFERS_SINCE, Record, View};
 use std::collections::BTreeMap;
@@ -84,12 +84,14 @@ pub enum MergeStep {
 pub(super) struct Merger {
     config: MergeConfig,
     small: IdMap<BundleId, Small>,
+    estimator: Estimator,
     due: Vec<MergeStep>,
 }
 
 /// The reports of one round.
 pub(super) struct Reports {
     load: ClusterLoad,
+    profiles: Profiles,
     /// `None` if no broker reports a resource or a metric.
     forecast: Option<Forecast>,
 }
@@ -98,7 +100,20 @@ impl Reports {
     pub(super) fn new(load: ClusterLoad, profiles: &Profiles) -> Self {
         let forecast = has_numbers(load.brokers.values(), profiles)
             .then(|| Forecast::new(payback::Config::default(), &load, profiles));
-        Self { load, forecast }
+        let profiles = profiles.clone();
+        Self {
+            load,
+            profiles,
+            forecast,
+        }
+    }
+
+    /// Records the reports in the estimator, and forecasts by the lasting load from now on.
+    fn switch_to_lasting_load(&mut self, estimator: &mut Estimator) {
+        if let Some(forecast) = &mut self.forecast {
+            let lasting = estimator.lasting(&self.load);
+            *forecast = Forecast::new(payback::Config::default(), lasting.load(), &self.profiles);
+        }
     }
 
     /// Whether a bundle is small in every resource and metric. Without a valid report it is not.
@@ -157,6 +172,7 @@ impl Merger {
         Self {
             config,
             small: IdMap::default(),
+            estimator: Estimator::default(),
             due: Vec::new(),
         }
     }
@@ -168,6 +184,7 @@ impl Merger {
     /// Clears its history.
     pub(super) fn reset(&mut self) {
         self.small.clear();
+        self.estimator = Estimator::default();
         self.due.clear();
     }
 
@@ -202,7 +219,9 @@ impl Merger {
         avoided: &BTreeMap<BrokerId, Avoided>,
     ) {
         self.due.clear();
+        // A bundle must be small even at its peak, while the balance is that of the lasting load.
         self.track_small_bundles(now, protocol, &reports, avoided);
+        reports.switch_to_lasting_load(&mut self.estimator);
 
         let facts = protocol.table().facts();
         if facts.rules_version < OFFERS_SINCE {

@@ -27,7 +27,7 @@ pub mod split;
 mod strategies;
 
 pub use dry_run::{DryRun, DryRunResult, compare};
-pub(crate) use engine::model::{AverageTraffic, Footprint};
+pub(crate) use engine::model::{AverageTraffic, Estimator, Footprint};
 pub(crate) use engine::rules::Rules;
 pub use error::Error;
 pub(crate) use input::avoided::Stall;

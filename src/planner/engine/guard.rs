@@ -17,7 +17,7 @@ use crate::planner::{
 const MOVING_FRACTION_DIVISOR: usize = 16;
 
 /// A bundle of this many times the amount that evens out two brokers still halves their difference.
-const OVERSHOOT_MAX: f64 = 1.5;
+pub(crate) const OVERSHOOT_MAX: f64 = 1.5;
 
 /// The safety rules, and the moves accepted so far.
 #[derive(Debug)]

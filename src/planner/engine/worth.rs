@@ -69,11 +69,12 @@ pub(crate) fn check(
     let noise = f64::midpoint(source.noise, destination.noise);
     let error = source.error.hypot(destination.error);
     // One huge bundle raises the average of its broker. Measured against that, its neighbours would
-    // all seem too small to move, and would stay on the hottest broker of the cluster.
+    // all seem too small to move, and would stay on the hottest broker of the cluster
+    // (`ordinary_bundles_leave_the_broker_of_a_large_noisy_one`).
     let ordinary_bundle = 1.0 - source.oversize;
     let cost = PRICE * noise * (size.present + FIXED_COST * ordinary_bundle);
     // Noise cannot explain why a broker is empty. At the full price, a new broker beside noisy ones
-    // would stay below them by that price.
+    // would stay below them by that price (`payback_fills_a_new_broker_despite_heavy_noise`).
     let discount = destination.shortfall.powi(DISCOUNT_EXPONENT);
     let required = (cost / size.lasting + ERRORS_DEDUCTED * error) * (1.0 - discount);
     if gain < required {

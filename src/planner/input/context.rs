@@ -1,6 +1,7 @@
 //! The input of a round besides the load and the constraints.
 
 use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::engine::model::REPORT_INTERVAL;
 use crate::planner::{Avoided, ClusterLoad, LoadReport, Newcomers, Profiles};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +21,7 @@ pub struct Context {
     /// The time since the round before; `None` if it is unknown.
     pub elapsed: Option<Duration>,
     /// The time since this leader's first round; `None` takes the first reports for lasting load.
+    /// From one minute on, `avg` and `payback` go by the cluster's even level.
     pub observed: Option<Duration>,
     /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
     /// so a strategy need not look at this.
@@ -30,8 +32,7 @@ pub struct Context {
     pub noise: f64,
     /// Whether a move may raise the sum of the squared scores if it brings two scores together.
     /// That sum is lowest where large machines are hotter than small ones, so a leader allows this.
-    /// Other callers are promised that the sum falls, and that `avg` evens out a pair even if that
-    /// gives an empty broker more than its share.
+    /// Other callers are promised that the sum falls.
     #[doc(hidden)]
     pub equalizes_scores: bool,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.
@@ -51,6 +52,18 @@ pub struct Budget {
 }
 
 impl Context {
+    /// Whether thresholds and amounts follow the even level: in a leader, and in a dry run that
+    /// predicts one. Other callers are promised fixed thresholds, and one partner for each broker.
+    ///
+    /// A new leader waits for a second set of reports. The first does not show the noise, and so
+    /// does not justify rearranging the whole cluster.
+    pub(crate) fn uses_level(&self) -> bool {
+        match self.observed {
+            Some(observed) => observed >= REPORT_INTERVAL,
+            None => self.equalizes_scores,
+        }
+    }
+
     pub(crate) fn is_barred(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
         let brokers = self.barred.get(bundle.namespace());
         brokers.is_some_and(|brokers| brokers.contains(broker))

@@ -21,6 +21,7 @@ pub use reason::NoSplitReason as Whole;
 
 use super::{BundleLoad, ClusterLoad, Error, Profile, Profiles};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
+use crate::planner::engine::model::Estimator;
 use crate::state::PARTS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -75,6 +76,7 @@ pub struct SplitStrategy {
     hits: BTreeMap<BundleId, u32>,
     /// Whether the usage of resources counts too, which it does not in Apache Pulsar.
     pub(crate) considers_usage: bool,
+    estimator: Estimator,
 }
 
 /// A bundle that is too big and may be split.
@@ -96,6 +98,7 @@ impl SplitStrategy {
             config,
             hits: BTreeMap::new(),
             considers_usage: false,
+            estimator: Estimator::default(),
         })
     }
 
@@ -164,7 +167,7 @@ impl SplitStrategy {
         let mut hits_before = std::mem::take(&mut self.hits);
         let mut candidates = Vec::new();
         let by_usage = if self.considers_usage {
-            usage::oversized(load)
+            usage::oversized(self.estimator.lasting(load).load())
         } else {
             BTreeMap::new()
         };

@@ -15,7 +15,7 @@ const POINTS_MIN: f64 = POINTS_MAX / 2.0;
 
 /// Returns the bundles that exceed the share of even the largest broker. Usage is attributed to
 /// bundles as for balancing.
-pub(super) fn oversized(load: &ClusterLoad) -> BTreeMap<&BundleId, SplitReason> {
+pub(super) fn oversized(load: &ClusterLoad) -> BTreeMap<BundleId, SplitReason> {
     let no_metrics = Profiles::new();
     let reports = Report::all(load, &no_metrics);
     let dimensions = Dimension::all(&reports, Weights::default(), &BTreeMap::new());
@@ -24,14 +24,14 @@ pub(super) fn oversized(load: &ClusterLoad) -> BTreeMap<&BundleId, SplitReason> 
         let max = points_max(&reports, dimension);
         let slopes = reports.iter().map(|report| dimension.slope(report));
         let slope = slopes.fold(f64::INFINITY, f64::min);
-        for (report, broker) in reports.iter().zip(load.brokers.values()) {
+        for report in &reports {
             let usage = dimension.usage(report).unwrap_or(0.0);
-            for (bundle, reported) in &broker.bundles {
+            for (bundle, reported) in &report.load.bundles {
                 let traffic = reported.unwrap_or_default().short_term;
                 let amount = dimension.amount(report, bundle, Some(&traffic));
                 let points = amount.unwrap_or(0.0).min(usage) * slope;
                 if points > max && traffic.is_sound() && traffic != Traffic::default() {
-                    oversized.insert(bundle, SplitReason::Usage { points, max });
+                    oversized.insert(bundle.clone(), SplitReason::Usage { points, max });
                 }
             }
         }

@@ -49,6 +49,8 @@ pub(super) struct Cluster {
     pub(super) cycle: Cycle,
     /// Whether brokers measure at different times, so that some see a jump sooner than others.
     pub(super) is_staggered: bool,
+    /// Whether a machine handles, and so reports, no more than its capacity.
+    pub(super) saturates: bool,
     pub(super) interval: Duration,
     pub(super) cool_down: Duration,
     pub(super) constraints: Constraints,
@@ -71,6 +73,7 @@ impl Cluster {
             burst_chance: 0.0,
             cycle: |_| 1.0,
             is_staggered: false,
+            saturates: false,
             interval: MINUTE,
             cool_down: 30 * MINUTE,
             constraints: Constraints::default(),
@@ -208,6 +211,14 @@ impl Cluster {
                 if self.now < own.movable_at {
                     load.recently_moved.insert(bundle(index));
                 }
+            }
+            if self.saturates && usage > machine.capacity {
+                let handled = machine.capacity / usage;
+                report.traffic = report.traffic * handled;
+                for load in report.bundles.values_mut().flatten() {
+                    load.short_term = load.short_term * handled;
+                }
+                usage = machine.capacity;
             }
             report.cpu = Some(Resource::new(usage, machine.capacity));
             report.bandwidth_out = machine.bandwidth;

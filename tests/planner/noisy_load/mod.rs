@@ -4,6 +4,7 @@
 
 mod cluster;
 mod common_jumps;
+mod levels;
 mod progress;
 mod restraint;
 mod scale_out;

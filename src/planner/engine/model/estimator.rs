@@ -8,6 +8,7 @@ use super::shortfall::{Shortfall, median_score};
 use super::trend::{Growth, Trend};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::ClusterLoad;
+use crate::planner::engine::thresholds::is_saturated;
 use crate::planner::input::score;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ const SINGLE_REPORT_ERROR: f64 = 2.0;
 
 /// The lasting load of all bundles and brokers. The history of a bundle moves with it.
 #[derive(Clone, Debug, Default)]
-pub(in crate::planner) struct Estimator {
+pub(crate) struct Estimator {
     dimensions: Vec<String>,
     /// One for each dimension.
     trends: Vec<Trend>,
@@ -204,6 +205,7 @@ impl Estimator {
             {
                 track.series = absence.series;
             }
+            track.forget_throttled_levels(report);
             track.series.resize(width, Series::default());
             arrived.push(track.list(report.load.bundles.keys(), width, &mut departed));
             self.tracks.insert(report.id.clone(), track);
@@ -267,6 +269,19 @@ struct Reading {
 }
 
 impl Track {
+    /// A saturated broker throttles its bundles, so all of them grow when some leave. Taken for
+    /// noise, that would hide that it is still saturated, and raise the price of moves
+    /// (`saturated_broker_is_relieved_within_a_quarter_of_an_hour`).
+    fn forget_throttled_levels(&mut self, report: &Report<'_>) {
+        let percent = report.load.cpu.and_then(|cpu| cpu.percent());
+        let is_saturated = percent.is_some_and(is_saturated);
+        let has_shed = report.load.bundles.len() < self.bundles.len();
+        let was_throttled = self.series.iter().any(|series| series.is_throttled);
+        if was_throttled && is_saturated && has_shed {
+            self.levels.fill(Level::default());
+        }
+    }
+
     /// Replaces the list of bundles. Returns the rows of the new ones.
     fn list<'b>(
         &mut self,

@@ -20,6 +20,8 @@ pub(crate) struct LastingLoad<'a> {
     estimated: Option<Arc<ClusterLoad>>,
     /// See [`Context::equalizes_scores`].
     pub(crate) equalizes_scores: bool,
+    /// See [`Context::uses_level`].
+    pub(crate) uses_level: bool,
     reported: Cow<'a, ClusterLoad>,
     weights: Weights,
     /// Empty if no broker has noise.
@@ -64,6 +66,7 @@ impl<'a> LastingLoad<'a> {
         Self {
             estimated,
             equalizes_scores: context.equalizes_scores,
+            uses_level: context.uses_level(),
             reported,
             weights,
             uncertainties,
@@ -104,6 +107,13 @@ impl<'a> LastingLoad<'a> {
                 verdict.smoothed = verdict.smoothed.or(lasting.map(|score| score.points));
             }
         }
+    }
+}
+
+impl Estimator {
+    /// Records one round for splits or merges. Their rounds count as minutes, whatever the pace.
+    pub(crate) fn lasting<'a>(&mut self, reported: &'a ClusterLoad) -> LastingLoad<'a> {
+        LastingLoad::observe(self, reported, Weights::default(), &Context::default())
     }
 }
 

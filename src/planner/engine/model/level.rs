@@ -10,7 +10,7 @@ pub(super) const MEMORY: Duration = Duration::from_secs(20 * 60);
 pub(super) const SHORT_MEMORY: Duration = Duration::from_secs(3 * 60);
 
 /// The usual time between two reports, and between two rounds unless the context gives it.
-pub(super) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
+pub(in crate::planner) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Levels have single precision. An estimate within this share of a report is that report.
 pub(super) const ROUNDING: f64 = 1e-5;
@@ -109,6 +109,11 @@ impl Level {
     /// Whether the last sample was ignored as a burst.
     pub(super) const fn is_held(self) -> bool {
         self.held_rounds > 0
+    }
+
+    /// Whether a jump in this round would still be ignored as a burst.
+    pub(super) const fn may_hold(self, smoothing: Smoothing) -> bool {
+        self.held_rounds < smoothing.burst_rounds
     }
 
     pub(super) fn is_jump(self, sample: f64) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! Reports become [`Dimension`]s, in which the [`Estimator`] follows every bundle. `payback` and
 //! `greedy` try moves on the resulting [`Model`]. The other safe strategies read it as a
-//! [`LastingLoad`].
+//! [`LastingLoad`], and so do splits and merges. `avg` cannot plan on the `Model`: its settings and
+//! its plans are in units of traffic, and it promises a gain whether CPU follows messages or bytes.
 
 mod average_traffic;
 mod background;
@@ -24,9 +25,9 @@ pub(crate) use average_traffic::AverageTraffic;
 pub(in crate::planner) use background::BURST_MEMORY;
 pub(in crate::planner) use cluster::{Model, Step};
 pub(in crate::planner) use dimension::{Dimension, Report};
-pub(in crate::planner) use estimator::Estimator;
+pub(crate) use estimator::Estimator;
 pub(crate) use footprint::Footprint;
 pub(in crate::planner) use lasting::LastingLoad;
-pub(in crate::planner) use level::Smoothing;
+pub(in crate::planner) use level::{REPORT_INTERVAL, Smoothing};
 pub(in crate::planner) use node::{Item, Node};
 pub(in crate::planner) use observer::Observer;

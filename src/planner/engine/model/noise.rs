@@ -6,6 +6,10 @@ use super::level::{MEMORY, REPORT_INTERVAL, SHORT_MEMORY, Smoothing, is_jump};
 /// A residual or a drift of this many standard deviations is not noise.
 const OUTLIER_DEVIATIONS: f64 = 4.0;
 
+/// A residual of this many is a step, and restarts the average. On real traces most smaller
+/// outliers are bursts. One that lasts shows in the drift within a few rounds.
+const STEP_DEVIATIONS: f64 = 8.0;
+
 /// The standard deviation of the drift, relative to that of the samples, if each sample is
 /// independent of the one before. It follows from the two memories and the report interval.
 const DRIFT_SHARE_MIN: f64 = 0.3;
@@ -61,6 +65,10 @@ impl Noise {
     }
 
     /// Without any noise this is always true, so the estimate equals the last sample.
+    pub(super) fn is_step(&self, residual: f64) -> bool {
+        residual.abs() >= STEP_DEVIATIONS * self.deviation() || self.ends_burst(residual)
+    }
+
     pub(super) fn is_outlier(&self, residual: f64) -> bool {
         residual.abs() >= self.tolerance() || self.ends_burst(residual)
     }
@@ -108,6 +116,7 @@ impl Noise {
     /// Records the drift of this round, and returns whether it shows a step.
     ///
     /// The drift has its own variance, because some load wanders for minutes and then returns.
+    /// `step_within_heavy_noise_typically_takes_at_most_twice_as_long` needs this second detector.
     pub(super) fn record_drift(&mut self, drift: f64, smoothing: Smoothing) -> bool {
         // With long rounds, a single sample makes most of the short average.
         let share = DRIFT_SHARE_MIN.max(smoothing.short_weight - smoothing.weight);

@@ -1,4 +1,7 @@
 //! Applies the common growth of the cluster to one broker.
+//!
+//! The same factor for all would misjudge a broker that is late, or has no part in a jump
+//! (`steady_broker_is_not_taken_for_noisy_when_all_others_jump`).
 
 use super::trend::{Growth, Trend};
 

@@ -7,6 +7,7 @@ use super::node::Gauge;
 use super::noise::Noise;
 use super::scaling::Scaling;
 use super::trend::Trend;
+use crate::planner::engine::thresholds::is_saturated;
 use crate::planner::engine::worth::Uncertainty;
 use std::time::Duration;
 
@@ -38,6 +39,8 @@ pub(super) struct Series {
     early_residual_max: f64,
     /// For how many seconds the estimate has exceeded the reports by [`OUTDATED_FACTOR`].
     outdated_for: f64,
+    /// Whether the broker was at its limit in the last round, and its traffic showed no more demand.
+    pub(super) is_throttled: bool,
     pub(super) scaling: Scaling,
     sums: Sums,
 }
@@ -153,15 +156,21 @@ impl Series {
         if !samples.is_empty() && self.is_learning() {
             self.guess_noise(&residuals, smoothing);
         }
-        let is_step = self.noise.is_outlier(residuals.total);
+        let is_outlier = self.noise.is_outlier(residuals.total);
+        let is_step = match smoothing.history_ratio {
+            // A configured memory has no drift that would reveal a smaller step later.
+            Some(_) => is_outlier,
+            None => self.noise.is_step(residuals.total),
+        };
         // Bundles that have not jumped keep their history, unless they make much of the step.
         let is_broad_step = is_step && self.noise.is_outlier(residuals.gradual * 2.0);
 
         for Sample { amount, level } in &mut *samples {
             let amount = *amount;
+            let may_be_burst = is_outlier && level.may_hold(smoothing);
             if !level.is_known() {
                 **level = Level::new(amount);
-            } else if level.is_jump(amount) && is_step {
+            } else if level.is_jump(amount) && (is_step || may_be_burst) {
                 level.step(amount, smoothing.burst_rounds, smoothing);
             } else if level.is_jump(amount) {
                 level.average_jump(amount, smoothing);
@@ -192,7 +201,7 @@ impl Series {
     }
 
     /// Guesses the noise from single rounds. Until it has been measured, every change would
-    /// otherwise look like a step.
+    /// otherwise look like a step (`new_leader_moves_less_than_a_tenth_of_the_load_while_it_learns`).
     fn guess_noise(&mut self, residuals: &Residuals, smoothing: Smoothing) {
         self.noise.assume_at_least(residuals.scatter());
         self.early_residual_max = self.early_residual_max.max(residuals.total.abs());
@@ -216,11 +225,16 @@ impl Series {
     ) {
         // A report from before a move still counts the usage of the bundle that left.
         if report.load.since_unload != Some(Duration::ZERO) {
-            let rest = dimension
-                .usage(report)
-                .map_or(0.0, |all| all - self.sums.samples);
-            self.background
-                .observe(rest, dimension.slope(report), smoothing);
+            let slope = dimension.slope(report);
+            let usage = dimension.usage(report).unwrap_or(self.sums.samples);
+            let mut rest = usage - self.sums.samples;
+            // Traffic beyond the limit is unmet demand, not a fall in the load of other programs.
+            let is_at_limit = dimension.is_at_limit(report);
+            if is_at_limit {
+                rest = rest.max(self.background.value());
+            }
+            self.is_throttled = is_at_limit && is_saturated((self.sums.samples + rest) * slope);
+            self.background.observe(rest, slope, smoothing);
             let estimate = self.sums.levels + self.background.value().abs();
             self.background.noise.limit_to(estimate);
 

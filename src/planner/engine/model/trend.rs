@@ -1,7 +1,8 @@
 //! The change of load that all brokers have in common.
 //!
 //! If all load doubles, the cluster is as even as before. So such a change scales all estimates at
-//! once, and counts neither as noise nor as a step.
+//! once, and counts neither as noise nor as a step. Without this, a broker that misses a report
+//! seems hot or cold (`broker_that_misses_a_report_during_a_jump_stays_level_with_the_others`).
 
 use super::level::{MEMORY, Smoothing, is_jump};
 use crate::planner::input::score;

@@ -14,7 +14,8 @@ pub struct Config {
     /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// A difference of this many points between the two brokers of a pair counts as a low hit.
-    /// Default: 15.
+    /// Default: 15. While both thresholds have their defaults, a leader in safe mode lowers them in
+    /// a lightly loaded cluster, and for a saturated broker.
     pub low_threshold_points: f64,
     /// A difference of this many points counts as a high hit too. Default: 40.
     pub high_threshold_points: f64,
@@ -50,6 +51,14 @@ impl Default for Config {
             weights: Weights::default(),
             explain_bundles: true,
         }
+    }
+}
+
+impl Config {
+    /// The fields are not optional, so their default values have to stand for "not set".
+    pub(super) fn has_default_thresholds(&self) -> bool {
+        let points = |config: &Self| [config.low_threshold_points, config.high_threshold_points];
+        points(self) == points(&Self::default())
     }
 }
 

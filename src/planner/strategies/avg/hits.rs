@@ -24,7 +24,7 @@ pub(super) struct HitCounter {
 impl HitCounts {
     /// Counts a round in which a pair is over the low threshold.
     fn hit(&mut self, pair: &Pair<'_>, config: &Config) {
-        let is_low = pair.difference() < config.high_threshold_points;
+        let is_low = pair.difference() < pair.high_threshold(config);
         self.low = self.low.saturating_add(1);
         self.high = if is_low {
             0
@@ -55,14 +55,14 @@ impl HitCounter {
             // brokers must exceed it, or a threshold of 0 would count even for the coldest.
             let is_hot_half = 2 * index >= ranking.len();
             let is_hit = if is_hot_half {
-                pair.difference() >= config.low_threshold_points
+                pair.difference() >= pair.low_threshold(config)
             } else {
-                pair.difference() > config.low_threshold_points
+                pair.difference() > pair.low_threshold(config)
             };
             if is_hit {
-                let mut counts = before.remove(hot.id).unwrap_or_default();
+                let mut counts = before.remove(hot.state.id).unwrap_or_default();
                 counts.hit(&pair, config);
-                self.counts.insert(hot.id.clone(), counts);
+                self.counts.insert(hot.state.id.clone(), counts);
             }
         }
     }
@@ -74,10 +74,10 @@ impl HitCounter {
     pub(super) fn count_like_reference(&mut self, pairs: &[Pair<'_>], config: &Config) {
         let mut has_hits = false;
         for pair in pairs {
-            let is_below = pair.difference() < config.low_threshold_points;
+            let is_below = pair.difference() < pair.low_threshold(config);
             has_hits |= !is_below;
             // The broker in the middle is paired with itself and counted twice.
-            for broker in [pair.hot.id, pair.cold.id] {
+            for broker in [pair.hot.state.id, pair.cold.state.id] {
                 if is_below {
                     self.counts.remove(broker);
                     continue;
@@ -94,26 +94,26 @@ impl HitCounter {
     /// Returns the difference and the counts that decide whether a pair is due.
     pub(super) fn verdict(&self, pair: &Pair<'_>, config: &Config) -> PairVerdict {
         let own = |broker: &BrokerId| self.counts.get(broker).copied().unwrap_or_default();
-        let hot = own(pair.hot.id);
-        let cold = own(pair.cold.id);
+        let hot = own(pair.hot.state.id);
+        let cold = own(pair.cold.state.id);
         let count = |hot: u32, cold: u32, threshold: f64| match config.mode {
             // Pulsar lets a broker shed with the hits of its partner.
             Mode::Reference => hot.max(cold),
             // Hits against the coldest broker do not count for a partner that is closer.
-            Mode::Safe if pair.difference() < threshold.max(config.low_threshold_points) => 0,
+            Mode::Safe if pair.difference() < threshold.max(pair.low_threshold(config)) => 0,
             Mode::Safe => hot,
         };
         let low = Hits {
-            count: count(hot.low, cold.low, config.low_threshold_points),
+            count: count(hot.low, cold.low, pair.low_threshold(config)),
             needed: config.low_hits,
         };
         let high = Hits {
-            count: count(hot.high, cold.high, config.high_threshold_points),
+            count: count(hot.high, cold.high, pair.high_threshold(config)),
             needed: config.high_hits,
         };
         PairVerdict {
-            hot: pair.hot.id.clone(),
-            cold: pair.cold.id.clone(),
+            hot: pair.hot.state.id.clone(),
+            cold: pair.cold.state.id.clone(),
             difference: pair.difference(),
             low,
             high,

@@ -2,13 +2,11 @@
 //!
 //! The metric replaces both: it scores the brokers, and it sizes the bundles.
 
-use super::config::{Config, EVEN_RATIO};
-use super::select::biggest_bundle;
 use crate::planner::engine::model::{Dimension, Report};
 use crate::planner::input::score::score;
 use crate::planner::{
-    BrokerLoad, BrokerVerdict, BundleLoad, ClusterLoad, Findings, KeepReason, Measure, Mode, Plan,
-    Profiles, Resource, Score, StopReason, Traffic, Wanted, Weights,
+    BrokerLoad, BrokerVerdict, BundleLoad, ClusterLoad, Findings, KeepReason, Mode, Plan, Profiles,
+    Resource, Score, StopReason, Traffic, Weights,
 };
 use std::collections::BTreeMap;
 
@@ -23,14 +21,11 @@ const NO_RESOURCES: Weights = Weights {
 /// The metric of [`balance_by`](crate::channel::Builder::balance_by).
 pub(crate) const PREFERRED: &str = "load";
 
-/// Keeps rounding errors from excluding a bundle that fits exactly.
-const ROUNDING_SLACK: f64 = 1.0 + 1e-9;
-
 /// A cluster with one metric in place of CPU usage and message rates.
 pub(super) struct MetricLoad {
     pub(super) load: ClusterLoad,
     /// The score of every broker if all were equally loaded, in points.
-    pub(super) level: f64,
+    level: f64,
     name: String,
 }
 
@@ -139,27 +134,5 @@ fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
         traffic: traffic(usage.unwrap_or(0.0)),
         bundles: bundles.collect(),
         ..BrokerLoad::default()
-    }
-}
-
-/// Returns how much of the metric should move: what evens out the scores of the pair, but no more
-/// than the colder broker's share of the cluster, or else one bundle. It could not pass an excess
-/// on before the bundles have cooled down.
-pub(super) fn wanted(hot: &BrokerLoad, cold: &BrokerLoad, level: f64, config: &Config) -> Wanted {
-    let mut amount = 0.0;
-    if let Some(source) = hot.cpu
-        && let Some(destination) = cold.cpu
-    {
-        let difference = source.usage / source.limit - destination.usage / destination.limit;
-        let for_equal_scores = difference / (source.limit.recip() + destination.limit.recip());
-        let by_ratio = for_equal_scores * config.unload_ratio_max / EVEN_RATIO;
-
-        let share = level / 100.0 * destination.limit;
-        amount = by_ratio.min(share.max(biggest_bundle(hot, Measure::Messages)));
-    }
-    Wanted {
-        measure: Measure::Messages,
-        amount: amount * ROUNDING_SLACK,
-        minimum: 0.0,
     }
 }

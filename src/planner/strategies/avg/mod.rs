@@ -2,8 +2,10 @@
 //! that differ enough for long enough.
 
 // Where to read: `safe` has one round of the default mode, and `reference` one of Apache Pulsar.
-// Both rank the brokers into a `pair` at a time, ask `hits` whether the pair is due, and let
-// `select` choose its bundles. `metric` translates reports that lack resource usage or traffic.
+// Both rank the brokers into a `pair` at a time, ask `hits` whether the pair is due, compute an
+// `amount`, and let `select` choose the bundles. `metric` translates reports that lack resource
+// usage or traffic.
+mod amount;
 mod config;
 mod hits;
 mod metric;
@@ -33,30 +35,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// one for a few. Then a share of the difference in traffic moves from the hotter to the colder
 /// broker: by messages if that is worth a move, else by bytes, the biggest bundle that fits first.
 ///
-/// [`Mode::Reference`] decides like Apache Pulsar. [`Mode::Safe`], the default, differs:
-///
-/// - Percentages are exact. Ties between brokers or bundles are broken by name.
-/// - A resource without a valid report is ignored; a broker without any is excluded.
-/// - It plans by the load that lasts: noise is averaged over 20 minutes, and a step that stands out
-///   from the noise counts at once. The more noise, the more a move must gain.
-/// - Hits count for each broker that leads the coldest one by a threshold, and in a row. A broker
-///   cannot use the hits of its partner.
-/// - If a triggered pair can move nothing, both brokers try other partners. A cold broker does not
-///   wait for the hits of its partner while the next hottest ones have enough.
-/// - Where traffic does not explain the scores, as on machines of different sizes, the amount evens
-///   out the scores. If no bundle fits, one of up to one and a half times the amount may move.
-/// - If half of the difference exceeds the share of an empty broker, a leader moves less, down to a
-///   quarter of the difference. That leaves enough for the other new brokers of a large scale-out.
-/// - A count starts again after a move, not after a failed attempt.
-/// - A bundle moves only if the sum of the squares of both scores falls, whether CPU and memory
-///   follow messages or bytes. A leader also moves bundles from a large machine to a small one
-///   that stays the colder of the two, which may raise that sum.
-/// - A bundle that the colder broker may not have goes to the least loaded broker that may, after
-///   every pair has had its turn.
-/// - A broker whose report does not show a move yet is excluded, for at most three rounds.
-/// - If the reports lack resource usage or traffic, it balances the
-///   [metric](crate::planner::Metric) `load`, or else the first by name, which then scores the
-///   brokers and sizes the bundles. A broker receives at most its share of the load in one round.
+/// [`Mode::Reference`] decides like Apache Pulsar. [`Mode::Safe`], the default, plans by the load
+/// that lasts, and makes only moves that help. In a leader, it also adapts the thresholds to the
+/// cluster's load, and brings brokers to the even level with several partners if necessary. To get
+/// the same in your own loop, set [`Context::observed`]. The manual's page on strategies,
+/// `docs/strategies.md`, has the rules.
 ///
 /// # Examples
 ///
@@ -117,7 +100,9 @@ impl AvgShedder {
     ) -> Plan {
         let weights = basis.weights(&self.config);
         let lasting = LastingLoad::observe(&mut self.estimator, load, weights, context);
-        let mut plan = Round::new(self, &lasting, constraints, basis).plan();
+        let mut round = Round::new(self, &lasting, constraints, basis);
+        round.admit(&context.newcomers);
+        let mut plan = round.plan();
         lasting.restore_reported(&mut plan);
         self.await_reports(&plan);
         plan
@@ -176,10 +161,7 @@ impl Shedder for AvgShedder {
         let Some(by_metric) = MetricLoad::new(load, &context.profiles, self.config.weights) else {
             return self.plan_safely(load, constraints, context, Basis::Resources);
         };
-        let basis = Basis::Metric {
-            level: by_metric.level,
-        };
-        let mut plan = self.plan_safely(&by_metric.load, constraints, context, basis);
+        let mut plan = self.plan_safely(&by_metric.load, constraints, context, Basis::Metric);
         self.findings = Some(by_metric.restore(&mut plan, load));
         plan
     }

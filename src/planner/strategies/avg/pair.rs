@@ -4,30 +4,70 @@ use super::config::Config;
 use super::select::Chosen;
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
-use crate::planner::{BrokerLoad, PairVerdict, Plan, StopReason};
+use crate::planner::engine::guard::BrokerState;
+use crate::planner::engine::kept_bundles::KeptBundles;
+use crate::planner::{Mode, PairVerdict, Plan, StopReason, Weights, score};
 use std::collections::BTreeSet;
 
 /// A broker that takes part in the round, with its score.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RankedBroker<'a> {
-    pub(super) id: &'a BrokerId,
-    pub(super) load: &'a BrokerLoad,
-    points: f64,
+    /// Its score at the start of the round, which decides whether a pair is due.
+    pub(super) points: f64,
+    /// Its load after the moves so far, which decides how much moves.
+    pub(super) state: BrokerState<'a>,
+    /// The factor for the thresholds by which it must lead.
+    pub(super) threshold_scale: f64,
+    /// With how many partners it has moved bundles in this round.
+    pub(super) partners: usize,
 }
 
 /// Returns the brokers that take part, coldest first.
 pub(super) fn rank<'a>(
     draft: &mut Draft<'a>,
     unsettled: &BTreeSet<BrokerId>,
+    weights: Weights,
 ) -> Vec<RankedBroker<'a>> {
-    let mut ranking: Vec<_> = draft
-        .scored_brokers(unsettled)
-        .into_iter()
-        .map(|(id, load, points)| RankedBroker { id, load, points })
-        .collect();
+    let mut scored = draft.scored_brokers(unsettled);
     // The brokers come by name and the sort is stable, so names break ties.
-    ranking.sort_by(|a, b| a.points.total_cmp(&b.points));
-    ranking
+    scored.sort_by(|(.., a), (.., b)| a.total_cmp(b));
+    let ranked = scored.into_iter().map(|(id, load, points)| RankedBroker {
+        points,
+        state: BrokerState::new(id, load, weights),
+        threshold_scale: 1.0,
+        partners: 0,
+    });
+    ranked.collect()
+}
+
+/// Returns a function that gives a broker's limit of the resource of which `hot` uses the most.
+pub(super) fn capacity_for(
+    hot: &RankedBroker<'_>,
+    weights: Weights,
+) -> impl Fn(&RankedBroker<'_>) -> f64 + use<> {
+    let fullest = score(hot.state.load, weights, Mode::Safe).and_then(|score| score.resource);
+    move |broker| {
+        let resource = fullest.and_then(|kind| broker.state.load.resource(kind));
+        let valid = resource.filter(|resource| resource.ratio().is_some());
+        valid.map_or(0.0, |resource| resource.limit)
+    }
+}
+
+/// Returns the score that `hot` and the others would have if they shared their load evenly.
+pub(super) fn even_level<'r, 'a>(
+    hot: &'r RankedBroker<'a>,
+    others: impl IntoIterator<Item = &'r RankedBroker<'a>>,
+    weights: Weights,
+) -> f64 {
+    let capacity_of = capacity_for(hot, weights);
+    let mut all_load = 0.0;
+    let mut all_capacity = 0.0;
+    for broker in others.into_iter().chain([hot]) {
+        let capacity = capacity_of(broker);
+        all_load += broker.state.score() * capacity;
+        all_capacity += capacity;
+    }
+    all_load / all_capacity
 }
 
 /// Two brokers to compare.
@@ -42,14 +82,22 @@ impl Pair<'_> {
     pub(super) fn difference(&self) -> f64 {
         self.hot.points - self.cold.points
     }
+
+    pub(super) fn low_threshold(&self, config: &Config) -> f64 {
+        config.low_threshold_points * self.hot.threshold_scale
+    }
+
+    pub(super) fn high_threshold(&self, config: &Config) -> f64 {
+        config.high_threshold_points * self.hot.threshold_scale
+    }
 }
 
 /// Checks that a pair is *due*: its scores have differed enough for long enough.
-pub(super) fn check_due(verdict: &PairVerdict, config: &Config) -> Result<(), StopReason> {
-    if verdict.difference < config.low_threshold_points {
+pub(super) fn check_due(verdict: &PairVerdict, threshold: f64) -> Result<(), StopReason> {
+    if verdict.difference < threshold {
         return Err(StopReason::BelowThreshold {
             difference: verdict.difference,
-            threshold: config.low_threshold_points,
+            threshold,
         });
     }
     if !verdict.low.suffice() && !verdict.high.suffice() {
@@ -83,6 +131,14 @@ impl Decision<'_> {
         self.outcome
             .as_ref()
             .is_ok_and(|chosen| !chosen.barred.is_empty())
+    }
+
+    /// Drops the reasons for the bundles that stay, once a later pair has examined them again.
+    pub(super) fn forget_kept_bundles(&mut self) {
+        if let Ok(chosen) = &mut self.outcome {
+            chosen.barred = Vec::new();
+            chosen.kept_bundles = KeptBundles::default();
+        }
     }
 
     /// Adds the reasons to a plan, which already has the moves.

@@ -3,7 +3,6 @@
 use super::config::Config;
 use super::hits::HitCounter;
 use super::pair::{Decision, Pair, RankedBroker, check_due, rank};
-use super::select::Partners;
 use crate::planner::engine::draft::Draft;
 use crate::planner::{BrokerLoad, ClusterLoad, Constraints, Mode, Plan, Score, StopReason, score};
 use std::collections::BTreeSet;
@@ -16,23 +15,22 @@ pub(super) fn plan(
 ) -> Plan {
     let mut draft = Draft::new(load, constraints, |report| rounded_score(report, config));
     draft.explained = config.explain_bundles;
-    let ranking = rank(&mut draft, &BTreeSet::new());
+    let ranking = rank(&mut draft, &BTreeSet::new(), config.weights);
     let pairs = pair_by_rank(&ranking);
     hits.count_like_reference(&pairs, config);
 
     for pair in &pairs {
         let verdict = hits.verdict(pair, config);
-        let outcome = check_due(&verdict, config).and_then(|()| {
+        let outcome = check_due(&verdict, config.low_threshold_points).and_then(|()| {
             // Pulsar restarts the counts before it knows whether any bundle can move.
-            hits.forget(pair.hot.id);
-            hits.forget(pair.cold.id);
-            let partners = Partners::new(pair, config.weights);
-            let wanted = partners.wanted(config)?;
-            Ok(partners.choose(wanted, Mode::Reference, &mut draft))
+            hits.forget(pair.hot.state.id);
+            hits.forget(pair.cold.state.id);
+            let wanted = pair.share_of_traffic(config)?;
+            Ok(pair.choose(wanted, Mode::Reference, &mut draft))
         });
         Decision { verdict, outcome }.explain_in(&mut draft.plan);
-        if pair.hot.id == pair.cold.id {
-            draft.stop(pair.hot.id, StopReason::Middle);
+        if pair.hot.state.id == pair.cold.state.id {
+            draft.stop(pair.hot.state.id, StopReason::Middle);
         }
     }
     draft.finish()

@@ -1,27 +1,36 @@
 //! One round of safe mode. [`Round::plan`] lists its steps.
 
 use super::config::EVEN_RATIO;
-use super::pair::{Decision, Pair, RankedBroker, check_due, rank};
-use super::select::{Chosen, Partners, biggest_bundle};
-use super::{AvgShedder, Config, metric};
+use super::pair::{Decision, Pair, RankedBroker, capacity_for, check_due, even_level, rank};
+use super::select::Chosen;
+use super::{AvgShedder, Config};
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::BrokerState;
+use crate::planner::engine::guard::{BrokerState, OVERSHOOT_MAX};
 use crate::planner::engine::model::LastingLoad;
 use crate::planner::engine::rebalancer::Rebalancer;
-use crate::planner::{Constraints, Mode, Plan, StopReason, Wanted, Weights, score};
+use crate::planner::engine::thresholds;
+use crate::planner::{
+    Constraints, Measure, Mode, Newcomers, Plan, StopReason, Wanted, Weights, score,
+};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How many of the free brokers at the other end of the ranking one tries as its partner. Without a
 /// limit, a cluster in which nothing can move would try every possible pair in every round.
 const PARTNERS_TRIED: usize = 4;
 
+/// With how many partners a broker may move bundles in a round. Each one examines all its bundles.
+const PARTNERS_MAX: usize = 32;
+
+/// A broker is at the even level if it is within this share of the low threshold from it.
+const TOLERANCE: f64 = 1.0 / 3.0;
+
 /// What a round balances.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Basis {
     /// Resources score the brokers, and traffic sizes the bundles.
     Resources,
-    /// A metric does both. `level` is the score of every broker in an even cluster.
-    Metric { level: f64 },
+    /// A metric does both.
+    Metric,
 }
 
 impl Basis {
@@ -29,7 +38,7 @@ impl Basis {
         match self {
             Self::Resources => config.weights,
             // The metric takes the place of CPU usage, and must count even if CPU has no weight.
-            Self::Metric { .. } => Weights::default(),
+            Self::Metric => Weights::default(),
         }
     }
 }
@@ -39,9 +48,12 @@ pub(super) struct Round<'a> {
     shedder: &'a mut AvgShedder,
     basis: Basis,
     weights: Weights,
+    uses_level: bool,
     draft: Draft<'a>,
     /// The brokers that take part, coldest first.
     ranking: Vec<RankedBroker<'a>>,
+    /// Those that can still get a partner, in the same order.
+    free: VecDeque<RankedBroker<'a>>,
 }
 
 impl<'a> Round<'a> {
@@ -61,14 +73,30 @@ impl<'a> Round<'a> {
 
         // A broker whose report predates its last move would shed or receive the same load again.
         let unsettled = shedder.unreported.unsettled(load);
-        let ranking = rank(&mut draft, &unsettled);
+        let mut ranking = rank(&mut draft, &unsettled, weights);
+        if lasting.uses_level
+            && shedder.config.has_default_thresholds()
+            && let Some((hottest, others)) = ranking.split_last()
+        {
+            let level = even_level(hottest, others, weights);
+            for broker in &mut ranking {
+                broker.threshold_scale = thresholds::scale(broker.points, level);
+            }
+        }
         Self {
             shedder,
             basis,
             weights,
+            uses_level: lasting.uses_level,
             draft,
+            free: ranking.iter().copied().collect(),
             ranking,
         }
+    }
+
+    /// Lets bundles in their cool-down move to the brokers that have joined since.
+    pub(super) const fn admit(&mut self, newcomers: &'a Newcomers) {
+        self.draft.guard.legality.newcomers = Some(newcomers);
     }
 
     pub(super) fn plan(mut self) -> Plan {
@@ -90,24 +118,29 @@ impl<'a> Round<'a> {
 
     /// Pairs the hottest free broker with the coldest, until none is left.
     fn pair_brokers(&mut self) -> Vec<Decision<'a>> {
-        let mut free = VecDeque::from(self.ranking.clone());
-        let mut decisions = Vec::new();
-        while let Some(hot) = free.pop_back() {
-            let Some(&cold) = free.front() else {
-                self.draft.stop(hot.id, StopReason::Middle);
+        let mut decisions: Vec<Decision<'a>> = Vec::new();
+        while let Some(hot) = self.free.pop_back() {
+            let Some(mut decision) = self.decide(hot, 0) else {
+                self.draft.stop(hot.state.id, StopReason::Middle);
                 break;
             };
-            let decision = self.decide(&Pair { hot, cold });
             if self.is_blocked(&decision) {
                 // The cold broker stays free for the next hot one. Otherwise a single large bundle
                 // on the hottest broker would keep a new broker empty forever.
-                let alternative = self.try_other_partners(hot, &mut free);
-                decisions.push(alternative.unwrap_or(decision));
-            } else if decision.lacks_hits() && self.has_due_partner(cold, &free) {
+                decision = self.try_other_partners(hot).unwrap_or(decision);
+            } else if !decision.has_moves() && hot.partners == 0 {
                 // The cold broker does not wait for this one while another is ready to shed.
-                decisions.push(decision);
-            } else {
-                free.pop_front();
+                let stays_free = decision.lacks_hits() && self.has_due_partner();
+                if !stays_free {
+                    self.free.pop_front();
+                }
+            }
+
+            // A broker that has shed needs no reason why it sheds no more.
+            if hot.partners == 0 || decision.has_moves() {
+                if let Some(earlier) = decisions.last_mut().filter(|_| hot.partners > 0) {
+                    earlier.forget_kept_bundles();
+                }
                 decisions.push(decision);
             }
         }
@@ -122,102 +155,151 @@ impl<'a> Round<'a> {
         decision.verdict.is_due() && !decision.has_moves() && !may_divert
     }
 
-    /// Whether one of the hottest free brokers would be due in a pair with this cold one.
-    fn has_due_partner(&self, cold: RankedBroker<'a>, free: &VecDeque<RankedBroker<'a>>) -> bool {
+    /// Whether one of the hottest free brokers would be due in a pair with the coldest.
+    fn has_due_partner(&self) -> bool {
         let AvgShedder { hits, config, .. } = &*self.shedder;
-        let mut hottest = free.iter().skip(1).rev().take(PARTNERS_TRIED);
-        hottest.any(|&hot| hits.verdict(&Pair { hot, cold }, config).is_due())
+        let mut free = self.free.iter();
+        free.next().is_some_and(|&cold| {
+            let mut hottest = free.rev().take(PARTNERS_TRIED);
+            hottest.any(|&hot| hits.verdict(&Pair { hot, cold }, config).is_due())
+        })
     }
 
-    /// Sheds to the first broker after the coldest that can take a bundle, and removes it from `free`.
-    fn try_other_partners(
-        &mut self,
-        hot: RankedBroker<'a>,
-        free: &mut VecDeque<RankedBroker<'a>>,
-    ) -> Option<Decision<'a>> {
-        let capacity = capacity_for(hot, self.weights);
-        let mut largest_tried = capacity(*free.front()?);
-        for (index, &cold) in free.iter().enumerate().skip(1) {
+    /// Sheds to the first broker after the coldest that can take a bundle.
+    fn try_other_partners(&mut self, hot: RankedBroker<'a>) -> Option<Decision<'a>> {
+        let capacity_of = capacity_for(&hot, self.weights);
+        let mut largest_tried = capacity_of(self.free.front()?);
+        for index in 1..self.free.len() {
             // A larger machine may have room for a bundle that fits on none of the colder ones.
-            if index >= PARTNERS_TRIED && capacity(cold) <= largest_tried {
+            let capacity = capacity_of(self.free.get(index)?);
+            if index >= PARTNERS_TRIED && capacity <= largest_tried {
                 continue;
             }
-            largest_tried = largest_tried.max(capacity(cold));
-            let decision = self.decide(&Pair { hot, cold });
+            largest_tried = largest_tried.max(capacity);
+            let decision = self.decide(hot, index)?;
             if decision.has_moves() {
-                free.remove(index);
                 return Some(decision);
             }
         }
         None
     }
 
-    fn decide(&mut self, pair: &Pair<'a>) -> Decision<'a> {
-        let verdict = self.shedder.hits.verdict(pair, &self.shedder.config);
-        let outcome = check_due(&verdict, &self.shedder.config).and_then(|()| self.even_out(pair));
-        Decision { verdict, outcome }
+    /// Pairs a broker with the free one at an index, and adds their moves to the plan.
+    fn decide(&mut self, hot: RankedBroker<'a>, index: usize) -> Option<Decision<'a>> {
+        let cold = *self.free.get(index)?;
+        let pair = Pair { hot, cold };
+        let verdict = self.shedder.hits.verdict(&pair, &self.shedder.config);
+        let threshold = pair.low_threshold(&self.shedder.config);
+        let outcome = check_due(&verdict, threshold).and_then(|()| {
+            let level = self.level_to_aim_at(&pair, index);
+            let chosen = self.even_out(&pair, level)?;
+            if chosen.count > 0 {
+                self.free.remove(index);
+                if let Some(level) = level.filter(|_| self.allows_several_partners()) {
+                    self.free_again(chosen.after, index, level);
+                }
+            }
+            Ok(chosen)
+        });
+        Some(Decision { verdict, outcome })
+    }
+
+    /// Returns the even level, or `None` if the pair should simply meet in the middle.
+    fn level_to_aim_at(&self, pair: &Pair<'a>, index: usize) -> Option<f64> {
+        if !self.uses_level && self.basis == Basis::Resources {
+            return None;
+        }
+        // Brokers that have had their turn do not count. So a bundle that is too large to move does
+        // not raise the level, and later pairs make up for what did not fit earlier.
+        let level = even_level(&pair.hot, self.free.range(index..), self.weights);
+        // No two brokers within this distance of the level differ by the threshold.
+        let distance_max = pair.low_threshold(&self.shedder.config) / 2.0;
+        let is_far = (pair.middle() - level).abs() > distance_max;
+        let has_moved = pair.hot.partners + pair.cold.partners > 0;
+        (is_far || has_moved).then_some(level)
+    }
+
+    /// A configured `unload_ratio_max` limits what a broker sheds in a round.
+    fn allows_several_partners(&self) -> bool {
+        self.uses_level && self.shedder.config.unload_ratio_max == EVEN_RATIO
+    }
+
+    fn tolerance(&self, pair: &Pair<'a>) -> f64 {
+        TOLERANCE * pair.low_threshold(&self.shedder.config)
+    }
+
+    /// After the moves of a pair, lets the broker that is further from the level take another
+    /// partner. It keeps its rank, so that no broker both sheds and receives.
+    fn free_again(&mut self, mut pair: Pair<'a>, index: usize, level: f64) {
+        pair.hot.partners += 1;
+        pair.cold.partners += 1;
+        let excess = pair.hot.state.score() - level;
+        let room = level - pair.cold.state.score();
+        if excess.max(room) <= self.tolerance(&pair) {
+            return;
+        }
+        if room > excess {
+            self.free.insert(index, pair.cold);
+        } else if pair.hot.partners < PARTNERS_MAX {
+            self.free.push_back(pair.hot);
+        }
     }
 
     /// Adds the moves of a pair that is due to the plan.
-    fn even_out(&mut self, pair: &Pair<'a>) -> Result<Chosen<'a>, StopReason> {
-        for broker in [pair.hot, pair.cold] {
+    fn even_out(&mut self, pair: &Pair<'a>, level: Option<f64>) -> Result<Chosen<'a>, StopReason> {
+        let mut to_middle = self.share_of_difference(pair)?;
+        let mut wanted = to_middle;
+        if let Some(level) = level {
+            if self.allows_several_partners() {
+                to_middle.amount = pair.excess_above(pair.middle(), wanted.measure);
+                // Without the tolerance, every broker of a large cluster would send its smallest
+                // bundle to a new one.
+                wanted.amount = pair.excess_above(level - self.tolerance(pair), wanted.measure);
+            }
+            // Load that takes a broker past the level would have to move a second time.
+            wanted.amount = wanted.amount.min(pair.room_below(level, wanted.measure));
+        }
+        let mut chosen = pair.choose(wanted, Mode::Safe, &mut self.draft);
+        if chosen.count > 0 {
+            return Ok(chosen);
+        }
+
+        // A larger bundle still narrows the gap. Reversing the pair is worthwhile only for the
+        // hottest broker that can shed, and must not exceed a ratio that the user lowered
+        // (`bundle_slightly_above_half_the_difference_moves`).
+        let may_overshoot = self.draft.is_empty()
+            && chosen.barred.is_empty()
+            && self.shedder.config.unload_ratio_max >= EVEN_RATIO;
+        let limit = to_middle.amount * if may_overshoot { OVERSHOOT_MAX } else { 1.0 };
+        if let Some(amount) = pair.next_larger(wanted, limit, &mut self.draft) {
+            chosen = pair.choose(Wanted { amount, ..wanted }, Mode::Safe, &mut self.draft);
+        }
+        if chosen.count == 0 {
+            // The room on this partner does not limit what may be diverted to other brokers.
+            chosen.amount.wanted = chosen.amount.wanted.max(to_middle.amount);
+        }
+        Ok(chosen)
+    }
+
+    /// Returns what would move if the cluster had no other brokers.
+    fn share_of_difference(&self, pair: &Pair<'a>) -> Result<Wanted, StopReason> {
+        for broker in [&pair.hot.state, &pair.cold.state] {
             if !broker.load.traffic.is_sound() {
                 let broker = broker.id.clone();
                 return Err(StopReason::UnsoundTraffic { broker });
             }
         }
         let config = &self.shedder.config;
-        let partners = Partners::new(pair, self.weights);
-        let wanted = match self.basis {
-            Basis::Resources => self.limit_to_share(pair, partners.wanted(config)?),
-            Basis::Metric { level } => metric::wanted(pair.hot.load, pair.cold.load, level, config),
-        };
-        let chosen = partners.choose(wanted, Mode::Safe, &mut self.draft);
-
-        // If nothing fits, a somewhat larger bundle still narrows the gap. That is only worthwhile
-        // for the hottest broker that can shed, and must not exceed a ratio that the user lowered.
-        let may_overshoot = self.draft.is_empty()
-            && chosen.barred.is_empty()
-            && config.unload_ratio_max >= EVEN_RATIO;
-        let guard = &self.draft.guard;
-        if may_overshoot
-            && let Some(amount) = guard.next_larger(pair.hot.load, wanted.measure, wanted.amount)
-        {
-            return Ok(partners.choose(Wanted { amount, ..wanted }, Mode::Safe, &mut self.draft));
+        if self.basis == Basis::Resources {
+            return pair.share_of_traffic(config);
         }
-        Ok(chosen)
-    }
-
-    /// Limits what an empty broker receives to its share of all traffic. It still gets half of what
-    /// it would otherwise, and enough for any bundle that would have fitted.
-    ///
-    /// If the cluster more than doubles, half of an old broker exceeds that share. The excess
-    /// would be missing on the other new brokers until its bundles have cooled down.
-    fn limit_to_share(&self, pair: &Pair<'a>, wanted: Wanted) -> Wanted {
-        let lasting = self.draft.guard.lasting;
-        let is_leader = lasting.is_some_and(|lasting| lasting.equalizes_scores);
-        if !is_leader || !pair.cold.load.bundles.is_empty() {
-            return wanted;
-        }
-        let capacity = capacity_for(pair.hot, self.weights);
-        let mut all_traffic = 0.0;
-        let mut all_capacity = 0.0;
-        for &broker in &self.ranking {
-            if broker.load.traffic.is_sound() {
-                all_traffic += wanted.measure.of(&broker.load.traffic);
-                all_capacity += capacity(broker);
-            }
-        }
-        let share = all_traffic * capacity(pair.cold) / all_capacity;
-        // A small machine is level with its partner long before it has the wanted amount.
-        let room = Partners::new(pair, self.weights).traffic_for_equal_scores(wanted.measure);
-        // Constraints may keep most brokers out of this traffic, and then the share is too low.
-        let limit = share.max(wanted.amount.min(room) / 2.0);
-        let limit = limit.max(biggest_bundle(pair.hot.load, wanted.measure));
-        Wanted {
-            amount: wanted.amount.min(limit),
-            ..wanted
-        }
+        // The minimums are rates, and mean nothing for a metric.
+        let half = pair.excess_above(pair.middle(), Measure::Messages);
+        Ok(Wanted {
+            measure: Measure::Messages,
+            amount: half * config.unload_ratio_max / EVEN_RATIO,
+            minimum: 0.0,
+        })
     }
 
     /// Moves each bundle that the partner may not have to the coldest broker that may. This comes
@@ -231,7 +313,7 @@ impl<'a> Round<'a> {
         {
             for barred in std::mem::take(&mut chosen.barred) {
                 let fits = barred.traffic <= chosen.amount.wanted - chosen.amount.reached;
-                if fits && rebalancer.move_one(chosen.partners.hot.id, &barred.movable) {
+                if fits && rebalancer.move_one(chosen.after.hot.state.id, &barred.movable) {
                     chosen.amount.reached += barred.traffic;
                     chosen.count += 1;
                 } else {
@@ -246,16 +328,15 @@ impl<'a> Round<'a> {
     /// Returns the brokers with valid traffic as they will be after the moves so far, by name.
     fn brokers_after(&self, decisions: &[Decision<'a>]) -> Vec<BrokerState<'a>> {
         let mut states = BTreeMap::new();
-        for broker in &self.ranking {
-            if broker.load.traffic.is_sound() {
-                let reported = BrokerState::new(broker.id, broker.load, self.weights);
-                states.insert(broker.id, reported);
+        for RankedBroker { state, .. } in &self.ranking {
+            if state.load.traffic.is_sound() {
+                states.insert(state.id, *state);
             }
         }
         for chosen in decisions.iter().flat_map(|decision| &decision.outcome) {
-            let Partners { hot, cold } = chosen.partners;
-            states.insert(hot.id, hot);
-            states.insert(cold.id, cold);
+            let Pair { hot, cold } = chosen.after;
+            states.insert(hot.state.id, hot.state);
+            states.insert(cold.state.id, cold.state);
         }
         states.into_values().collect()
     }
@@ -273,14 +354,5 @@ impl<'a> Round<'a> {
                 self.shedder.stuck.insert(pair.hot.clone());
             }
         }
-    }
-}
-
-/// Returns a function that gives a broker's limit of the resource of which `hot` uses the most.
-fn capacity_for(hot: RankedBroker<'_>, weights: Weights) -> impl Fn(RankedBroker<'_>) -> f64 {
-    let fullest = score(hot.load, weights, Mode::Safe).and_then(|score| score.resource);
-    move |broker| {
-        let resource = fullest.and_then(|kind| broker.load.resource(kind));
-        resource.map_or(0.0, |resource| resource.limit)
     }
 }

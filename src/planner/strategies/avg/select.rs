@@ -1,95 +1,56 @@
 //! Chooses which bundles of the hotter broker go to the colder one.
 
-use super::config::Config;
 use super::pair::Pair;
 use crate::planner::engine::candidates::{Candidate, Candidates};
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::{AfterMove, BrokerState, MovableBundle, by};
+use crate::planner::engine::guard::{AfterMove, MovableBundle, by};
 use crate::planner::engine::kept_bundles::KeptBundles;
-use crate::planner::{Amount, BrokerLoad, KeepReason, Measure, Mode, StopReason, Wanted, Weights};
+use crate::planner::{Amount, KeepReason, Mode, Wanted};
 
-/// Traffic says little about the scores if machines differ in size or run other programs. Safe mode
-/// goes by the scores where traffic explains less than this share of their difference.
-const EXPLAINED_SHARE_MIN: f64 = 0.25;
-
-/// The two brokers of a pair that is due, with their load after the moves so far.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Partners<'a> {
-    pub(super) hot: BrokerState<'a>,
-    pub(super) cold: BrokerState<'a>,
-}
-
-impl<'a> Partners<'a> {
-    pub(super) fn new(pair: &Pair<'a>, weights: Weights) -> Self {
-        Self {
-            hot: BrokerState::new(pair.hot.id, pair.hot.load, weights),
-            cold: BrokerState::new(pair.cold.id, pair.cold.load, weights),
-        }
-    }
-
-    /// Returns how much traffic should move: in messages if they reach their minimum, else in bytes.
-    pub(super) fn wanted(&self, config: &Config) -> Result<Wanted, StopReason> {
-        let wanted = |measure, minimum| Wanted {
-            measure,
-            amount: self.difference(measure, config.mode) * config.unload_ratio_max,
-            minimum,
-        };
-        let messages = wanted(Measure::Messages, config.message_rate_min);
-        let bytes = wanted(Measure::Bytes, config.throughput_min);
-        if messages.is_enough() {
-            Ok(messages)
-        } else if bytes.is_enough() {
-            Ok(bytes)
-        } else {
-            Err(StopReason::BelowMinimum { messages, bytes })
-        }
-    }
-
-    /// Returns the lead of the hot broker as traffic. Moving half of it evens out the pair.
-    fn difference(&self, measure: Measure, mode: Mode) -> f64 {
-        let hot_traffic = measure.of(&self.hot.load.traffic);
-        let by_traffic = hot_traffic - measure.of(&self.cold.load.traffic);
-        if mode == Mode::Reference {
-            return by_traffic;
-        }
-        let by_scores = 2.0 * self.traffic_for_equal_scores(measure);
-        if by_traffic < EXPLAINED_SHARE_MIN * by_scores {
-            by_scores
-        } else {
-            by_traffic
-        }
-    }
-
-    /// Returns the traffic whose move would make both scores equal.
-    pub(super) fn traffic_for_equal_scores(&self, measure: Measure) -> f64 {
-        let Self { hot, cold } = self;
-        // Moving everything would take the hot broker to 0, and raise the cold one by `rise`.
-        let everything = hot.projection.load_share_of(&hot.load.traffic);
-        let rise = cold.projection.with(&everything).scores().worst() - cold.score();
-        let share = (hot.score() - cold.score()) / (hot.score() + rise);
-        measure.of(&hot.load.traffic) * share
-    }
-
+impl<'a> Pair<'a> {
     /// Adds moves of up to the wanted traffic to a plan.
     pub(super) fn choose(self, wanted: Wanted, mode: Mode, draft: &mut Draft<'a>) -> Chosen<'a> {
-        let Self { hot, cold } = self;
         let selection = Selection {
             mode,
             draft,
-            hot,
-            cold,
+            pair: self,
             wanted,
         };
         selection.choose()
     }
-}
 
-/// Returns the traffic of a broker's biggest bundle.
-pub(super) fn biggest_bundle(broker: &BrokerLoad, measure: Measure) -> f64 {
-    let bundles = broker.bundles.values().flatten();
-    bundles
-        .map(|bundle| measure.of(&bundle.short_term))
-        .fold(0.0, f64::max)
+    /// Returns the traffic of the smallest bundle between the wanted amount and `limit` that can
+    /// move. If none can, it returns the smallest, so that the plan says why.
+    pub(super) fn next_larger(
+        &self,
+        wanted: Wanted,
+        limit: f64,
+        draft: &mut Draft<'a>,
+    ) -> Option<f64> {
+        let hot = &self.hot.state;
+        let guard = &mut draft.guard;
+        let mut larger = Vec::new();
+        for (bundle, load) in &hot.load.bundles {
+            let Some(load) = load else { continue };
+            let traffic = wanted.measure.of(&load.short_term);
+            if traffic > wanted.amount && traffic <= limit && guard.keep(bundle, load).is_none() {
+                let load_share = hot.projection.load_share_of(&load.short_term);
+                larger.push((
+                    traffic,
+                    MovableBundle {
+                        bundle,
+                        load,
+                        load_share,
+                    },
+                ));
+            }
+        }
+        larger.sort_by(|(a, _), (b, _)| a.total_cmp(b));
+        let can_move = larger
+            .iter()
+            .find(|(_, movable)| guard.check(movable, hot, &self.cold.state).is_ok());
+        can_move.or(larger.first()).map(|&(traffic, _)| traffic)
+    }
 }
 
 /// The decisions about the bundles of a pair's hotter broker.
@@ -103,7 +64,7 @@ pub(super) struct Chosen<'a> {
     pub(super) barred: Vec<BarredBundle<'a>>,
     pub(super) kept_bundles: KeptBundles,
     /// Both brokers after the moves.
-    pub(super) partners: Partners<'a>,
+    pub(super) after: Pair<'a>,
 }
 
 /// A bundle that fits, and the rule that bars it from the colder broker.
@@ -119,8 +80,7 @@ pub(super) struct BarredBundle<'a> {
 struct Selection<'r, 'a> {
     mode: Mode,
     draft: &'r mut Draft<'a>,
-    hot: BrokerState<'a>,
-    cold: BrokerState<'a>,
+    pair: Pair<'a>,
     wanted: Wanted,
 }
 
@@ -128,16 +88,16 @@ impl<'a> Selection<'_, 'a> {
     /// Takes each bundle that still fits, the biggest first, so that few bundles move.
     fn choose(mut self) -> Chosen<'a> {
         let measure = self.wanted.measure;
-        let bundles = self.hot.load.bundles.len();
+        let bundles = self.pair.hot.state.load.bundles.len();
         let mut kept_bundles = KeptBundles::new(self.draft.explained, bundles);
-        let mut candidates = Candidates::new(self.hot.load, measure, &mut kept_bundles);
+        let mut candidates = Candidates::new(self.pair.hot.state.load, measure, &mut kept_bundles);
         let mut barred = Vec::new();
         let mut count = 0;
         let mut reached = 0.0;
         // Not derived from `reached`: Pulsar subtracts, and the rounding decides what fits.
         let mut remaining = self.wanted.amount;
         // A bundle takes along its share of the reported load, not of the projected one.
-        let reported = self.hot.projection;
+        let reported = self.pair.hot.state.projection;
         while let Some(candidate) = candidates.next(remaining) {
             let Candidate {
                 bundle,
@@ -145,6 +105,9 @@ impl<'a> Selection<'_, 'a> {
                 traffic,
                 ..
             } = candidate;
+            if self.pair.hot.partners > 0 && self.draft.guard.is_moving(bundle) {
+                continue;
+            }
             if let Some(rule) = self.keep(&candidate, remaining) {
                 kept_bundles.add(bundle, rule);
                 continue;
@@ -180,10 +143,7 @@ impl<'a> Selection<'_, 'a> {
             },
             barred,
             kept_bundles,
-            partners: Partners {
-                hot: self.hot,
-                cold: self.cold,
-            },
+            after: self.pair,
         }
     }
 
@@ -214,13 +174,13 @@ impl<'a> Selection<'_, 'a> {
     fn check(&mut self, movable: &MovableBundle<'a>) -> Result<AfterMove, KeepReason> {
         let guard = &mut self.draft.guard;
         match self.mode {
-            Mode::Safe => guard.check(movable, &self.hot, &self.cold),
+            Mode::Safe => guard.check(movable, &self.pair.hot.state, &self.pair.cold.state),
             Mode::Reference => {
                 // Pulsar does not ask whether the move helps.
-                guard.permit(movable, &self.hot, &self.cold)?;
+                guard.permit(movable, &self.pair.hot.state, &self.pair.cold.state)?;
                 Ok(AfterMove::new(
-                    &self.hot.projection,
-                    &self.cold.projection,
+                    &self.pair.hot.state.projection,
+                    &self.pair.cold.state.projection,
                     &movable.load_share,
                 ))
             }
@@ -228,14 +188,14 @@ impl<'a> Selection<'_, 'a> {
     }
 
     fn select_move(&mut self, movable: &MovableBundle<'a>, after: &AfterMove) {
-        let hot = self.hot.id;
-        let cold = self.cold.id;
+        let hot = self.pair.hot.state.id;
+        let cold = self.pair.cold.state.id;
         // Copying a name waits for all earlier writes. The guard writes to distant memory, so it
         // comes last.
         let planned = after.build_move(movable, (hot, cold), by(self.wanted.measure));
         self.draft.plan.moves.push(planned);
         self.draft.guard.record_move(movable, hot, cold);
-        self.hot.projection = after.source;
-        self.cold.projection = after.destination;
+        self.pair.hot.state.projection = after.source;
+        self.pair.cold.state.projection = after.destination;
     }
 }

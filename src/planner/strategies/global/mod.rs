@@ -118,6 +118,8 @@ impl Shedder for GlobalPlanner {
         let mut lasting = self.avg.observe(load, context);
         // The search ranks plans by the sum of squares.
         lasting.equalizes_scores = false;
+        // Its tolerance is a fixed number of points, so the thresholds must be too.
+        lasting.uses_level = false;
         let mut plan = self.avg.decide_safely(&lasting, constraints);
         if plan.pairs.iter().any(PairVerdict::is_due) {
             self.search(&lasting, constraints, &mut plan);

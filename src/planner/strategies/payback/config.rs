@@ -2,10 +2,12 @@
 
 use super::places::Places;
 use crate::ids::Namespace;
-use crate::planner::engine::model::Smoothing;
+use crate::planner::engine::model::{Model, Smoothing};
+use crate::planner::engine::thresholds;
 use crate::planner::strategies::seconds;
-use crate::planner::{Error, Weights};
+use crate::planner::{Context, Error, Weights};
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -21,7 +23,8 @@ const HISTORY_BY_TIME: f64 = 0.9512;
 #[non_exhaustive]
 pub struct Config {
     /// The strategy acts while two brokers differ by more than this many points, and their lasting
-    /// load by more than 80 % of that. Default: 15.
+    /// load by more than 80 % of that. Default: 15. While this and `tolerance_points` have their
+    /// defaults, a leader lowers both in a lightly loaded cluster, and for a saturated broker.
     pub trigger_points: f64,
     /// The target distance from the even level, in points; at most a tenth of that level.
     /// Default: 5.
@@ -89,6 +92,21 @@ impl Default for Config {
 }
 
 impl Config {
+    /// Returns the settings with the default thresholds adapted to the load of the cluster.
+    pub(super) fn for_round(&self, model: &Model<'_>, context: &Context) -> Cow<'_, Self> {
+        let points = |config: &Self| [config.trigger_points, config.tolerance_points];
+        let mut config = Cow::Borrowed(self);
+        if context.uses_level()
+            && points(self) == points(&Self::default())
+            && let Some(hottest) = model.coldest_first().next_back()
+        {
+            let scale = thresholds::scale(model.node(hottest).score(), model.level());
+            config.to_mut().trigger_points *= scale;
+            config.to_mut().tolerance_points *= scale;
+        }
+        config
+    }
+
     /// Returns how to smooth a round that comes so long after the one before.
     pub(super) fn smoothing(&self, elapsed: Option<Duration>) -> Smoothing {
         let rounds =

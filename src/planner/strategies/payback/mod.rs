@@ -88,7 +88,9 @@ impl Shedder for PaybackPlanner {
         }
         self.surge.observe(&model, smoothing);
         let scores = model.scores();
-        let mut round = Round::new(config, context, model, &self.surge);
+        model.admit(&context.newcomers);
+        let config = config.for_round(&model, context);
+        let mut round = Round::new(&config, context, model, &self.surge);
         round.repair();
         // Older reports do not show yet where the bundles of a broker that has just left went.
         let is_blind = self.emptied.values().any(|rounds| *rounds == 1)

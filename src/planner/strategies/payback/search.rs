@@ -200,8 +200,11 @@ impl<'a> Round<'a> {
                 .fold(self.score(from), f64::max);
             let price = made().map(|step| self.price(step)).fold(0.0, f64::max);
             let gain = hot - hottest + bonus;
+            // Load moves in both directions, and only the difference improves the balance.
+            let moved: f64 = made().map(|step| step.item.points).sum();
+            let useful_share = (gain / moved).min(1.0);
             if gain > margin
-                && self.model.check_worth(&step, gain).is_ok()
+                && self.model.check_worth(&step, gain * useful_share).is_ok()
                 && self.prices.check(price, gain).is_ok()
             {
                 return true;

@@ -1,4 +1,7 @@
 //! Bundles that repeatedly burst together.
+//!
+//! The lasting load does not show them, so no other rule separates them
+//! (`bundles_that_burst_together_are_distributed`).
 
 use crate::ids::{BundleId, IdMap};
 use crate::planner::engine::model::{BURST_MEMORY, Item, Model, Node, Smoothing, Step};

@@ -1,0 +1,31 @@
+//! Adapts the default thresholds of `avg` and `payback` to the load of the cluster.
+//!
+//! Fixed points suit a cluster at about half load. At 10 % no two brokers differ by 15 points,
+//! although one may be empty. At 70 % none can lead by 40, whatever its clients ask of it.
+
+/// The thresholds apply in full if scores can differ by this much. It equals the high threshold of
+/// `avg`, which an empty or a saturated broker therefore reaches at every level.
+const FULL_RANGE: f64 = 40.0;
+
+/// A broker this close to 0 is idle, and one this close to 100 is saturated. Smaller differences
+/// mostly come from load that has nothing to do with bundles.
+const MARGIN: f64 = 5.0;
+
+/// Returns the factor, at most 1, for the thresholds of a broker with a score of `points`, in a
+/// cluster with this even level.
+pub(crate) fn scale(points: f64, level: f64) -> f64 {
+    if points < MARGIN || level.is_nan() {
+        return 1.0;
+    }
+    let mut range = level;
+    if is_saturated(points) && level < 100.0 - MARGIN {
+        range = range.min(points - level);
+    }
+    range.clamp(MARGIN, FULL_RANGE) / FULL_RANGE
+}
+
+/// Whether a broker with this score may be asked for more than it can report. A score far above
+/// 100 shows that nothing enforces the limit.
+pub(crate) fn is_saturated(points: f64) -> bool {
+    (points - 100.0).abs() <= MARGIN
+}
