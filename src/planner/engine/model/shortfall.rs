@@ -13,7 +13,7 @@ const IDLE_POINTS: f64 = 1.0;
 /// The share of the median score that a broker lacks, or lacked when it was recently empty.
 ///
 /// Filling a broker can take several rounds. Without this memory, it would look like any other
-/// cold broker after the first of them.
+/// cold broker after the first of them (`avg_keeps_filling_a_new_broker_despite_heavy_noise`).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shortfall {
     share: f64,
