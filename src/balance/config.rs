@@ -20,7 +20,8 @@ pub struct Config {
     /// limit.
     pub moves_per_broker_max: usize,
     /// The minimum time between two moves of a bundle, so that reports can show its new load.
-    /// Default: 30 min, the grace period of Apache Pulsar.
+    /// Default: 30 min, the grace period of Apache Pulsar. With this value, and only with it, `avg`
+    /// and `payback` may move a bundle sooner to a broker that has joined since its last move.
     pub cool_down: Duration,
 }
 

@@ -19,6 +19,7 @@
 
 mod balancer;
 mod by_count;
+mod cluster_view;
 mod command;
 mod config;
 mod counted_load;
@@ -26,7 +27,6 @@ mod hourly_budget;
 mod in_flight;
 mod leader;
 mod load_store;
-mod member_history;
 mod merger;
 pub(crate) mod placement;
 mod recent_moves;
@@ -39,6 +39,8 @@ mod transfer;
 
 pub use balancer::Balancer;
 pub use by_count::ByCount;
+#[cfg(feature = "sim")]
+pub(crate) use cluster_view::{ClusterView, Failures};
 pub use command::BalanceCommand;
 pub use config::{Config, Schedule, Switch};
 #[cfg(feature = "sim")]

@@ -6,13 +6,14 @@ use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, LogId};
 use deedbook::log::MemoryLog;
 use deedbook::planner::avg::{AvgShedder, Config};
 use deedbook::planner::split;
-use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Traffic};
-use deedbook::sim::ClusterRun;
+use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Mode, Resource, Strategy, Traffic};
 use deedbook::sim::run::{Ending, Round};
-use deedbook::sim::scenario::{Event, EventKind, Scenario};
+use deedbook::sim::scenario::{Event, EventKind, Scenario, TrafficChange};
+use deedbook::sim::{ClusterRun, FastRun};
 use deedbook::state::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 fn broker(name: &str) -> BrokerId {
     BrokerId::new(name).unwrap()
@@ -170,4 +171,56 @@ fn oversized_bundle_is_split_and_its_parts_move() {
     let gap = points(&ending.load, "hot") - points(&ending.load, "idle");
     assert!(gap.abs() < 15.0, "within the low threshold: {gap}");
     assert!(ending.agrees());
+}
+
+#[test]
+fn overloaded_broker_reports_no_more_than_its_cpu_limit() {
+    let mut scenario = Scenario::new(&hot_and_idle());
+    let what = EventKind::Traffic(TrafficChange {
+        factor: 3.0,
+        of: None,
+    });
+    scenario.events.push(Event { round: 1, what });
+    scenario.rounds.max = 1;
+    let (rounds, _) = run(scenario.clone());
+    assert_eq!(points(&rounds[0].load, "hot"), 100.0);
+
+    // The measures show the demand: 10 points when idle, and three times 80 for the bundles.
+    let mut fast = FastRun::start(scenario.clone(), Strategy::Avg.settings(Mode::Safe)).unwrap();
+    fast.next_round().unwrap();
+    let demand = fast.finish().moments[0].standings[0].unwrap().points;
+    assert!((demand - 250.0).abs() < 0.01, "{demand}");
+
+    scenario.reporting.noise_percent = 20.0;
+    scenario.rounds.max = 8;
+    let (rounds, _) = run(scenario);
+    assert!(
+        rounds
+            .iter()
+            .all(|round| points(&round.load, "hot") <= 100.0)
+    );
+}
+
+/// Only the first report of each broker arrives, and it counts for three minutes.
+#[test]
+fn leader_ignores_reports_that_have_expired() {
+    let mut scenario = Scenario::new(&hot_and_idle());
+    scenario.reporting.interval = Duration::from_secs(60);
+    scenario.reporting.loss_percent = 100.0;
+    scenario.rounds.max = 5;
+    let (rounds, _) = run(scenario);
+    assert_eq!(rounds[2].plan.brokers.len(), 2);
+    assert!(rounds[4].plan.brokers.is_empty());
+}
+
+/// Under the default protocol, a move is an offer, a release, an assignment and a claim.
+#[test]
+fn moves_begin_with_an_offer() {
+    let mut scenario = Scenario::new(&hot_and_idle());
+    scenario.rounds.max = 1;
+    let (_, before) = run(scenario.clone());
+    scenario.rounds.max = 2;
+    scenario.balance.moves_per_round_max = 1;
+    let (_, after) = run(scenario);
+    assert!(after.end.get() - before.end.get() >= 4);
 }

@@ -156,8 +156,9 @@ fn load_that_changes_is_simulated_to_the_last_round() {
         1,
     );
     let found = play(&folder, &format!("{text}\n[rounds]\nmax = 15\n"));
-    // From 150 points to 450 within ten minutes, after the first.
-    for (round, expected) in [(0, 150.0), (1, 150.0), (6, 300.0), (11, 450.0), (14, 450.0)] {
+    // From 150 points to 450 within ten minutes, after the first. The three brokers report at most
+    // 100 each.
+    for (round, expected) in [(0, 150.0), (1, 150.0), (3, 210.0), (11, 300.0), (14, 300.0)] {
         let sum = sum(&found, round);
         assert!((sum - expected).abs() < 0.1, "round {}: {sum}", round + 1);
     }

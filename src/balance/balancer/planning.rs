@@ -1,12 +1,27 @@
 //! The second step of a round: the plan. It needs no table.
 
 use super::Balancer;
-use crate::ids::{BrokerId, BundleId};
+use crate::clock::Tick;
+use crate::ids::BrokerId;
 use crate::planner::{
-    ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason, plan_round,
+    ClusterLoad, Constrained, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason,
+    plan_round,
 };
 use std::borrow::Cow;
 use std::collections::BTreeSet;
+
+/// The strategy, and what is known about its earlier rounds.
+#[derive(Debug)]
+pub(super) struct Planning {
+    pub(super) shedder: Box<dyn Shedder>,
+    /// A copy of the shedder before its first round.
+    fresh: Box<dyn Shedder>,
+    pub(super) placement: Option<Constrained>,
+    pub(super) findings: Option<Findings>,
+    /// When the first round that the strategy remembers began.
+    pub(super) first_round: Option<Tick>,
+    pub(super) last_round: Option<Tick>,
+}
 
 /// A copy of the strategy and its input, which plans without the balancer. If it never returns, or
 /// its plan comes too late, the balancer is unchanged.
@@ -22,6 +37,59 @@ pub(in crate::balance) struct Planner {
 pub(in crate::balance) struct Proposal {
     pub(in crate::balance) plan: Plan,
     findings: Option<Findings>,
+}
+
+impl Planning {
+    pub(super) fn new(shedder: Box<dyn Shedder>) -> Self {
+        Self {
+            fresh: shedder.boxed_clone(),
+            shedder,
+            placement: None,
+            findings: None,
+            first_round: None,
+            last_round: None,
+        }
+    }
+
+    pub(super) fn replace(&mut self, shedder: Box<dyn Shedder>) {
+        self.fresh = shedder.boxed_clone();
+        self.shedder = shedder;
+        self.first_round = None;
+    }
+
+    /// Clears the strategy's memory.
+    pub(super) fn reset(&mut self) {
+        self.shedder = self.fresh.boxed_clone();
+        self.first_round = None;
+    }
+
+    fn on_round(&mut self, now: Tick, findings: Option<Findings>) {
+        self.findings = findings;
+        self.first_round.get_or_insert(now);
+        self.last_round = Some(now);
+    }
+
+    /// Chooses the destinations that a plan leaves open, if there is a placement.
+    fn place(
+        &mut self,
+        plan: &mut Plan,
+        corrected: &ClusterLoad,
+        constraints: &Constraints,
+        context: &Context,
+    ) {
+        let Some(placement) = &mut self.placement else {
+            return;
+        };
+        let mut constraints = constraints.clone();
+        if !self.shedder.is_reference() {
+            constraints.drained.extend(context.avoided.keys().cloned());
+        }
+        placement.constrain(constraints);
+        placement.observe_profiles(&context.profiles);
+        placement.observe(corrected);
+        plan.place(corrected, placement);
+        placement.adopt(plan);
+    }
 }
 
 impl Planner {
@@ -43,14 +111,10 @@ impl Planner {
 impl Balancer {
     pub(in crate::balance) fn planner(&self) -> Planner {
         Planner {
-            shedder: self.shedder.boxed_clone(),
+            shedder: self.shedder().boxed_clone(),
             context: self.context.clone(),
-            on_hold: self.on_hold.clone(),
+            on_hold: self.rollout.on_hold.clone(),
         }
-    }
-
-    pub(in crate::balance) fn cooling_down(&self) -> impl Iterator<Item = &BundleId> {
-        self.moved.keys()
     }
 
     /// Plans on this thread.
@@ -60,8 +124,8 @@ impl Balancer {
         constraints: &Constraints,
     ) -> Plan {
         let planned = plan_without(
-            &self.on_hold,
-            &mut *self.shedder,
+            &self.rollout.on_hold,
+            &mut *self.planning.shedder,
             corrected,
             constraints,
             &self.context,
@@ -77,7 +141,7 @@ impl Balancer {
         corrected: &ClusterLoad,
         constraints: &Constraints,
     ) -> Plan {
-        self.shedder = planner.shedder;
+        self.planning.shedder = planner.shedder;
         self.complete(planned, corrected, constraints)
     }
 
@@ -88,27 +152,13 @@ impl Balancer {
         corrected: &ClusterLoad,
         constraints: &Constraints,
     ) -> Plan {
-        let constraints = excluding(constraints, &self.on_hold);
-        self.findings = findings;
-        self.first_round.get_or_insert(self.now);
-        self.last_round = Some(self.now);
-        self.destinations = self.usable(corrected).cloned().collect();
-        self.queue.retain(|transfer| {
-            let is_drained = |to: &BrokerId| constraints.drained.contains(to);
-            constraints.keep(&transfer.bundle).is_none() && !transfer.to.iter().any(is_drained)
-        });
-        if let Some(placement) = &mut self.placement {
-            let mut constraints = constraints.into_owned();
-            if !self.shedder.is_reference() {
-                let avoided = self.context.avoided.keys();
-                constraints.drained.extend(avoided.cloned());
-            }
-            placement.constrain(constraints);
-            placement.observe_profiles(&self.context.profiles);
-            placement.observe(corrected);
-            plan.place(corrected, placement);
-            placement.adopt(&plan);
-        }
+        let constraints = excluding(constraints, &self.rollout.on_hold);
+        self.planning.on_round(self.now, findings);
+        self.avoidance.on_round();
+        self.queue.destinations = self.usable(corrected).cloned().collect();
+        self.queue.drop_forbidden(&constraints);
+        self.planning
+            .place(&mut plan, corrected, &constraints, &self.context);
         plan
     }
 }

@@ -1,40 +1,47 @@
-//! Detects deploys, during which balancing would move bundles that are about to move again.
+//! Holds balancing back during deploys and crash loops, which would move the same bundles again.
 
-use super::Balancer;
 use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::planner::ClusterLoad;
-use crate::protocol::{Protocol, Window};
-use std::collections::BTreeMap;
+use crate::planner::{Budget, ClusterLoad, Shedder};
+use crate::protocol::{MemberHistory, Window};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 /// The maximum number of consecutive pauses for departing brokers.
 const PAUSES_MAX: u32 = 30;
 
-impl Balancer {
-    /// Returns the end of the pause for departing brokers. Balancing by count takes the whole pause
-    /// only in a rolling restart or a deploy; otherwise it waits until `settled`.
-    ///
-    /// A `protocol` sees every departure, but does not know whose it is. So the history decides
-    /// while a broker is in a crash loop, whose departures do not count.
-    pub(crate) fn paused_until(
+/// The pause after a departure, and the limits on brokers that have just joined.
+#[derive(Debug, Default)]
+pub(in crate::balance) struct Rollout {
+    /// As in [`Schedule`](crate::balance::Schedule).
+    pub(in crate::balance) pause: Duration,
+    /// When the current pause began.
+    pub(in crate::balance) paused_since: Option<Tick>,
+    /// When the earliest of this round's limits on new brokers ends.
+    pub(in crate::balance) surge_ends: Option<Tick>,
+    /// The brokers that get no bundles in this round, because they are new or keep crashing.
+    pub(super) on_hold: BTreeSet<BrokerId>,
+}
+
+impl Rollout {
+    pub(super) fn paused_until(
         &mut self,
         now: Tick,
-        protocol: Option<&Protocol>,
+        history: &MemberHistory,
+        shedder: &dyn Shedder,
         settled: Tick,
     ) -> Option<Tick> {
-        let pause = self.roll_out_pause;
-        let history = &self.members;
-        let protocol =
-            protocol.filter(|_| history.crash_loops.is_empty() || self.shedder.is_reference());
-        let (departure, is_rolling) = match protocol {
-            Some(protocol) => (
-                protocol.last_departure(),
-                protocol.is_rolling_restart(pause),
-            ),
-            None => (history.last_departure(), history.is_rolling_restart(pause)),
+        let pause = self.pause;
+        let turnover = history.turnover();
+        let departure = if shedder.is_reference() {
+            history.last_departure()
+        } else {
+            // A crash loop would otherwise pause balancing for as long as it lasts.
+            turnover.last_departure()
         };
         let mut until = departure.map(|at| at.after(pause));
-        if self.shedder.ignores_load() && !is_rolling && !history.is_deploy(pause) {
+        let expects_more = turnover.is_rolling_restart(pause) || turnover.is_deploy(pause);
+        if shedder.ignores_load() && !expects_more {
             until = until.min(Some(settled));
         }
         let Some(pause_end) = until.filter(|end| now < *end) else {
@@ -48,21 +55,54 @@ impl Balancer {
         (now.since(paused_since) < pause.saturating_mul(PAUSES_MAX)).then_some(pause_end)
     }
 
+    /// Limits the moves to each broker to the room in its window. A broker whose window is full is
+    /// left out of the round, unless it has its share and so may have to shed.
+    pub(super) fn limit_destinations(
+        &mut self,
+        now: Tick,
+        history: &MemberHistory,
+        load: &ClusterLoad,
+        budget: &mut Budget,
+    ) {
+        self.on_hold.clear();
+        let counts = load.brokers.values().map(|report| report.bundles.len());
+        let total: usize = counts.sum();
+        let share = total.div_ceil(load.brokers.len().max(1));
+        let surge = self.surge_windows(now, history, load, total);
+        self.surge_ends = surge.values().map(Window::grows_from).min();
+        for (broker, report) in &load.brokers {
+            let held = report.bundles.len();
+            let crash_loop = history.window(broker);
+            let windows = surge.get(broker).into_iter().chain([&crash_loop]);
+            let size = windows.filter_map(|window| window.size(now, share)).min();
+            let Some(size) = size.filter(|_| held < share) else {
+                continue;
+            };
+            if size > held {
+                let moves = budget.of(broker).min(size - held);
+                budget.brokers.insert(broker.clone(), moves);
+            } else {
+                self.on_hold.insert(broker.clone());
+            }
+        }
+    }
+
     /// The windows of the new brokers, if they may be the surge of a deploy.
-    pub(super) fn surge_windows(
+    fn surge_windows(
         &self,
         now: Tick,
+        history: &MemberHistory,
         load: &ClusterLoad,
         bundles: usize,
     ) -> BTreeMap<BrokerId, Window> {
         let pause_ends = BTreeMap::from_iter(load.brokers.keys().filter_map(|broker| {
-            let end = self.members.new_since(broker)?.after(self.roll_out_pause);
+            let end = history.new_since(broker)?.after(self.pause);
             (now < end).then_some((broker, end))
         }));
         let new = pause_ends.len();
         let is_scale_out = new * 2 > load.brokers.len() - new;
-        let has_departure = self.members.has_recent_departure(now);
-        let is_replacement = has_departure && !self.members.is_deploy(self.roll_out_pause);
+        let has_departure = history.turnover().has_recent_departure(now);
+        let is_replacement = has_departure && !history.turnover().is_deploy(self.pause);
         if is_scale_out || is_replacement {
             return BTreeMap::new();
         }

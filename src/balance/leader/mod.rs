@@ -1,6 +1,8 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
 mod jobs;
+#[cfg(feature = "sim")]
+mod simulated;
 mod stages;
 mod view;
 
@@ -8,6 +10,7 @@ mod view;
 pub(crate) use stages::PlannedRound;
 
 use super::balancer::Balancer;
+use super::cluster_view::ClusterView;
 use super::command::BalanceCommand;
 use super::config::{Config, Schedule, Switch};
 use super::load_store::Reported;
@@ -25,7 +28,6 @@ use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
-use view::destinations;
 
 /// How long balancing by count waits after a change of members, so that brokers that start together
 /// are filled by one plan.
@@ -121,7 +123,7 @@ impl LeaderBalancer {
     /// Creates the loop, switched on.
     #[must_use]
     pub fn new(mut balancer: Balancer, schedule: Schedule) -> Self {
-        balancer.roll_out_pause = schedule.roll_out_pause;
+        balancer.rollout.pause = schedule.roll_out_pause;
         Self {
             balancer,
             splitter: None,
@@ -184,25 +186,27 @@ impl LeaderBalancer {
     /// Records who leads, which moves are in flight, and which brokers can take bundles. Returns
     /// whether that outdates a plan by count.
     pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) -> bool {
-        self.balancer.members.observe(now, protocol);
-        self.lead(now, self.scope.term(now, protocol));
+        self.track_cluster(now, &self.cluster_view(now, protocol))
+    }
+
+    fn cluster_view<'a>(&self, now: Tick, protocol: &'a Protocol) -> ClusterView<'a> {
+        ClusterView::of(now, protocol, self.scope.term(now, protocol))
+    }
+
+    /// Like [`track`](Self::track), for any cluster.
+    pub(crate) fn track_cluster(&mut self, now: Tick, cluster: &ClusterView<'_>) -> bool {
+        self.lead(now, cluster.term);
         if self.epoch.is_none() {
             return false;
         }
-        if is_balancing_off(protocol.table()) {
+        if is_balancing_off(cluster.table) {
             self.drop_planned();
         }
-        self.balancer.windows.retry_interval = protocol.retry_interval();
-        let avoided = protocol.avoided(now);
-        let mut usable = destinations(protocol);
-        let is_stable = |broker: &BrokerId| {
-            self.balancer
-                .members
-                .crash_loops
-                .window(broker)
-                .is_open(now)
-        };
-        usable.retain(|broker| !avoided.contains_key(broker) && is_stable(broker));
+        let mut usable = cluster.brokers.clone();
+        usable.retain(|broker| {
+            !cluster.failures.avoided.contains_key(broker)
+                && cluster.history.window(broker).is_open(now)
+        });
         let has_changed = self
             .tracked
             .as_ref()
@@ -216,17 +220,9 @@ impl LeaderBalancer {
             self.changed_at = now;
         }
         self.tracked = Some(MemberPoll { usable, at: now });
-        self.track_failures(now, protocol);
-        is_outdated
-    }
-
-    /// Gives the balancer the failing brokers and bundles, and the moves in flight.
-    fn track_failures(&mut self, now: Tick, protocol: &Protocol) {
         self.balancer
-            .track(protocol.table(), protocol.avoided(now), protocol.retried());
-        if let Some(members) = protocol.members() {
-            self.balancer.windows.forget_restarted(members);
-        }
+            .track_failures(cluster.table, cluster.failures.clone());
+        is_outdated
     }
 
     /// Drops the moves and merges that have not started.
@@ -266,7 +262,7 @@ impl LeaderBalancer {
             if let Some(merger) = &mut self.merger {
                 merger.reset();
             }
-            self.balancer.paused_since = None;
+            self.balancer.rollout.paused_since = None;
             self.tracked = None;
             self.epoch = epoch;
             self.next = now;
@@ -290,13 +286,13 @@ impl LeaderBalancer {
     #[doc(alias = "record_moves")]
     pub fn note_moved(&mut self, recent: &RecentMoves) {
         for (bundle, departure) in recent.moved() {
-            self.balancer.note_moved(bundle, departure);
+            self.balancer.cool_down.record(bundle, departure);
         }
     }
 
     /// Returns the bundles that were in their cool-down in the last round.
     pub(crate) fn cooling_down(&self) -> impl Iterator<Item = &BundleId> {
-        self.balancer.cooling_down()
+        self.balancer.cool_down.bundles()
     }
 
     /// Turns balancing on or off, or pauses it.
@@ -362,7 +358,7 @@ impl LeaderBalancer {
         self.balancer.drop_planned_moves_of(&splits);
         self.next = now.after(self.schedule.interval);
         // Other strategies count rounds, so their rounds keep the interval.
-        if let Some(end) = self.balancer.surge_ends
+        if let Some(end) = self.balancer.rollout.surge_ends
             && self.shedder().ignores_load()
         {
             self.next = self.next.min(end);

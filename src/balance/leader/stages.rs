@@ -3,6 +3,7 @@
 
 use super::{LeaderBalancer, RoundInput, SETTLE_TIME};
 use crate::balance::balancer::{Planner, Proposal};
+use crate::balance::cluster_view::ClusterView;
 use crate::balance::merger::Reports;
 use crate::balance::{LoadView, Reported, Round, Switch};
 use crate::clock::Tick;
@@ -40,10 +41,15 @@ impl PreparedRound {
 }
 
 impl LeaderBalancer {
+    /// Tracks the cluster. Returns whether a round is due, and need not be postponed.
+    pub(crate) fn poll(&mut self, now: Tick, cluster: &ClusterView<'_>) -> bool {
+        self.track_cluster(now, cluster);
+        self.is_due(now) && !self.postpone(now, cluster)
+    }
+
     /// Begins a round if one is due.
     pub(crate) fn prepare(&mut self, now: Tick, input: &impl RoundInput) -> Option<PreparedRound> {
-        input.read(|protocol| self.track(now, protocol));
-        if !self.is_due(now) || input.read(|protocol| self.postpone(now, protocol)) {
+        if !input.read(|protocol| self.poll(now, &self.cluster_view(now, protocol))) {
             return None;
         }
         let reports = input.reports();
@@ -58,8 +64,10 @@ impl LeaderBalancer {
         }
         input.note_moved(self);
         input.read(|protocol| self.balancer.count_round(protocol.table()));
-        let (view, constraints) =
-            input.read(|protocol| self.view(now, protocol, reports, profiles));
+        let (view, constraints) = input.read(|protocol| {
+            let cluster = self.cluster_view(now, protocol);
+            self.view(now, &cluster, reports, profiles)
+        });
         self.next = now.after(self.schedule.interval);
         Some(PreparedRound {
             began: now,
@@ -78,8 +86,10 @@ impl LeaderBalancer {
     ) -> Box<dyn FnOnce() -> Plan + Send> {
         let reports = input.reports();
         input.note_moved(self);
-        let (view, constraints) =
-            input.read(|protocol| self.view(now, protocol, reports, input.profiles()));
+        let (view, constraints) = input.read(|protocol| {
+            let cluster = self.cluster_view(now, protocol);
+            self.view(now, &cluster, reports, input.profiles())
+        });
         let mut planner = self.balancer.planner();
         Box::new(move || planner.plan(&view.load, &constraints).plan)
     }
@@ -92,11 +102,12 @@ impl LeaderBalancer {
         protocol: &Protocol,
         PlannedRound { round, proposal }: PlannedRound,
     ) -> Option<&Round> {
-        let is_outdated = self.track(now, protocol);
+        let cluster = self.cluster_view(now, protocol);
+        let is_outdated = self.track_cluster(now, &cluster);
         if self.epoch != Some(round.epoch)
             || self.switch == Switch::Off
             || is_outdated
-            || self.postpone(now, protocol)
+            || self.postpone(now, &cluster)
         {
             return None;
         }
@@ -118,12 +129,12 @@ impl LeaderBalancer {
 
     /// Drops the planned moves and sets the next round, if operators have switched balancing off or
     /// brokers are leaving.
-    fn postpone(&mut self, now: Tick, protocol: &Protocol) -> bool {
-        let is_off = is_balancing_off(protocol.table());
+    fn postpone(&mut self, now: Tick, cluster: &ClusterView<'_>) -> bool {
+        let is_off = is_balancing_off(cluster.table);
         let until = is_off.then(|| now.after(self.schedule.interval));
-        let is_leaving = protocol.has_leaving_holder();
+        let is_leaving = cluster.protocol.is_some_and(Protocol::has_leaving_holder);
         let settled = if is_leaving { now } else { self.changed_at }.after(SETTLE_TIME);
-        let paused_until = || self.balancer.paused_until(now, Some(protocol), settled);
+        let paused_until = || self.balancer.paused_until(now, cluster.history, settled);
         let Some(until) = until.or_else(paused_until) else {
             return false;
         };

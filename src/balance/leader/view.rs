@@ -2,12 +2,13 @@
 
 use super::LeaderBalancer;
 use super::jobs::Scope;
+use crate::balance::cluster_view::ClusterView;
 use crate::balance::counted_load::{count, has_numbers, list};
 use crate::balance::{LoadView, Reported, Splitter, served_namespaces};
 use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::planner::{Constraints, Context, Profiles};
-use crate::protocol::Protocol;
+use crate::planner::{ClusterLoad, Constraints, Context, Profiles};
+use crate::protocol::MemberHistory;
 use crate::table::Table;
 use std::collections::BTreeSet;
 
@@ -15,34 +16,47 @@ impl LeaderBalancer {
     pub(super) fn view(
         &mut self,
         now: Tick,
-        protocol: &Protocol,
+        cluster: &ClusterView<'_>,
         mut reports: Vec<Reported>,
         profiles: Profiles,
     ) -> (LoadView, Constraints) {
-        let table = protocol.table();
-        self.track_failures(now, protocol);
-        let brokers = destinations(protocol);
-        let mut constraints = served_namespaces::constraints(protocol, &brokers);
+        let ClusterView {
+            table,
+            brokers,
+            history,
+            ..
+        } = cluster;
+        self.balancer
+            .track_failures(table, cluster.failures.clone());
+        let mut view = match (&mut self.scope, cluster.protocol) {
+            (Scope::Jobs(traffic, cool_downs), Some(protocol)) => {
+                reports.retain(|report| {
+                    now.since(report.at) <= self.schedule.report_ttl
+                        && protocol.is_destination(&report.broker)
+                });
+                let weighed = traffic.weigh(now, protocol, brokers, &reports);
+                let cooling_down = cool_downs.update(now, traffic, &weighed);
+                let mut view = self.select(now, weighed, |_| true);
+                view.load.recently_moved.extend(cooling_down);
+                view
+            }
+            _ => self.select_members(now, table, brokers, reports, profiles),
+        };
+        view.load = self.correct(now, table, history, view.load);
+        (view, self.constraints(cluster))
+    }
+
+    fn constraints(&self, cluster: &ClusterView<'_>) -> Constraints {
+        let Some(protocol) = cluster.protocol else {
+            return cluster.constraints.clone();
+        };
+        let mut constraints = served_namespaces::constraints(protocol, &cluster.brokers);
         // A leader that balances by count plans the moves of partitions too, and then leaves them
         // to their coordinators. If they were pinned, it would move other bundles in their place.
         if matches!(self.scope, Scope::Jobs(..)) || !self.shedder().ignores_load() {
             self.scope.pin_others(protocol, &mut constraints);
         }
-        let view = match &mut self.scope {
-            Scope::Cluster => self.view_of(now, table, &brokers, (reports, profiles)),
-            Scope::Jobs(traffic, cool_downs) => {
-                reports.retain(|report| {
-                    now.since(report.at) <= self.schedule.report_ttl
-                        && protocol.is_destination(&report.broker)
-                });
-                let weighed = traffic.weigh(now, protocol, &brokers, &reports);
-                let cooling_down = cool_downs.update(now, traffic, &weighed);
-                let mut view = self.look(now, table, weighed, |_| true);
-                view.load.recently_moved.extend(cooling_down);
-                view
-            }
-        };
-        (view, constraints)
+        constraints
     }
 
     /// Returns what a round would see, given the members that may own bundles and the reports.
@@ -53,7 +67,20 @@ impl LeaderBalancer {
         now: Tick,
         table: &Table,
         brokers: &[BrokerId],
-        (mut reports, mut profiles): (Vec<Reported>, Profiles),
+        (reports, profiles): (Vec<Reported>, Profiles),
+    ) -> LoadView {
+        let view = self.select_members(now, table, brokers, reports, profiles);
+        self.correct_by_table(now, table, view)
+    }
+
+    /// Selects the reports of these brokers, or derives them from the table to balance by count.
+    fn select_members(
+        &mut self,
+        now: Tick,
+        table: &Table,
+        brokers: &[BrokerId],
+        mut reports: Vec<Reported>,
+        mut profiles: Profiles,
     ) -> LoadView {
         let members: BTreeSet<_> = brokers.iter().collect();
         let of_members = reports
@@ -68,7 +95,7 @@ impl LeaderBalancer {
             reports = list(now, table, brokers);
         }
         self.balancer.observe_profiles(profiles);
-        self.look(now, table, reports, |broker| members.contains(broker))
+        self.select(now, reports, |broker| members.contains(broker))
     }
 
     /// Returns the context that goes with the last view.
@@ -88,6 +115,16 @@ impl LeaderBalancer {
         reports: Vec<Reported>,
         is_candidate: impl Fn(&BrokerId) -> bool,
     ) -> LoadView {
+        let view = self.select(now, reports, is_candidate);
+        self.correct_by_table(now, table, view)
+    }
+
+    fn select(
+        &self,
+        now: Tick,
+        reports: Vec<Reported>,
+        is_candidate: impl Fn(&BrokerId) -> bool,
+    ) -> LoadView {
         let mut view = LoadView::default();
         for report in reports {
             let Reported {
@@ -104,21 +141,31 @@ impl LeaderBalancer {
                 view.load.brokers.insert(broker, load);
             }
         }
-        view.load = self.balancer.correct(now, table, view.load);
+        view
+    }
+
+    /// Corrects a view for a caller that has no protocol, and so no history of members.
+    fn correct_by_table(&mut self, now: Tick, table: &Table, mut view: LoadView) -> LoadView {
+        self.balancer.follow_table(now, table);
+        view.load = self.correct(now, table, &MemberHistory::default(), view.load);
+        view
+    }
+
+    /// Corrects the reports for the moves and splits in flight.
+    fn correct(
+        &mut self,
+        now: Tick,
+        table: &Table,
+        history: &MemberHistory,
+        load: ClusterLoad,
+    ) -> ClusterLoad {
+        let mut load = self.balancer.correct(now, table, history, load);
         let splits = self.splitter.iter().flat_map(Splitter::under_way);
         for bundle in splits.map(|order| &order.split.bundle) {
-            for broker_load in view.load.brokers.values_mut() {
+            for broker_load in load.brokers.values_mut() {
                 broker_load.bundles.remove(bundle);
             }
         }
-        view
+        load
     }
-}
-
-/// Returns the members that may own bundles.
-pub(super) fn destinations(protocol: &Protocol) -> Vec<BrokerId> {
-    let members = protocol.members().into_iter();
-    let brokers = members.flat_map(|members| members.sessions().values());
-    let brokers = brokers.filter(|member| protocol.is_destination(&member.broker));
-    brokers.map(|member| member.broker.clone()).collect()
 }

@@ -8,6 +8,7 @@
 
 mod admission;
 pub(super) mod handovers;
+pub(super) mod history;
 pub(super) mod offers;
 pub(super) mod restarts;
 pub(super) mod windows;
@@ -16,9 +17,9 @@ use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, SessionToken};
 use crate::planner::{AvoidReason, ClusterLoad, Constrained, Constraints, DenyReason, Placement};
 use crate::protocol::destinations::handovers::Handovers;
+use crate::protocol::destinations::history::MemberHistory;
 use crate::protocol::destinations::offers::OpenOffer;
 use crate::protocol::destinations::restarts::Restarts;
-use crate::protocol::destinations::windows::crash_loops::CrashLoops;
 use crate::protocol::io::answer::Refused;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
@@ -62,7 +63,7 @@ pub(crate) struct Destinations {
     pub(crate) tracker: Handovers,
     /// The bundles that are sent to this broker. Kept only if it has constraints.
     pub(crate) incoming: BTreeMap<BundleId, admission::Incoming>,
-    pub(crate) crash_loops: CrashLoops,
+    pub(crate) history: MemberHistory,
     pub(crate) restarts: Restarts,
     /// The brokers whose window a crash loop has narrowed, as of the last member list.
     unstable: BTreeSet<BrokerId>,
@@ -75,7 +76,7 @@ impl Destinations {
         Self {
             placement: Constrained::new(placement, config.constraints.clone()),
             tracker: Handovers::new(config.clone()),
-            crash_loops: CrashLoops::default(),
+            history: MemberHistory::default(),
             restarts: Restarts::default(),
             unstable: BTreeSet::new(),
             incoming: BTreeMap::new(),
@@ -117,10 +118,12 @@ impl Destinations {
         self.restarts.on_members(view);
         if let Some(members) = view.members.list() {
             self.tracker.on_members(view.now, members, &view.table);
-            if let Some(own) = view.session.token().filter(|own| members.is_alive(*own)) {
-                self.crash_loops
-                    .on_members(view.now, own, members, &view.table);
-                self.unstable = self.crash_loops.unstable(view.now);
+            // During a replay, the table shows holders that left long ago.
+            if view.caught_up
+                && let Some(own) = view.session.token().filter(|own| members.is_alive(*own))
+            {
+                self.history.on_members(view.now, own, members, &view.table);
+                self.unstable = self.history.unstable(view.now);
             }
         }
         while let Some((at, _)) = self.chosen.front()

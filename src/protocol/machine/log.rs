@@ -197,7 +197,7 @@ impl Machine {
             }
             Member::Joined { broker } if *broker == self.view.me => {
                 self.view.session.on_joined(SessionToken::at(position));
-                self.view.members.on_own_join(self.view.now);
+                self.destinations.history.on_own_session(self.view.now);
                 self.touch_own();
             }
             _ => {}

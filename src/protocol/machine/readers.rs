@@ -6,7 +6,8 @@ use crate::ids::{BrokerId, BundleId, Epoch, Holder, Namespace, Position};
 use crate::log::Members;
 use crate::planner::{Avoided, Constraints, Placement};
 use crate::protocol::destinations::Rank;
-use crate::protocol::destinations::windows::crash_loops::CrashLoops;
+use crate::protocol::destinations::history::MemberHistory;
+use crate::protocol::destinations::windows::Windows;
 use crate::protocol::io::answer::{Answer, Refused};
 use crate::protocol::io::config::Config;
 use crate::protocol::io::counters::Counters;
@@ -156,19 +157,12 @@ impl Protocol {
     /// disappear.
     #[must_use]
     pub const fn last_departure(&self) -> Option<Tick> {
-        self.machine.view.members.last_departure
+        self.machine.destinations.history.last_departure()
     }
 
     /// Whether a broker that leaves, or is gone, still holds bundles.
     pub(crate) fn has_leaving_holder(&self) -> bool {
         self.machine.view.has_leaving_holder()
-    }
-
-    /// Whether the last departure looks like a step of a rolling restart: less than `gap` before
-    /// it another broker left, and one has joined between the two.
-    pub(crate) fn is_rolling_restart(&self, gap: Duration) -> bool {
-        let seen = self.machine.view.members.restart_gap;
-        seen.is_some_and(|seen| seen < gap)
     }
 
     /// Whether the member list shows every arrival and departure that was read in the log.
@@ -198,8 +192,12 @@ impl Protocol {
             .is_ok()
     }
 
-    pub(crate) const fn crash_loops(&self) -> &CrashLoops {
-        &self.machine.destinations.crash_loops
+    pub(crate) const fn history(&self) -> &MemberHistory {
+        &self.machine.destinations.history
+    }
+
+    pub(crate) const fn windows(&self) -> &Windows {
+        &self.machine.destinations.tracker.windows
     }
 
     pub(crate) const fn retry_interval(&self) -> Duration {

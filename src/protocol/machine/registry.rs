@@ -86,10 +86,6 @@ impl Machine {
         let Some(update) = members.on_answer(request, result, read_to, output) else {
             return;
         };
-        let is_leaving = self.view.has_leaving_holder();
-        let now = self.view.now;
-        self.view.members.record_changes(now, &update, is_leaving);
-
         self.publish_peers();
         self.destinations.on_members(&self.view);
         if update.ends_outage {
@@ -204,7 +200,7 @@ impl Machine {
     /// As the leader, records in the log that a crash loop has begun or ended. A notice has to name
     /// some bundle, and without bundles there is nothing to protect.
     fn report_crash_loop(&mut self) {
-        if let Some((broker, longest)) = self.destinations.crash_loops.unrecorded()
+        if let Some((broker, longest)) = self.destinations.history.unrecorded()
             && let Some((bundle, _)) = self.view.table.rows().next()
         {
             let seconds = Position::new(longest.unwrap_or_default().as_secs());

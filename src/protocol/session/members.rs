@@ -1,7 +1,7 @@
 //! The members as the registry lists them, and the lists that are in flight.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, Position, SessionToken};
+use crate::ids::{BrokerId, Position};
 use crate::log::Members;
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
@@ -9,7 +9,6 @@ use crate::protocol::signals::apply_undrains;
 use crate::registry::Error;
 use crate::table::Table;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 /// How many lists in a row must be missed to count as an outage of the registry. A single one may
 /// just have been lost, or overtaken by the next.
@@ -28,23 +27,6 @@ pub(crate) struct MemberList {
     requests: u64,
     /// The first request after the last change of members that the log has shown.
     current_from: u64,
-    /// When a list last showed that a broker has begun to leave, still hands over its bundles, or
-    /// is gone.
-    pub(crate) last_departure: Option<Tick>,
-    /// When the registry last answered again after an outage.
-    pub(crate) reconnected_at: Tick,
-    /// The newest session of the last list before that outage.
-    pub(crate) newest_before_outage: SessionToken,
-    /// When a list last showed a new broker.
-    pub(crate) last_arrival: Tick,
-    /// The longest time between two departures since a broker joined between two of them.
-    pub(crate) restart_gap: Option<Duration>,
-    /// Whether a broker has joined since the last departure.
-    has_arrival: bool,
-    /// Whether the log has shown a session of this broker.
-    has_joined: bool,
-    /// When it last showed another one. No list shows this broker's own departure.
-    restarted_at: Option<Tick>,
     /// When the next periodic request is due. Earlier timers are left over from previous sessions.
     pub(crate) ask_at: Tick,
     /// The outstanding request that a membership change has triggered.
@@ -63,8 +45,6 @@ pub(crate) struct ListUpdate {
     pub(crate) ends_outage: bool,
     /// Whether it differs from the list before.
     pub(crate) changed: bool,
-    /// Whether a session that could get bundles leaves, or is over.
-    pub(crate) has_departure: bool,
     /// Whether a new session can get bundles.
     pub(crate) has_arrival: bool,
 }
@@ -171,19 +151,8 @@ impl MemberList {
         self.read_to.retain(|open, _| *open > request);
         let missed = (request - self.answered).saturating_sub(1);
         let ends_outage = self.list.is_some() && missed >= MISSED_IN_OUTAGE;
-        if ends_outage {
-            let before = self.list.iter().flat_map(|list| list.sessions().keys());
-            self.newest_before_outage = before.max().copied().unwrap_or_default();
-        }
         self.answered = request;
         let changed = self.list.as_ref() != Some(&list);
-        let stays = |session| {
-            list.sessions()
-                .get(session)
-                .is_some_and(|info| !info.draining)
-        };
-        let mut before = self.list.iter().flat_map(Members::sessions);
-        let has_departure = before.any(|(session, info)| !info.draining && !stays(session));
         let is_new = |session| {
             self.list
                 .iter()
@@ -197,7 +166,6 @@ impl MemberList {
             read_to,
             ends_outage,
             changed,
-            has_departure,
             has_arrival,
         })
     }
@@ -213,35 +181,6 @@ impl MemberList {
     pub(crate) fn apply_undrains(&mut self, table: &Table) {
         if let Some(list) = self.list.take() {
             self.set(apply_undrains(list, table));
-        }
-    }
-
-    /// Records that the log shows a session of this broker.
-    pub(crate) fn on_own_join(&mut self, now: Tick) {
-        self.restarted_at = std::mem::replace(&mut self.has_joined, true).then_some(now);
-    }
-
-    /// Records who has come and gone. `is_leaving`: a broker that is not a destination still holds
-    /// bundles.
-    pub(crate) fn record_changes(&mut self, now: Tick, update: &ListUpdate, is_leaving: bool) {
-        if update.has_departure {
-            let last = self.last_departure.max(self.restarted_at);
-            let gap = last.map(|last| now.since(last));
-            if std::mem::take(&mut self.has_arrival) {
-                self.restart_gap = gap;
-            } else {
-                self.restart_gap = self.restart_gap.and(self.restart_gap.max(gap));
-            }
-        }
-        if update.has_departure || is_leaving {
-            self.last_departure = Some(now);
-        }
-        if update.ends_outage {
-            self.reconnected_at = now;
-        }
-        if update.has_arrival {
-            self.has_arrival = true;
-            self.last_arrival = now;
         }
     }
 }

@@ -26,6 +26,9 @@ pub struct LoadModel {
     pub(super) groups: Vec<Group>,
     /// The measured load of each group, which replaces its shape.
     pub(super) trace: Option<LoadTrace>,
+    /// Whether brokers saturate. They do not if a recording shows one above its limit, because the
+    /// limit is then not its capacity.
+    pub(super) enforces_cpu_limit: bool,
     /// The factor of all traffic that events have set, and those of single namespaces.
     pub(super) factor: f64,
     pub(super) factors: BTreeMap<Namespace, f64>,
@@ -82,6 +85,7 @@ impl LoadModel {
             brokers,
             groups,
             trace: None,
+            enforces_cpu_limit: true,
             factor: 1.0,
             factors: BTreeMap::new(),
             topics: Vec::new(),

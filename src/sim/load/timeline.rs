@@ -19,6 +19,10 @@ impl LoadModel {
     /// first report also holds before its moment.
     #[must_use]
     pub fn recorded<'a>(history: impl IntoIterator<Item = (Duration, &'a ClusterLoad)>) -> Self {
+        let history = Vec::from_iter(history);
+        let reports = history.iter().flat_map(|(_, load)| load.brokers.values());
+        let mut cpus = reports.filter_map(|report| report.cpu);
+        let exceeds_limit = cpus.any(|cpu| cpu.limit > 0.0 && cpu.usage > cpu.limit);
         let moments = history.into_iter().map(|(from, reports)| Moment {
             from,
             machines: Machine::all_from(reports),
@@ -27,7 +31,9 @@ impl LoadModel {
                 .map(|(broker, load)| (broker.clone(), load.bundles.keys().cloned().collect()))
                 .collect(),
         });
-        Self::new(moments.collect(), Vec::new())
+        let mut model = Self::new(moments.collect(), Vec::new());
+        model.enforces_cpu_limit = !exceeds_limit;
+        model
     }
 
     /// All brokers of the model, by name.

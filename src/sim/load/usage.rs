@@ -48,6 +48,27 @@ impl LoadModel {
         Some(load)
     }
 
+    /// What a broker measures under a demand. It cannot use more CPU than it has, so it handles
+    /// only a part of each bundle's traffic.
+    pub(in crate::sim) fn throttle(&self, mut load: BrokerLoad) -> BrokerLoad {
+        if self.enforces_cpu_limit
+            && let Some(cpu) = &mut load.cpu
+            && cpu.limit > 0.0
+            && cpu.usage > cpu.limit
+        {
+            let handled = cpu.limit / cpu.usage;
+            cpu.usage = cpu.limit;
+            load.traffic = load.traffic * handled;
+            for bundle in load.bundles.values_mut().flatten() {
+                bundle.short_term = bundle.short_term * handled;
+            }
+            for bandwidth in load.bandwidth_in.iter_mut().chain(&mut load.bandwidth_out) {
+                bandwidth.usage *= handled;
+            }
+        }
+        load
+    }
+
     /// The load of the brokers for which `is_alive` holds, under the ownership in `table`.
     #[must_use]
     pub fn at(

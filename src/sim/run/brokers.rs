@@ -1,14 +1,15 @@
 //! What a scenario needs of the brokers that it runs on, and the load that they report.
 
 use super::loads::Loads;
-use crate::balance::{SplitOrder, Transfer, placement_for};
+use crate::balance::{Failures, SplitOrder, Transfer, placement_for};
+use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
-use crate::planner::{self, Avoided, BrokerLoad, ClusterLoad, Placement, Shedder};
+use crate::planner::{self, BrokerLoad, ClusterLoad, Placement, Shedder};
 use crate::protocol::Answer;
 use crate::sim::load::LoadModel;
 use crate::sim::scenario::{self, Scenario};
 use crate::table::Table;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The brokers that a scenario runs on. Methods that take [`Loads`] let time pass, in which brokers
@@ -23,6 +24,11 @@ pub(super) trait Brokers {
     /// The time since the scenario began.
     fn now(&self) -> Duration;
 
+    /// The same time, on the clock of the leader's loop.
+    fn tick(&self) -> Tick {
+        Tick::ZERO.after(self.now())
+    }
+
     /// The ownership table.
     fn table(&self) -> &Table;
 
@@ -35,14 +41,9 @@ pub(super) trait Brokers {
     /// The bundles that a live broker serves, in order.
     fn served_by(&self, broker: &BrokerId) -> impl Iterator<Item = &BundleId>;
 
-    /// The brokers that the leader avoids.
-    fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
-        BTreeMap::new()
-    }
-
-    /// The bundles that fail at one broker after the other.
-    fn retried(&self) -> BTreeSet<BundleId> {
-        BTreeSet::new()
+    /// The failing brokers and bundles, as the leader knows them.
+    fn failures(&self) -> Failures {
+        Failures::default()
     }
 
     /// Called before the events of each round.
@@ -150,5 +151,6 @@ impl Loads {
 /// What a broker would report now; `None` if it is not alive.
 fn load(model: &LoadModel, brokers: &impl Brokers, broker: &BrokerId) -> Option<BrokerLoad> {
     let alive = brokers.is_alive(broker).then_some(broker)?;
-    model.report(alive, brokers.served_by(alive), brokers.now())
+    let demand = model.report(alive, brokers.served_by(alive), brokers.now())?;
+    Some(model.throttle(demand))
 }

@@ -109,13 +109,10 @@ impl FastBrokers {
         Ok(())
     }
 
-    /// Prepares a planned handover, if brokers do that. Returns its time without an owner.
+    /// Offers a bundle to its next owner. Returns for how long the handover leaves it unserved.
     fn prepare(&mut self, takes: Duration) -> Duration {
-        if !self.prepares {
-            return takes;
-        }
         self.table.count_offer();
-        takes / 2
+        if self.prepares { takes / 2 } else { takes }
     }
 
     fn done(&self) -> Answer {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// A lightweight run of a scenario, to compare many strategies.
 ///
-/// The load, the balancer, the table and its rules are the real ones. The brokers have no protocol,
+/// The leader's loop, the table and its rules are the real ones. The brokers have no protocol,
 /// network or log, as in a [`ClusterRun`](super::ClusterRun): a bundle that moves takes its time to
 /// be handed over, and nothing goes wrong on the way. A scenario that
 /// [describes hooks](Scenario::add_hooks) needs the protocol, and runs on the whole cluster.
@@ -105,7 +105,7 @@ impl FastRun {
     /// Lets another strategy decide from the next round on.
     #[doc(hidden)]
     pub fn decide_by(&mut self, shedder: Box<dyn Shedder>) {
-        either!(&mut self.rounds, rounds => rounds.balancer.decide_by(shedder));
+        either!(&mut self.rounds, rounds => rounds.leader.balancer.decide_by(shedder));
     }
 
     /// The maximum number of rounds.

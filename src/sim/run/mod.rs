@@ -1,6 +1,6 @@
 //! Runs scenarios, round by round, and records how a strategy handles them.
 //!
-//! Both runs share one loop over the rounds, the load model, the balancer, the table and its rules.
+//! Both runs share the leader's own loop, the load model, the table and its rules.
 //! They differ in the brokers:
 //!
 //! | run | brokers | use |
@@ -16,6 +16,7 @@ mod counting;
 mod fast_brokers;
 mod fast_run;
 mod fast_table;
+mod leader;
 mod loads;
 mod outage;
 mod real_brokers;

@@ -5,16 +5,16 @@ use super::loads::Loads;
 use super::outage::Outage;
 use super::results::{Compacted, Ending};
 use super::scripted_hooks::ScriptedHooks;
-use crate::balance::{SplitOrder, Transfer};
+use crate::balance::{Failures, SplitOrder, Transfer};
 use crate::clock::{Clock, Tick};
 use crate::compactor::{self, Attempt, End};
 use crate::ids::{BrokerId, BundleId, Cuts, Holder, Namespace, Position};
 use crate::log::MemberLog;
-use crate::planner::{self, Avoided, ClusterLoad, Constrained, Shared, Shedder};
+use crate::planner::{self, ClusterLoad, Constrained, Shared, Shedder};
 use crate::protocol::{Action, Answer, Protocol, Request, Ticket};
 use crate::sim::scenario::{self, Scenario};
 use crate::sim::{Delays, Failure, Outcome, SimulatedCluster, Span};
-use crate::state::{OFFERS_SINCE, Record, Row};
+use crate::state::{RULES_VERSION, Record, Row};
 use crate::table::class::EntryClass;
 use crate::table::{self, Reader, ReaderEvent, Table};
 use std::collections::{BTreeMap, BTreeSet};
@@ -94,7 +94,7 @@ impl RealBrokers {
             },
             ..Delays::default()
         };
-        let builder = SimulatedCluster::builder(scenario.seed).rules(1);
+        let builder = SimulatedCluster::builder(scenario.seed).rules(RULES_VERSION);
         let mut builder = builder.log(make_log).delays(delays);
         for broker in scenario.owners.keys() {
             builder = builder.broker(broker.clone());
@@ -107,7 +107,6 @@ impl RealBrokers {
         for broker in scenario.load.brokers().filter(|_| !hooks.is_empty()) {
             let handler = hooks.handler(broker);
             builder = builder.hooks_of(broker.clone(), move || handler.clone());
-            builder = builder.rules(OFFERS_SINCE);
         }
         if scenario.load.prepares && !hooks.disturbs_acquire() {
             builder = builder.opening_in_prepare();
@@ -309,18 +308,12 @@ impl Brokers for RealBrokers {
         served.into_iter()
     }
 
-    fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
-        let avoided = self.operator().and_then(|leader| {
+    fn failures(&self) -> Failures {
+        let failures = self.operator().and_then(|leader| {
             let now = self.cluster.clock_of(&leader)?;
-            Some(self.cluster.protocol(&leader)?.avoided(now))
+            Some(Failures::of(now, self.cluster.protocol(&leader)?))
         });
-        avoided.unwrap_or_default()
-    }
-
-    fn retried(&self) -> BTreeSet<BundleId> {
-        let leader = self.operator();
-        let protocol = leader.and_then(|leader| self.cluster.protocol(&leader));
-        protocol.map(Protocol::retried).unwrap_or_default()
+        failures.unwrap_or_default()
     }
 
     fn begin_round(&mut self, round: u32) {

@@ -152,6 +152,7 @@ impl Reporter {
         if noise <= 0.0 && step <= 0.0 {
             return load;
         }
+        let was_within_limit = load.cpu.is_some_and(|cpu| cpu.usage <= cpu.limit);
         let resources = [
             &mut load.cpu,
             &mut load.direct_memory,
@@ -167,6 +168,10 @@ impl Reporter {
                     *usage = (*usage / step).round() * step;
                 }
             }
+        }
+        // An error of measurement cannot show more CPU than the machine has.
+        if was_within_limit && let Some(cpu) = &mut load.cpu {
+            cpu.usage = cpu.usage.min(cpu.limit);
         }
         load
     }

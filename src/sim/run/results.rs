@@ -36,7 +36,7 @@ pub struct Round {
     pub plan: Plan,
     /// How the moves ended.
     pub moves: Vec<MoveReport>,
-    /// What was to be split after the moves, and why other bundles that are too big stay whole.
+    /// What was to be split, and why other bundles that are too big stay whole.
     pub split_plan: SplitPlan,
     /// How the splits ended.
     pub splits: Vec<SplitReport>,

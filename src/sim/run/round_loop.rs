@@ -3,15 +3,16 @@
 
 use super::brokers::Brokers;
 use super::counting::Counting;
+use super::leader::Leader;
 use super::loads::Loads;
 use super::recorder::{ClusterScores, Recorder};
 use super::recording;
 use super::results::Round;
 use super::slow_moves::SlowMoves;
-use crate::balance::{Balancer, MoveReport, Schedule, SplitReport, Splitter};
+use crate::balance::MoveReport;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::planner::split::{SplitPlan, Topics};
+use crate::planner::split::SplitPlan;
 use crate::planner::{BrokerVerdict, ClusterLoad, Plan, Shedder, StopReason, Traffic};
 use crate::protocol::Exit;
 use crate::sim::scenario::{EventKind, Scenario};
@@ -27,9 +28,8 @@ pub(super) struct RoundLoop<B> {
     /// The least possible spread of each round so far, if it is measured.
     pub(super) ideal: Option<Vec<f64>>,
     scenario: Scenario,
-    pub(super) balancer: Balancer,
+    pub(super) leader: Leader,
     slow_moves: SlowMoves,
-    splitter: Option<Splitter>,
     round: u32,
     /// When this round began, which is the time of its events.
     round_began: Tick,
@@ -47,34 +47,15 @@ impl<B: Brokers> RoundLoop<B> {
         shedder: Box<dyn Shedder>,
         brokers: B,
     ) -> Result<Self, B::Error> {
-        let schedule = if shedder.is_reference() {
-            Schedule::default()
-        } else {
-            Schedule::with_pause()
-        };
-        let mut balancer = Balancer::new(shedder, scenario.balance.clone());
-        balancer.roll_out_pause = scenario
-            .load
-            .roll_out_pause
-            .unwrap_or(schedule.roll_out_pause);
-        for broker in scenario.owners.keys() {
-            balancer.members.crash_loops.join(Tick::ZERO, broker);
-            balancer.members.join(Tick::ZERO, broker);
-        }
-        if let Some((kind, mode)) = scenario.placement {
-            balancer = balancer.placing(kind.build(mode, scenario.seed)?);
-        }
-        let splitter = scenario.splits.clone().map(Splitter::new).transpose()?;
-        let splitter = splitter.map(|splitter| splitter.beside(balancer.shedder()));
+        let leader = Leader::new(&scenario, shedder)?;
         let mut rounds = Self {
             brokers,
             loads: Loads::new(&scenario),
             recorder: Recorder::new(&scenario),
             ideal: None,
             scenario,
-            balancer,
+            leader,
             slow_moves: SlowMoves::default(),
-            splitter,
             round: 0,
             round_began: Tick::ZERO,
             followed: Duration::ZERO,
@@ -112,22 +93,25 @@ impl<B: Brokers> RoundLoop<B> {
         }
         self.round += 1;
         let at = self.brokers.now();
-        self.round_began = self.tick();
+        self.round_began = self.brokers.tick();
         self.recorder.begin_round(at);
         let events = self.apply_events()?;
         self.recorder.scores_before(self.scores());
         self.record_ideal();
         // A round that takes longer than the interval delays the next one.
         let next = at + self.scenario.rounds.interval;
-        let is_paused = self.wait_for_pause(next)?;
+        let is_due = self
+            .leader
+            .wait_for_round(&mut self.brokers, &mut self.loads, next)?;
         let load = self.loads.known(&self.brokers);
-        let plan = if is_paused {
-            paused_plan(&load)
-        } else {
-            self.plan(&load)
+        let planned = is_due.then(|| self.leader.plan(&self.brokers, &self.loads, &load));
+        let (plan, split_plan) = match planned.flatten() {
+            Some(round) => (round.plan, round.splits),
+            None => (paused_plan(&load), SplitPlan::default()),
         };
+        self.recorder.record_plan(&plan);
         let moves = self.make_moves(next)?;
-        let is_moving = self.slow_moves.is_busy() || !self.balancer.is_idle();
+        let is_moving = self.slow_moves.is_busy() || !self.leader.balancer.is_idle();
         if !moves.is_empty() {
             let costs = moves
                 .iter()
@@ -138,22 +122,19 @@ impl<B: Brokers> RoundLoop<B> {
             self.recorder
                 .record_moves(now, &after, &moves, table, model);
         }
-        let (split_plan, splits) = if is_paused {
-            Default::default()
-        } else {
-            self.make_splits()?
-        };
-        if !is_paused && !is_moving && moves.is_empty() && splits.is_empty() && events.is_empty() {
+        let splits = self.leader.balancer.take_split_reports();
+        if is_due && !is_moving && moves.is_empty() && splits.is_empty() && events.is_empty() {
             self.quiet += 1;
             self.counting.observe(&plan, &split_plan);
         } else {
-            (self.quiet, self.counting) = (0, Counting::default());
+            self.quiet = 0;
+            self.counting = Counting::default();
         }
         self.loads.pass(&mut self.brokers, next)?;
         self.recorder
             .record_unavailable(self.brokers.take_unavailable());
         let (entries, rows) = (self.brokers.entries(), self.brokers.table().row_count());
-        self.recorder.end_round(entries, rows, self.tick());
+        self.recorder.end_round(entries, rows, self.brokers.tick());
         Ok(Some(Round {
             number: self.round,
             at,
@@ -167,31 +148,6 @@ impl<B: Brokers> RoundLoop<B> {
         }))
     }
 
-    /// Lets the pause after a departure pass, if it ends before the next round. Returns whether it
-    /// lasts longer, so that this round plans nothing.
-    fn wait_for_pause(&mut self, next_round: Duration) -> Result<bool, B::Error> {
-        // The events have settled already.
-        let now = self.round_began;
-        let Some(until) = self.balancer.paused_until(now, None, now) else {
-            return Ok(false);
-        };
-        self.balancer.drop_planned();
-        let until = until.since(Tick::ZERO);
-        if until < next_round {
-            self.loads.pass(&mut self.brokers, until)?;
-        }
-        Ok(until >= next_round)
-    }
-
-    fn plan(&mut self, load: &ClusterLoad) -> Plan {
-        let (now, brokers, balancer) = (self.tick(), &self.brokers, &mut self.balancer);
-        balancer.observe_profiles(self.loads.model.profiles(load));
-        balancer.track(brokers.table(), brokers.avoided(), brokers.retried());
-        let plan = balancer.round(now, brokers.table(), load, &self.scenario.constraints);
-        self.recorder.record_plan(&plan);
-        plan
-    }
-
     /// Whether the last round is over: there are no more, or nothing can change.
     fn is_over(&self) -> bool {
         let rounds = &self.scenario.rounds;
@@ -203,11 +159,6 @@ impl<B: Brokers> RoundLoop<B> {
     /// The maximum number of rounds.
     pub(super) const fn rounds_max(&self) -> u32 {
         self.scenario.rounds.max
-    }
-
-    /// The balancer's time.
-    fn tick(&self) -> Tick {
-        Tick::ZERO.after(self.brokers.now())
     }
 
     fn record_ideal(&mut self) {
@@ -236,8 +187,9 @@ impl<B: Brokers> RoundLoop<B> {
     /// Applies the events that are due before this round, and waits for the cluster to settle.
     fn apply_events(&mut self) -> Result<Vec<EventKind>, B::Error> {
         self.brokers.begin_round(self.round);
+        self.leader.state.history.expire(self.round_began);
         if self.scenario.load.leader_changes.contains(&self.round) {
-            self.balancer.reset();
+            self.leader.state.term += 1;
             self.recorder.record_event("the leader changes".to_owned());
         }
         let previous = std::mem::replace(&mut self.followed, self.brokers.now());
@@ -259,9 +211,9 @@ impl<B: Brokers> RoundLoop<B> {
     }
 
     fn apply(&mut self, event: &EventKind) -> Result<(), B::Error> {
-        if !self.balancer.shedder().is_reference() {
+        if !self.leader.balancer.shedder().is_reference() {
             self.brokers
-                .use_last(self.balancer.members.crash_loops.unstable(self.round_began));
+                .use_last(self.leader.state.history.unstable(self.round_began));
         }
         match event {
             EventKind::Lose(broker) => {
@@ -294,7 +246,7 @@ impl<B: Brokers> RoundLoop<B> {
                 model.add_topic(namespace, &topic.name, traffic);
             }
             EventKind::Shedder(settings) => {
-                self.balancer.decide_by(settings.clone().build()?);
+                self.leader.balancer.decide_by(settings.clone().build()?);
             }
             // `Scenario::due` has replaced it by the restart of one broker.
             EventKind::RestartAll(_) => {}
@@ -303,18 +255,15 @@ impl<B: Brokers> RoundLoop<B> {
     }
 
     fn record_exit(&mut self, broker: &BrokerId, exit: Exit) {
-        let members = &mut self.balancer.members;
-        members.crash_loops.leave(self.round_began, broker, exit);
-        members.leave(self.round_began, broker, exit);
+        let history = &mut self.leader.state.history;
+        history.on_exit(self.round_began, broker, exit);
     }
 
     fn start_broker(&mut self, broker: &BrokerId) {
-        self.balancer
-            .members
-            .crash_loops
-            .join(self.round_began, broker);
+        let history = &mut self.leader.state.history;
+        history.on_new_session(broker);
+        history.on_arrival(self.round_began, broker);
         // A broker that joins in a recorded history is already running.
-        self.balancer.members.on_arrival(self.round_began, broker);
         if self.brokers.start(broker) {
             self.loads.reporter.join(self.brokers.now(), broker);
         }
@@ -328,47 +277,21 @@ impl<B: Brokers> RoundLoop<B> {
         self.brokers.close(broker, &mut self.loads)
     }
 
-    /// Makes the planned moves, as many at a time as the balancer allows. If the scenario describes
-    /// hooks, the next round does not wait for them.
+    /// Makes the planned splits and moves, as many at a time as the leader allows. If the scenario
+    /// describes hooks, the next round does not wait for the moves.
     fn make_moves(&mut self, next_round: Duration) -> Result<Vec<MoveReport>, B::Error> {
+        let Self {
+            leader,
+            brokers,
+            loads,
+            ..
+        } = self;
         if !self.scenario.load.hooks.is_empty() {
-            let (brokers, loads) = (&mut self.brokers, &mut self.loads);
-            return self
-                .slow_moves
-                .make(&mut self.balancer, brokers, loads, next_round);
+            return self.slow_moves.make(leader, brokers, loads, next_round);
         }
-        let mut reports = Vec::new();
-        while !self.balancer.is_idle() && self.brokers.accept_commands() {
-            let due = self.balancer.due();
-            let ended = self.brokers.transfer(due, &mut self.loads)?;
-            if ended.is_empty() {
-                break;
-            }
-            let now = self.tick();
-            for (bundle, answer) in ended {
-                reports.extend(self.balancer.on_answer(now, &bundle, answer));
-            }
-        }
-        self.brokers.settle()?;
-        Ok(reports)
-    }
-
-    /// Splits the bundles that stay too big. Bundles that moved in this round are reported by their
-    /// new owner.
-    fn make_splits(&mut self) -> Result<(SplitPlan, Vec<SplitReport>), B::Error> {
-        let Some(splitter) = &mut self.splitter else {
-            return Ok(Default::default());
-        };
-        if !self.brokers.accept_commands() {
-            return Ok(Default::default());
-        }
-        let load = self.loads.known(&self.brokers);
-        let profiles = self.loads.model.profiles(&load);
-        let plan = splitter.round_with(self.brokers.table(), load, &profiles, Topics::new());
-        let ended = self.brokers.split(splitter.due())?;
-        let ended = ended.into_iter();
-        let reports = ended.filter_map(|(bundle, answer)| splitter.on_answer(&bundle, answer));
-        Ok((plan, reports.collect()))
+        while brokers.accept_commands() && leader.submit(brokers, loads)? {}
+        brokers.settle()?;
+        Ok(leader.balancer.take_reports())
     }
 }
 

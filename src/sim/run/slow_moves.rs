@@ -1,9 +1,9 @@
 //! Moves that may last longer than a round.
 
 use super::brokers::Brokers;
+use super::leader::Leader;
 use super::loads::Loads;
-use crate::balance::{Balancer, MoveReport, Transfer};
-use crate::clock::Tick;
+use crate::balance::{MoveReport, Transfer};
 use crate::protocol::Answer;
 use crate::state::{Offer, Record};
 use crate::table::Table;
@@ -28,22 +28,23 @@ impl SlowMoves {
     /// Makes moves until all have ended or the time is up. Returns those that ended.
     pub(super) fn make<B: Brokers>(
         &mut self,
-        balancer: &mut Balancer,
+        leader: &mut Leader,
         brokers: &mut B,
         loads: &mut Loads,
         until: Duration,
     ) -> Result<Vec<MoveReport>, B::Error> {
         let mut reports = Vec::new();
-        while brokers.now() < until && (self.is_busy() || !balancer.is_idle()) {
-            balancer.track(brokers.table(), brokers.avoided(), brokers.retried());
-            for (bundle, answer) in brokers.transfer(balancer.due(), loads)? {
-                let now = Tick::ZERO.after(brokers.now());
-                match balancer.on_answer(now, &bundle, answer) {
-                    Some(MoveReport {
-                        transfer,
-                        answer: Answer::TimedOut { .. },
-                    }) => self.timed_out.push(transfer),
-                    report => reports.extend(report),
+        while brokers.now() < until && brokers.accept_commands() {
+            leader.track(brokers, loads);
+            let has_ended = leader.submit(brokers, loads)?;
+            if !has_ended && !self.is_busy() && leader.balancer.is_idle() {
+                break;
+            }
+            for report in leader.balancer.take_reports() {
+                if matches!(report.answer, Answer::TimedOut { .. }) {
+                    self.timed_out.push(report.transfer);
+                } else {
+                    reports.push(report);
                 }
             }
             self.timed_out.retain(|transfer| {

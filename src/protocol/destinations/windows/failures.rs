@@ -6,7 +6,6 @@
 use super::{Window, WindowState};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, IdMap, Namespace, Position};
-use crate::log::Members;
 use crate::state::{Scope, Streak};
 use crate::table::Table;
 use std::collections::BTreeMap;
@@ -65,16 +64,6 @@ impl Windows {
             self.copy_streaks(now, table);
         }
         has_changed
-    }
-
-    /// Drops the streaks of earlier sessions. The table keeps them until the new session writes,
-    /// which an empty broker has no reason to do.
-    pub(crate) fn forget_restarted(&mut self, members: &Members) {
-        for (broker, streaks) in &mut self.brokers {
-            if let Some(session) = members.session_of(broker) {
-                streaks.retain(|_, timed| timed.streak.applies_to(session));
-            }
-        }
     }
 
     /// A bundle of this namespace goes to the broker. If it is a probe, the backoff starts again,

@@ -5,7 +5,6 @@
 //! size and the wait for each reason, and other modules detect the reasons. A drain has no wait, so
 //! its destinations only [count its probes](crate::protocol::ownership::drain_probes).
 
-pub(in crate::protocol) mod crash_loops;
 mod failures;
 
 pub(crate) use failures::{TimedStreak, Windows};

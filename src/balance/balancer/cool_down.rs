@@ -1,0 +1,75 @@
+//! Keeps a bundle in place for some time after it has moved.
+
+use crate::balance::{Config, Departure};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::{ClusterLoad, Newcomers, Shedder};
+use crate::protocol::MemberHistory;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The last move of each bundle, until it has cooled down.
+#[derive(Debug, Default)]
+pub(in crate::balance) struct CoolDown {
+    pub(super) duration: Duration,
+    /// A cool-down that the user or the strategy has chosen has no exceptions.
+    is_default: bool,
+    moved: BTreeMap<BundleId, Departure>,
+}
+
+impl CoolDown {
+    /// Uses the strategy's cool-down, or else the configured one.
+    pub(super) fn configure(&mut self, shedder: &dyn Shedder, config: &Config) {
+        let own = shedder.cool_down();
+        self.duration = own.unwrap_or(config.cool_down);
+        self.is_default = own.is_none() && config.cool_down == Config::default().cool_down;
+    }
+
+    /// Records that a bundle has moved, unless a later move is known.
+    pub(in crate::balance) fn record(&mut self, bundle: &BundleId, departure: &Departure) {
+        let known = self.moved.get(bundle);
+        if known.is_none_or(|known| known.at <= departure.at) {
+            self.moved.insert(bundle.clone(), departure.clone());
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: Tick) {
+        self.moved
+            .retain(|_, moved| now.since(moved.at) < self.duration);
+    }
+
+    pub(in crate::balance) fn bundles(&self) -> impl Iterator<Item = &BundleId> {
+        self.moved.keys()
+    }
+
+    /// Adds to each report how long before it a bundle last left that broker.
+    pub(super) fn add_unload_times(&self, now: Tick, speedup: u32, load: &mut ClusterLoad) {
+        let mut last_gave: BTreeMap<&BrokerId, Tick> = BTreeMap::new();
+        for moved in self.moved.values() {
+            let last = last_gave.entry(&moved.from).or_insert(moved.at);
+            *last = moved.at.max(*last);
+        }
+        for (broker, reported) in &mut load.brokers {
+            let gave = last_gave.get(broker).map(|at| now.since(*at));
+            reported.since_unload =
+                gave.map(|ago| ago.saturating_sub(reported.age).saturating_mul(speedup));
+        }
+    }
+
+    /// Returns the exceptions to the cool-down. The `kept` bundles stay for another reason.
+    pub(super) fn newcomers(
+        &self,
+        history: &MemberHistory,
+        kept: &BTreeSet<BundleId>,
+    ) -> Newcomers {
+        if !self.is_default {
+            return Newcomers::default();
+        }
+        let cooling_down = self
+            .moved
+            .iter()
+            .filter(|(bundle, _)| !kept.contains(*bundle))
+            .map(|(bundle, moved)| (bundle, moved.at));
+        Newcomers::new(history.arrivals(), cooling_down)
+    }
+}

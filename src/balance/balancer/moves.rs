@@ -1,0 +1,212 @@
+//! The moves in flight: starts them while slots are free, and withdraws those that have stalled.
+
+use super::slots::Slots;
+use crate::balance::cluster_view::Failures;
+use crate::balance::in_flight::{self, InFlight};
+use crate::balance::{Config, Transfer};
+use crate::clock::Tick;
+use crate::ids::{BrokerId, BundleId, Position};
+use crate::table::Table;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The balancer's own requests, and the moves that the table shows.
+#[derive(Debug, Default)]
+pub(super) struct Moves {
+    /// The requests that have no answer yet.
+    pub(super) requested: BTreeMap<BundleId, Requested>,
+    /// The moves in the table when it was last read.
+    pub(super) in_table: BTreeMap<BundleId, InFlight>,
+    /// The stalled offers whose withdrawal has no answer yet.
+    withdrawing: BTreeSet<BundleId>,
+    /// The bundles that were being assigned in the last round, and for how many rounds.
+    assigning: BTreeMap<BundleId, u32>,
+}
+
+#[derive(Debug)]
+pub(super) struct Requested {
+    pub(super) transfer: Transfer,
+    pub(super) at: Tick,
+}
+
+/// An offer to a broker that answers none. The oldest sorts first.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct StalledOffer<'a> {
+    version: Position,
+    bundle: &'a BundleId,
+    from: &'a BrokerId,
+    to: &'a BrokerId,
+}
+
+impl Moves {
+    pub(super) fn read_table(&mut self, table: &Table, failures: &Failures) {
+        self.in_table = in_flight::in_table(table, &failures.avoided, &failures.retried);
+    }
+
+    pub(super) fn transfers(&self) -> impl Iterator<Item = &Transfer> {
+        self.requested.values().map(|request| &request.transfer)
+    }
+
+    /// Counts one more round for the bundles that are being assigned.
+    pub(super) fn count_round(&mut self, table: &Table) {
+        let assigned = table
+            .in_flight()
+            .filter(|(_, row)| row.record.holder().is_none());
+        let rounds = |bundle| {
+            self.assigning
+                .get(bundle)
+                .map_or(1, |n| n.saturating_add(1))
+        };
+        self.assigning = assigned
+            .map(|(bundle, _)| (bundle.clone(), rounds(bundle)))
+            .collect();
+    }
+
+    /// Starts the queued moves that have free slots, and drops those of them that `admit` refuses.
+    pub(super) fn start(
+        &mut self,
+        now: Tick,
+        queue: &mut VecDeque<Transfer>,
+        limits: &Config,
+        mut admit: impl FnMut(&Transfer) -> bool,
+    ) -> Vec<Transfer> {
+        let mut slots = self.slots();
+        let mut started = Vec::new();
+        let mut waiting = VecDeque::new();
+        while !slots.is_full(limits)
+            && let Some(transfer) = queue.pop_front()
+        {
+            if !slots.is_free(&transfer, limits) {
+                waiting.push_back(transfer);
+            } else if admit(&transfer) {
+                slots.take(transfer.ends());
+                started.push(transfer.clone());
+                let bundle = transfer.bundle.clone();
+                self.requested
+                    .insert(bundle, Requested { transfer, at: now });
+            }
+        }
+        waiting.append(queue);
+        *queue = waiting;
+        started
+    }
+
+    /// Forgets an answered request. Returns it, unless it was a withdrawal.
+    pub(super) fn end(&mut self, bundle: &BundleId) -> Option<Requested> {
+        if self.withdrawing.remove(bundle) {
+            return None;
+        }
+        self.requested.remove(bundle)
+    }
+
+    pub(super) fn is_withdrawing(&self, bundle: &BundleId) -> bool {
+        self.withdrawing.contains(bundle)
+    }
+
+    /// Returns the slots that all moves in flight take.
+    pub(super) fn slots(&self) -> Slots {
+        self.taken_slots(|_| true)
+    }
+
+    /// Whether every move in flight is a stalled offer.
+    pub(super) fn is_blocked(&self) -> bool {
+        let mut asked = self.requested.keys();
+        self.in_table
+            .values()
+            .all(|moving| moving.stalled.is_some())
+            && asked.all(|bundle| self.in_table.contains_key(bundle))
+    }
+
+    /// Counts the selected moves of the table, and the requests that it does not show yet.
+    fn taken_slots(&self, select: impl Fn(&&InFlight) -> bool) -> Slots {
+        let mut slots = Slots::default();
+        for (bundle, moving) in &self.in_table {
+            // A broker that keeps failing to open a bundle retries it without changing the table.
+            let is_stuck = moving.from.is_none()
+                && self.assigning.get(bundle).is_some_and(|rounds| *rounds > 1)
+                && !self.requested.contains_key(bundle);
+            if select(&moving) && !is_stuck {
+                slots.take(moving.from.iter().chain([&moving.to]));
+            }
+        }
+        for (bundle, Requested { transfer, .. }) in &self.requested {
+            if !self.in_table.contains_key(bundle) {
+                slots.take(transfer.ends());
+            }
+        }
+        slots
+    }
+
+    /// Withdraws one stalled offer for each `queued` move that only such offers block, the
+    /// newest first. Their destinations may only be slow, so each keeps its oldest offer unless
+    /// nothing else can move.
+    pub(super) fn withdraw_stalled<'a>(
+        &mut self,
+        queued: impl Iterator<Item = &'a Transfer> + Clone,
+        limits: &Config,
+    ) -> Vec<Transfer> {
+        if !self.withdrawing.is_empty() {
+            return Vec::new();
+        }
+        let mut stalled = Vec::new();
+        for (bundle, moving) in &self.in_table {
+            // The answers to two requests about one bundle could not be told apart.
+            if let (Some(version), Some(from)) = (moving.stalled, &moving.from)
+                && !self.requested.contains_key(bundle)
+            {
+                stalled.push(StalledOffer {
+                    version,
+                    bundle,
+                    from,
+                    to: &moving.to,
+                });
+            }
+        }
+        stalled.sort_unstable();
+        let mut seen = BTreeSet::new();
+        let (oldest, spare) = stalled.into_iter().partition(|offer| seen.insert(offer.to));
+
+        let mut chosen = self.make_room(queued.clone(), limits, spare);
+        if chosen.is_empty() && self.is_blocked() {
+            chosen = self.make_room(queued, limits, oldest);
+            chosen.truncate(1);
+        }
+        let bundles = chosen.iter().map(|withdrawal| withdrawal.bundle.clone());
+        self.withdrawing.extend(bundles);
+        chosen
+    }
+
+    /// For each planned move, withdraws the newest of these offers that holds a slot it needs.
+    fn make_room<'a>(
+        &self,
+        queued: impl Iterator<Item = &'a Transfer>,
+        limits: &Config,
+        mut offers: Vec<StalledOffer<'_>>,
+    ) -> Vec<Transfer> {
+        let mut withdrawals = Vec::new();
+        if offers.is_empty() {
+            return withdrawals;
+        }
+        let slots = self.slots();
+        let working = self.taken_slots(|moving| moving.stalled.is_none());
+        for waiting in queued {
+            // A withdrawal may waste a long warm-up, so it is only for a move that can then start.
+            if !working.is_free(waiting, limits) {
+                continue;
+            }
+            let is_in_the_way = |offer: &StalledOffer<'_>| match slots.busy_end(waiting, limits) {
+                Some(busy) => busy == offer.from || busy == offer.to,
+                None => slots.is_full(limits),
+            };
+            if let Some(newest) = offers.iter().rposition(is_in_the_way) {
+                let offer = offers.remove(newest);
+                withdrawals.push(Transfer {
+                    bundle: offer.bundle.clone(),
+                    expected: offer.version,
+                    from: offer.from.clone(),
+                    to: Some(offer.from.clone()),
+                });
+            }
+        }
+        withdrawals
+    }
+}

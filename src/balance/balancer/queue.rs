@@ -1,0 +1,68 @@
+//! The planned moves that have not been requested yet.
+
+use crate::balance::{Transfer, owned};
+use crate::ids::BrokerId;
+use crate::planner::{Avoided, Budget, Constraints, Plan};
+use crate::table::Table;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// The rest of the last plan.
+#[derive(Debug, Default)]
+pub(super) struct Queue {
+    /// In the order in which they start.
+    pub(super) transfers: VecDeque<Transfer>,
+    /// Whether the next plan adds to the queue instead of replacing it.
+    pub(super) is_kept: bool,
+    /// The brokers that the last round could move bundles to.
+    pub(super) destinations: Vec<BrokerId>,
+}
+
+impl Queue {
+    /// Queues the planned moves of bundles that are still where the plan saw them.
+    pub(super) fn fill(&mut self, table: &Table, plan: &Plan, mut budget: Budget) {
+        let still_there = plan.departures().filter_map(|(bundle, from, to)| {
+            Some(Transfer {
+                bundle: bundle.clone(),
+                expected: owned(table, from, bundle)?.version,
+                from: from.clone(),
+                to: to.cloned(),
+            })
+        });
+        // The new moves go first, because they respond to the current load.
+        let kept = std::mem::take(&mut self.transfers).into_iter();
+        let kept = kept.filter(|transfer| self.is_kept && transfer.is_current(table));
+        let mut seen = BTreeSet::new();
+        let all = still_there.chain(kept);
+        let all = all.filter(|transfer| seen.insert(transfer.bundle.clone()));
+        let paid = all.filter(|transfer| budget.spend(&transfer.from, transfer.to.as_ref()));
+        // Each destination gets its first move early, so one that hangs cannot take all slots.
+        let mut started = BTreeSet::new();
+        let (mut first, mut rest): (VecDeque<_>, _) =
+            paid.partition(|transfer| started.insert(transfer.to.clone()));
+        first.append(&mut rest);
+        self.transfers = first;
+    }
+
+    /// Drops the moves to avoided brokers, except one probe where that is due.
+    pub(super) fn drop_avoided(&mut self, avoided: &BTreeMap<BrokerId, Avoided>) {
+        if avoided.is_empty() {
+            return;
+        }
+        let mut probed = BTreeSet::new();
+        self.transfers.retain(|transfer| {
+            let found = transfer
+                .to
+                .as_ref()
+                .and_then(|to| avoided.get_key_value(to));
+            found.is_none_or(|(to, avoided)| avoided.is_probe_due() && probed.insert(to))
+        });
+    }
+
+    /// Drops the moves of bundles that must stay, and those to drained brokers.
+    pub(super) fn drop_forbidden(&mut self, constraints: &Constraints) {
+        self.transfers.retain(|transfer| {
+            let is_drained = |to: &BrokerId| constraints.drained.contains(to);
+            constraints.keep(&transfer.bundle).is_none() && !transfer.to.iter().any(is_drained)
+        });
+    }
+}
