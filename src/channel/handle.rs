@@ -1,7 +1,7 @@
 //! The handle of a broker. Its methods are in `api`.
 
 use super::cluster::LogUse;
-use super::load::balancing::BalancerHandle;
+use super::load::balancers::Balancers;
 use super::load::reporter::Reporter;
 use super::routing::router::Router;
 use super::runtime::core::Core;
@@ -68,8 +68,8 @@ impl<T> fmt::Debug for Channel<T> {
 pub(super) struct Parts {
     pub(super) core: Arc<Core>,
     pub(super) reporter: Arc<Reporter>,
-    /// The balancer, if this broker has one.
-    pub(super) balancer: Option<Arc<BalancerHandle>>,
+    /// The balancers, if this broker has any.
+    pub(super) balancer: Option<Balancers>,
     pub(super) log_use: LogUse,
 }
 

@@ -43,8 +43,6 @@
 // | `Cancellations::running` | the async hooks that run | to add or take one | |
 // | `Tasks::prepared` | the values that async hooks have prepared | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
-// | `Spreader::balancer` | the loop that spreads jobs | to begin or end a round or a move; never by the driver | `protocol`, `Spreader::moves` |
-// | `Spreader::moves` | a copy of that loop's moves | to replace or copy it | |
 // | `Core::balancer_memory` | noise and cool-downs, for `plan` | to replace or copy a pointer | |
 // | `Problems::by_source` | the problems that other threads have found | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |

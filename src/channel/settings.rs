@@ -8,8 +8,7 @@ use super::hooks::handler::OwnershipHandler;
 use super::hooks::releases::Releases;
 use super::jobs::job::{Claim, Job};
 use super::jobs::runner::Runner;
-use super::jobs::spreader::Spreader;
-use super::load::balancing::{self, BalancerHandle};
+use super::load::balancers::Balancers;
 use super::load::gauge::Measure;
 use super::load::load_reports::{self, LoadReports, PlacementKind};
 use super::load::meter::Meter;
@@ -27,7 +26,6 @@ use super::runtime::deferred::Deferred;
 use super::runtime::driver::Driver;
 use super::runtime::effects::Effects;
 use super::runtime::health_check::{Check, HealthCheck};
-use super::runtime::spawn::spawn;
 use super::runtime::threads::Threads;
 use super::witness::WitnessSetting;
 use crate::balance::{LeaderBalancer, LoadStore, Schedule, Splitter};
@@ -39,7 +37,6 @@ use crate::planner::Strategy;
 use crate::protocol::{Config, Placement, Protocol, Startup};
 use crate::registry::GuestRegistry;
 use crate::state::RULES_VERSION;
-use crate::sync::mpsc;
 use crate::sync::thread::JoinHandle;
 use std::mem;
 use std::sync::Arc;
@@ -131,15 +128,16 @@ impl Settings {
         let loads = Arc::clone(&cluster.loads);
         let (reporter, meter) =
             self.start_reporting(&core, Arc::clone(&loads), kind, &*hooks, cluster.log_use)?;
-        Spreader::start(&core, &loads, self.balancer.as_ref()).map_err(|source| {
+        let config = &self.config;
+        let health = HealthReporter::new(Arc::clone(&loads), &core.broker, self.balancer.as_ref());
+        let started = self
+            .balancer
+            .map(|own| Balancers::start(&core, own, &loads));
+        let started = started.transpose().map_err(|source| {
             let broker = self.broker.clone();
             StartError::Thread { broker, source }
         })?;
-        let config = &self.config;
-        let health = HealthReporter::new(Arc::clone(&loads), &core.broker, self.balancer.as_ref());
-        let (sender, messages) = mpsc::channel();
-        let handle = |balancer| Arc::new(BalancerHandle::new(balancer, Arc::clone(&loads), sender));
-        let balancer = self.balancer.map(handle);
+        let (balancer, balancer_threads) = started.unzip();
         let (effects, registry_calls) = Effects::new(Arc::clone(&log));
         let driver = Arc::new(Driver::new(
             Arc::clone(&core),
@@ -152,19 +150,13 @@ impl Settings {
         ));
         let health_check = self.health_check;
         let start_threads = || {
-            let balancing = balancer.clone().map(|balancer| {
-                let core = Arc::clone(&core);
-                spawn("deedbook-balance", move || {
-                    balancing::run(&core, &balancer, &messages)
-                })
-            });
             let threads = Threads {
                 log,
                 registry: self.witness.apply(&cluster, self.startup, &core)?,
                 registry_calls,
                 health_check: health_check.map(|check| HealthCheck::new(check, config.session_ttl)),
                 handler: hooks,
-                balancer: balancing.transpose()?,
+                balancers: balancer_threads.unwrap_or_default(),
             };
             threads.start(&driver)
         };

@@ -82,6 +82,27 @@ pub(crate) fn protocol_parts_are_ordered(source: &Source<'_>) -> Vec<Finding> {
         .collect()
 }
 
+/// In `channel`, `load` imports the core, which imports `jobs`, which imports `hooks` and `routing`.
+pub(crate) fn channel_core_has_no_cycle(source: &Source<'_>) -> Vec<Finding> {
+    const FORBIDDEN: [(&str, &str); 5] = [
+        ("src/channel/jobs/", "crate::channel::runtime"),
+        ("src/channel/jobs/", "crate::channel::load"),
+        ("src/channel/hooks/", "crate::channel::load"),
+        ("src/channel/routing/", "crate::channel::load"),
+        ("src/channel/runtime/core.rs", "crate::channel::load"),
+    ];
+    let mut findings = Vec::new();
+    for (line, named) in source.paths() {
+        for (importer, imported) in FORBIDDEN {
+            if source.path.starts_with(importer) && named.starts_with(imported) {
+                let advice = format!("`{named}` closes a cycle of imports: pass it in");
+                findings.push(Finding::new(source.path, line, advice));
+            }
+        }
+    }
+    findings
+}
+
 fn is_re_export(source: &Source<'_>, line: usize) -> bool {
     let text = source.text.lines().nth(line - 1);
     text.is_some_and(|text| text.starts_with("pub use crate::compat::"))

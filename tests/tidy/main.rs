@@ -81,6 +81,7 @@ fn check(rule: impl Fn(&Source<'_>) -> Vec<Finding>) {
 fn imports_follow_the_layers() {
     check(layers::imports_follow_the_layers);
     check(layers::protocol_parts_are_ordered);
+    check(layers::channel_core_has_no_cycle);
 }
 
 #[test]

@@ -78,8 +78,8 @@ impl<T> Channel<T> {
     pub fn plan_balancing(&self) -> Pending<Plan> {
         self.core().protocol.check_may_read();
         let (completer, pending) = pending::channel();
-        if let Some(balancer) = self.parts().balancer.as_deref() {
-            balancer.request_plan(completer);
+        if let Some(balancer) = self.parts().balancer.as_ref() {
+            balancer.cluster.request_plan(completer);
         }
         pending
     }
@@ -90,10 +90,7 @@ impl<T> Channel<T> {
     /// [jobs](crate::channel::Builder::run).
     pub fn switch_balancing(&self, switch: Switch) -> bool {
         self.core().protocol.check_may_read();
-        if let Some(spreader) = self.core().jobs.spreader.get() {
-            spreader.switch(switch);
-        }
-        let balancer = self.parts().balancer.as_deref();
+        let balancer = self.parts().balancer.as_ref();
         balancer
             .inspect(|balancer| balancer.switch(switch))
             .is_some()

@@ -4,7 +4,8 @@ use crate::balance::Switch;
 use crate::channel::commands::admin::{BrokerCommand, NamespaceCommand};
 use crate::channel::commands::results::{CommandResult, LookUpError, LookUpResult};
 use crate::channel::handle::Channel;
-use crate::channel::load::balancing::{BalancerHandle, Balancing};
+use crate::channel::load::balancers::Balancers;
+use crate::channel::load::balancing::Balancing;
 use crate::channel::load::splitting::{LocalSplitter, Splitting};
 use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
 use crate::channel::runtime::listeners::{Interest, Notification};
@@ -145,20 +146,15 @@ impl<T> Channel<T> {
     /// ```
     #[must_use]
     pub fn dry_run_balancing(&self) -> Option<Plan> {
-        let balancer = self.parts().balancer.as_deref()?;
-        Some(balancer.dry_run(self.core()))
+        let balancer = self.parts().balancer.as_ref()?;
+        Some(balancer.cluster.dry_run(self.core()))
     }
 
     /// Returns the state of this broker's balancer, if it has one. While a round is being planned,
     /// this is the state before that round.
     #[must_use]
     pub fn balancing(&self) -> Option<Balancing> {
-        let balancer = self.parts().balancer.as_deref();
-        let mut state = balancer.map(BalancerHandle::state)?;
-        if let Some(spreader) = self.core().jobs.spreader.get() {
-            spreader.add_moves_to(&mut state);
-        }
-        Some(state)
+        self.parts().balancer.as_ref().map(Balancers::state)
     }
 
     /// Turns this broker's [splitter](crate::channel::Builder::split) on or off, or pauses it.

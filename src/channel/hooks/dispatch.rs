@@ -2,7 +2,7 @@
 
 use super::handler::{Completion, OwnershipHandler};
 use crate::channel::jobs::runner::Runner;
-use crate::channel::load::counters::TrafficCounters;
+use crate::channel::routing::counters::TrafficCounters;
 use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::routing::served::RejectFence;
 use crate::ids::{BrokerId, BundleId, Fence};

@@ -1,14 +1,11 @@
 //! Keeps the partitions of jobs assigned, and finds those that do not run.
 
 use super::runner::{Failing, Runner};
-use crate::channel::runtime::core::Core;
-use crate::channel::runtime::replies::ReplyTo;
 use crate::clock::Tick;
 use crate::ids::BundleId;
 use crate::protocol::{Ask, Protocol, Request};
 use crate::state::{AttemptState, Record};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// After this many failures in a row, a partition has failed on this broker, as if in `acquire`.
 const FAILURES_MAX: u32 = 5;
@@ -61,30 +58,6 @@ impl Keeper {
         }
         requests
     }
-
-    /// Checks the partitions of a channel, and submits the requests. Returns the next check.
-    pub(crate) fn run(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
-        let timeout = core.jobs.retry_interval;
-        if self.next_check(&core.jobs)? <= now {
-            let requests = self.check(&core.jobs, &core.protocol.read(), now);
-            for request in requests {
-                let created = match &request {
-                    Ask::Request(Request::CreateNamespace { namespace, .. }) => {
-                        Some((Arc::clone(core), namespace.clone()))
-                    }
-                    _ => None,
-                };
-                // A new partition need not wait for the next check.
-                let assign = move |_| {
-                    if let Some((core, namespace)) = created {
-                        core.locate(namespace, 0, timeout, || {});
-                    }
-                };
-                core.submit(request, Some(timeout), ReplyTo::Internal(Box::new(assign)));
-            }
-        }
-        self.next_check(&core.jobs)
-    }
 }
 
 /// The request that a partition needs in order to run, if any.
@@ -120,10 +93,10 @@ fn move_away(bundle: BundleId) -> Ask {
 
 impl Runner {
     /// The partitions that no broker serves, and those whose task is in its backoff here.
-    pub(crate) fn idle(&self, core: &Core, protocol: &Protocol) -> Vec<BundleId> {
-        let is_unserved = |bundle: &&BundleId| core.served_at(protocol, bundle).is_none();
+    pub(crate) fn idle(&self, now: Tick, is_served: impl Fn(&BundleId) -> bool) -> Vec<BundleId> {
+        let is_unserved = |bundle: &&BundleId| !is_served(bundle);
         let unserved = self.partitions.keys().filter(is_unserved).cloned();
-        let failing = self.failing(core.clock.now()).into_iter();
+        let failing = self.failing(now).into_iter();
         let failing = failing.filter_map(|failing| failing.is_in_backoff.then_some(failing.bundle));
         let mut idle: Vec<_> = unserved.chain(failing).collect();
         idle.sort_unstable();

@@ -4,10 +4,11 @@
 //! their fences. Like the protocol, this is level-triggered: after each batch the driver starts the
 //! tasks that should run, and from time to time it requests that missing partitions be created and
 //! assigned.
+//!
+//! This module imports neither `runtime` nor `load`. It reaches its broker through `task::Host`.
 
 mod builder;
 pub(super) mod job;
 pub(super) mod keeper;
 pub(super) mod runner;
-pub(super) mod spreader;
 pub(super) mod task;

@@ -1,7 +1,6 @@
 //! Runs the tasks of the partitions that this broker owns.
 
 use super::job::{Claim, Job};
-use super::spreader::Spreader;
 use crate::channel::hooks::async_handler::HookTask;
 use crate::channel::hooks::handler::{Completion, OwnershipHandler};
 use crate::channel::hooks::tasks::spawn_hook;
@@ -15,7 +14,7 @@ use crate::sync::Mutex;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The longest backoff, in retry intervals. A task that runs for this long resets its backoff,
@@ -30,10 +29,8 @@ const PROOF_MAX: u32 = 300;
 pub(crate) struct Runner {
     /// The job and the index of each partition.
     pub(super) partitions: BTreeMap<BundleId, (Arc<Job>, u32)>,
-    pub(super) retry_interval: Duration,
+    pub(crate) retry_interval: Duration,
     pub(crate) open: Arc<OpenBundles<()>>,
-    /// Set in a channel that has jobs and a balancer.
-    pub(crate) spreader: OnceLock<Spreader>,
     claims: Vec<Claim>,
     /// Guards the partitions between `acquire` and `release`. No task is called while it is held.
     owned: Arc<Mutex<BTreeMap<BundleId, Owned>>>,
@@ -82,7 +79,6 @@ impl Runner {
             partitions,
             retry_interval,
             open: Arc::default(),
-            spreader: OnceLock::new(),
             claims,
             owned: Arc::default(),
             failed_after: Mutex::default(),
@@ -179,9 +175,6 @@ impl Runner {
     pub(crate) fn shut_down(&self) {
         self.open.stop_all();
         self.cancel_finishing(|_| true);
-        if let Some(spreader) = self.spreader.get() {
-            spreader.stop();
-        }
     }
 
     /// Handles the end of a task. `error` is `None` if it was cancelled.

@@ -4,12 +4,10 @@ use super::job::{Job, Work};
 use super::runner::Runner;
 use crate::channel::hooks::tasks::poll_catching_panic;
 use crate::channel::routing::served::{Loss, Served};
-use crate::channel::runtime::core::Core;
-use crate::channel::runtime::queue::Message;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
 use crate::pending::Pending;
-use crate::protocol::{Event, Mine, NotMine};
+use crate::protocol::{Mine, NotMine};
 use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
@@ -24,20 +22,6 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     /// Schedules a call of [`Runner::start_tasks`].
     fn wake(&self);
-}
-
-impl Host for Core {
-    fn is_mine(&self, bundle: &BundleId) -> Mine {
-        Self::is_mine(self, bundle)
-    }
-
-    fn now(&self) -> Tick {
-        self.clock.now()
-    }
-
-    fn wake(&self) {
-        self.queue.push(Message::Step(Event::Wake));
-    }
 }
 
 /// Polls the application's future while the broker serves the partition, or waits for it to stop.

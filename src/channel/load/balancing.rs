@@ -1,4 +1,4 @@
-//! The balancer's thread, which plans and starts moves while this broker leads.
+//! A balancer's thread, which plans and starts moves.
 
 use super::imbalance::ImbalanceCheck;
 use super::report_check::ReportCheck;
@@ -12,6 +12,7 @@ use crate::channel::observe::problems::Source;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
+use crate::channel::runtime::spawn::spawn;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Position};
 use crate::log::Members;
@@ -21,16 +22,22 @@ use crate::protocol::{Answer, Ask, Protocol};
 use crate::state::Entry;
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use crate::sync::thread::JoinHandle;
 use crate::sync::{self, Mutex};
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long the thread sleeps if no round is due. Placement may take this long to learn that a
-/// crash loop is over.
+/// How long the thread sleeps if no round is due.
 const IDLE_WAIT: Duration = Duration::from_secs(60);
+
+/// The same for jobs, unless rounds are shorter. No event announces that a worker has become the
+/// oldest one that is ready, so the thread polls. That needs no I/O.
+const JOBS_IDLE_WAIT: Duration = Duration::from_millis(250);
+const JOBS_IDLE_WAIT_MIN: Duration = Duration::from_millis(1);
 
 /// The minimum timeout for a plan, regardless of the round interval.
 const PLAN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
@@ -83,9 +90,18 @@ impl Balancing {
     }
 }
 
+/// What a thread balances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The cluster, while this broker leads.
+    Cluster,
+    /// The jobs whose oldest worker this broker is.
+    Jobs,
+}
+
 /// A message to the balancer's thread.
 #[derive(Debug)]
-pub(crate) enum BalancerMessage {
+enum BalancerMessage {
     /// The leader or the switch may have changed.
     Wake,
     /// A move or a split ended.
@@ -99,6 +115,7 @@ pub(crate) enum BalancerMessage {
 /// What the balancer's thread shares with the driver and the handles.
 #[derive(Debug)]
 pub(crate) struct BalancerHandle {
+    role: Role,
     /// Guards the balancer. Not held while the strategy plans; all other locks here and the
     /// protocol are locked inside. The driver never takes it.
     balancer: Mutex<LeaderBalancer>,
@@ -121,23 +138,35 @@ pub(crate) struct BalancerHandle {
 }
 
 impl BalancerHandle {
-    pub(crate) fn new(
+    /// Starts the thread.
+    pub(super) fn start(
+        core: &Arc<Core>,
+        role: Role,
         balancer: LeaderBalancer,
-        loads: Arc<dyn LoadStore>,
-        messages: Sender<BalancerMessage>,
-    ) -> Self {
+        loads: &Arc<dyn LoadStore>,
+    ) -> io::Result<(Arc<Self>, JoinHandle<()>)> {
+        let (messages, received) = mpsc::channel();
         let published = Balancing::capture(&balancer, None);
-        Self {
+        let handle = Arc::new(Self {
+            role,
             recent: Mutex::new(RecentMoves::new(balancer.cool_down())),
             balancer: Mutex::new(balancer),
-            loads,
+            loads: Arc::clone(loads),
             messages,
             failure: Mutex::default(),
             report_check: Mutex::default(),
             members_seen: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
             published: Mutex::new(Arc::new(published)),
-        }
+        });
+        let name = match role {
+            Role::Cluster => "deedbook-balance",
+            Role::Jobs => "deedbook-jobs",
+        };
+        let own = Arc::clone(&handle);
+        let core = Arc::clone(core);
+        let thread = spawn(name, move || run(&core, &own, &received))?;
+        Ok((handle, thread))
     }
 
     /// Wakes the thread to check the leadership and whether a round is due.
@@ -145,8 +174,7 @@ impl BalancerHandle {
         self.send(BalancerMessage::Wake);
     }
 
-    /// Wakes the thread if the members have changed. It follows them even while another broker
-    /// leads, so that it knows of a deploy or a crash loop when it takes over.
+    /// Wakes the thread if the members have changed.
     pub(crate) fn watch_members(&self, protocol: &Protocol) {
         let members = protocol.members().filter(|_| protocol.is_caught_up());
         let newest = members.map_or(Position::ZERO, Members::newest).get();
@@ -226,7 +254,9 @@ impl BalancerHandle {
     ) -> Result<Vec<BalanceCommand>, String> {
         let now = core.clock.now();
         let mut input = self.is_due(core, now).then(|| self.input(core));
-        if let Some(input) = &mut input {
+        // Jobs are spread by count if reports are missing, so only the leader checks them.
+        let is_cluster = self.role == Role::Cluster;
+        if is_cluster && let Some(input) = &mut input {
             self.report_check.lock().observe(input.reports.get_mut());
             imbalance.observe(input.reports.get_mut(), &input.profiles);
         }
@@ -247,7 +277,7 @@ impl BalancerHandle {
             // No round will replace the failure.
             self.set_failure(core, None);
         }
-        if planned.is_some() {
+        if is_cluster && planned.is_some() {
             let problem = self.report_check.lock().problem(&balancer);
             // Unusable reports are the cause, and the imbalance is only their symptom.
             let uneven = imbalance.problem(&balancer).filter(|_| problem.is_none());
@@ -255,7 +285,7 @@ impl BalancerHandle {
             core.problems.set(Source::Reports, problem);
             let memory = Arc::new(BalancerMemory::of(&balancer));
             *core.balancer_memory.lock() = memory;
-        } else if balancer.next_wake().is_none() {
+        } else if is_cluster && balancer.next_wake().is_none() {
             core.problems.set(Source::Reports, None);
             core.problems.set(Source::Imbalance, None);
         }
@@ -271,7 +301,7 @@ impl BalancerHandle {
                 MergeStep::Merge(merge) => core.submit(Ask::Merge(merge), None, reply_to),
             }
         }
-        if let Some((epoch, move_count)) = planned {
+        if is_cluster && let Some((epoch, move_count)) = planned {
             trace::planned(epoch, move_count);
         }
         Ok(due)
@@ -286,7 +316,11 @@ impl BalancerHandle {
     /// Collects the load reports. Call it without the balancer lock: a slow store must not block
     /// `switch`.
     fn input<'a>(&'a self, core: &'a Core) -> Input<'a> {
-        let (mut reports, mut profiles) = (self.loads.collect(), self.loads.profiles());
+        let mut reports = self.loads.collect();
+        let mut profiles = match self.role {
+            Role::Cluster => self.loads.profiles(),
+            Role::Jobs => Profiles::new(),
+        };
         reports.retain(|report| !Health::is_report(&report.broker));
         profiles.retain(|name, _| !Health::is_report(name));
         Input {
@@ -321,17 +355,27 @@ impl BalancerHandle {
     }
 
     fn set_failure(&self, core: &Core, reason: Option<String>) {
-        let describe =
-            |reason| format!("the balancing strategy failed in the last round: {reason}");
-        core.problems
-            .set(Source::Strategy, reason.as_ref().map(describe));
+        let (source, subject) = match self.role {
+            Role::Cluster => (Source::Strategy, "the balancing strategy"),
+            Role::Jobs => (Source::Spreading, "the spreading of jobs"),
+        };
+        let describe = |reason| format!("{subject} failed in the last round: {reason}");
+        core.problems.set(source, reason.as_ref().map(describe));
         *self.failure.lock() = reason;
     }
 
     /// How long until the next round.
     fn sleep_for(&self, core: &Core) -> Duration {
-        let wake = self.balancer.lock().next_wake();
-        wake.map_or(IDLE_WAIT, |wake| wake.since(core.clock.now()))
+        let balancer = self.balancer.lock();
+        let until_wake = balancer
+            .next_wake()
+            .map(|wake| wake.since(core.clock.now()));
+        if self.role == Role::Cluster {
+            return until_wake.unwrap_or(IDLE_WAIT);
+        }
+        let round = balancer.schedule().interval;
+        let poll = round.clamp(JOBS_IDLE_WAIT_MIN, JOBS_IDLE_WAIT);
+        until_wake.map_or(poll, |wait| wait.min(poll))
     }
 
     /// Plans on a thread of its own, which is abandoned if the broker ends (`None`) or the strategy
@@ -396,7 +440,7 @@ impl RoundInput for Input<'_> {
 }
 
 /// The thread: runs until the broker has ended. A strategy that panics or hangs costs one round.
-pub(crate) fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<BalancerMessage>) {
+fn run(core: &Core, balancer: &BalancerHandle, messages: &Receiver<BalancerMessage>) {
     let mut timeouts = 0;
     let mut imbalance = ImbalanceCheck::default();
     loop {

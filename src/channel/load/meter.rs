@@ -1,6 +1,5 @@
 //! The thread that measures this broker's load at regular intervals, and publishes it.
 
-use super::counters::TrafficCounters;
 use super::cpu::ProcessCpu;
 use super::gauge::{Measure, describe_failure};
 use super::reporter::Reporter;
@@ -9,6 +8,7 @@ use crate::balance::Schedule;
 use crate::channel::cluster::LogUse;
 use crate::channel::observe::health::Health;
 use crate::channel::observe::problems::Source;
+use crate::channel::routing::counters::TrafficCounters;
 use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::spawn::spawn;

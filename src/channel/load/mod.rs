@@ -1,9 +1,9 @@
 //! Load reports, placement, and the threads that balance and split.
 
+pub(super) mod balancers;
 pub(super) mod balancing;
 #[cfg(target_os = "linux")]
 mod cgroup;
-pub(super) mod counters;
 mod cpu;
 pub(super) mod gauge;
 pub(super) mod guarded_placement;

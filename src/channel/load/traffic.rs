@@ -1,9 +1,9 @@
 //! Turns counters and CPU time into the load reports of
 //! [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
 
-use super::counters::{Counts, TrafficCounter, TrafficCounters};
 use super::cpu::CpuSample;
 use crate::balance::{self, Balancer, LeaderBalancer, Schedule};
+use crate::channel::routing::counters::{Counts, TrafficCounter, TrafficCounters};
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
 use crate::planner::avg::{self, AvgShedder, MEASURED_METRIC};

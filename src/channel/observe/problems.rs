@@ -12,6 +12,8 @@ use std::collections::BTreeMap;
 pub(crate) enum Source {
     /// The strategy failed in the last round.
     Strategy,
+    /// The last round of spreading jobs failed.
+    Spreading,
     /// The strategy could not use the load reports.
     Reports,
     /// The load stays uneven, and the strategy moves nothing.

@@ -89,6 +89,7 @@ impl Status {
         let protocol = core.protocol.read();
         let next = protocol.table().next();
         let leader = protocol.members().and_then(Members::leader_holder);
+        let is_served = |bundle: &BundleId| core.served_at(&protocol, bundle).is_some();
         let mut problems = core.list_problems(&protocol);
         problems.extend(describe_missing_broker(&protocol));
         problems.extend(describe_forbidden(&protocol));
@@ -97,7 +98,7 @@ impl Status {
             session: protocol.session().map(|holder| holder.session),
             ready,
             problems,
-            idle_partitions: core.jobs.idle(core, &protocol),
+            idle_partitions: core.jobs.idle(now, is_served),
             epoch: protocol.epoch(),
             next,
             unapplied: core.progress.next().get().saturating_sub(next.get()),

@@ -1,5 +1,6 @@
 //! Where a request goes, and the bundles that are open here.
 
+pub(super) mod counters;
 pub(super) mod location;
 pub(super) mod open_bundles;
 pub(super) mod outages;

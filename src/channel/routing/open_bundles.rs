@@ -1,8 +1,8 @@
 //! The bundles that this process has open, each with a value of the embedder.
 
+use super::counters::TrafficCounters;
 use super::served::{BrokerLink, Handle, Opened, RejectFence, Served};
 use crate::channel::hooks::handler::{Completion, EndObserver, OwnershipHandler};
-use crate::channel::load::counters::TrafficCounters;
 use crate::ids::{BrokerId, BundleId, BundleRef, Fence, KeyRange, Namespace, SharedIdMap};
 use crate::protocol::Origin;
 use crate::sync::Mutex;

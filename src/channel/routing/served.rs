@@ -1,6 +1,6 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
-use crate::channel::load::counters::{TrafficCounter, TrafficCounters};
+use super::counters::{TrafficCounter, TrafficCounters};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;

@@ -10,11 +10,12 @@ use crate::channel::commands::results::{LookUpResult, lookup_result};
 use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::jobs::runner::Runner;
+use crate::channel::jobs::task::Host;
 use crate::channel::observe::health::BalancerMemory;
 use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
 use crate::channel::routing::owner_waits::OwnerWaits;
-use crate::clock::Clock;
+use crate::clock::{Clock, Tick};
 use crate::ids::{BrokerId, BundleId, Namespace, Position};
 use crate::pending::{self, Completer, Pending};
 use crate::protocol::{Answer, Ask, Event, Holdings, Mine, Protocol, Refused, Request};
@@ -265,5 +266,19 @@ impl Core {
         self.has_ended.store(true, Ordering::Release);
         self.replies.close();
         self.listeners.close();
+    }
+}
+
+impl Host for Core {
+    fn is_mine(&self, bundle: &BundleId) -> Mine {
+        Self::is_mine(self, bundle)
+    }
+
+    fn now(&self) -> Tick {
+        self.clock.now()
+    }
+
+    fn wake(&self) {
+        self.queue.push(Message::Step(Event::Wake));
     }
 }

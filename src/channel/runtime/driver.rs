@@ -6,10 +6,11 @@ use super::deferred::Deferred;
 use super::effects::Effects;
 use super::lease::Lease;
 use super::queue::Message;
+use super::replies::ReplyTo;
 use crate::channel::hooks::handler::HookCall;
 use crate::channel::hooks::releases::Releases;
 use crate::channel::jobs::keeper::Keeper;
-use crate::channel::load::balancing::BalancerHandle;
+use crate::channel::load::balancers::Balancers;
 use crate::channel::load::meter::Meter;
 use crate::channel::observe::health_reporter::HealthReporter;
 use crate::channel::observe::trace::{self, StateTrace};
@@ -17,7 +18,7 @@ use crate::clock::{Tick, UnixTime};
 use crate::ids::{Epoch, Position};
 use crate::log::{Append, Payload, TailItem};
 use crate::pending::Completer;
-use crate::protocol::{CloseReport, Command, Event, Hook, HookId};
+use crate::protocol::{Ask, CloseReport, Command, Event, Hook, HookId, Request};
 use crate::state::Entry;
 use crate::sync::Mutex;
 use std::mem;
@@ -43,8 +44,8 @@ struct Stepper {
     releases: Releases,
     health: HealthReporter,
     meter: Option<Meter>,
-    /// The balancer, if this broker has one.
-    balancer: Option<Arc<BalancerHandle>>,
+    /// The balancers, if this broker has any.
+    balancer: Option<Balancers>,
     trace: StateTrace,
     lease: Arc<Lease>,
     was_ready: bool,
@@ -71,7 +72,7 @@ impl Driver {
         compaction: Compaction,
         releases: Releases,
         (health, meter): (HealthReporter, Option<Meter>),
-        balancer: Option<Arc<BalancerHandle>>,
+        balancer: Option<Balancers>,
         deferred: Deferred,
     ) -> Self {
         let lease = Arc::new(Lease::new(Arc::clone(&releases.open)));
@@ -223,10 +224,12 @@ impl Stepper {
             core.outages.watch(now, &protocol);
         }
         if let Some((balancer, (position, entry))) = self.balancer.as_ref().zip(entry) {
-            balancer.record_entry(now, &protocol, position, &entry);
+            balancer
+                .cluster
+                .record_entry(now, &protocol, position, &entry);
         }
         if let Some(balancer) = &self.balancer {
-            balancer.watch_members(&protocol);
+            balancer.cluster.watch_members(&protocol);
         }
         let next = protocol.table().next();
         drop(protocol);
@@ -275,7 +278,7 @@ impl Stepper {
         if acting_epoch != mem::replace(&mut self.acting_epoch, acting_epoch)
             && let Some(balancer) = &self.balancer
         {
-            balancer.wake();
+            balancer.cluster.wake();
         }
     }
 
@@ -320,6 +323,29 @@ impl Stepper {
         ControlFlow::Continue(())
     }
 
+    /// Submits the requests that the partitions of jobs need. Returns when the next check is due.
+    fn check_partitions(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
+        let due = self.keeper.next_check(&core.jobs)?;
+        if now < due {
+            return Some(due);
+        }
+        let timeout = core.jobs.retry_interval;
+        let requests = self.keeper.check(&core.jobs, &core.protocol.read(), now);
+        for request in requests {
+            let reply_to = match &request {
+                // A new partition need not wait for the next check to be assigned.
+                Ask::Request(Request::CreateNamespace { namespace, .. }) => {
+                    let core = Arc::clone(core);
+                    let namespace = namespace.clone();
+                    ReplyTo::Internal(Box::new(move |_| core.locate(namespace, 0, timeout, || {})))
+                }
+                _ => ReplyTo::Internal(Box::new(drop)),
+            };
+            core.submit(request, Some(timeout), reply_to);
+        }
+        self.keeper.next_check(&core.jobs)
+    }
+
     /// Runs the periodic work outside the protocol. Returns the next timer.
     fn end_batch(&mut self, core: &Arc<Core>, now: Tick) -> Option<Tick> {
         let protocol = core.protocol.read();
@@ -341,7 +367,7 @@ impl Stepper {
         if self.was_ready {
             self.deferred.submit_ready();
             while_ready = [
-                self.keeper.run(core, now),
+                self.check_partitions(core, now),
                 self.meter.as_mut().map(|meter| meter.run(core, now)),
             ];
         }

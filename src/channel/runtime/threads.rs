@@ -28,8 +28,8 @@ pub(crate) struct Threads {
     pub(crate) registry_calls: RegistryQueues<Receiver<RegistryCall>>,
     pub(crate) health_check: Option<HealthCheck>,
     pub(crate) handler: Arc<dyn OwnershipHandler>,
-    /// The balancer's thread, which runs already.
-    pub(crate) balancer: Option<JoinHandle<()>>,
+    /// The balancers' threads, which run already.
+    pub(crate) balancers: Vec<JoinHandle<()>>,
 }
 
 impl Threads {
@@ -76,7 +76,7 @@ impl Threads {
             stand_by(&driver);
             let report = driver.end(wait_for_registry);
             let _ = wake_tail.send(());
-            for thread in self.balancer.into_iter().chain([tail]) {
+            for thread in self.balancers.into_iter().chain([tail]) {
                 let _ = thread.join();
             }
             wait_for_registry();

@@ -16,8 +16,8 @@ const SEVERAL_KEYS: u64 = u64::MAX - 1;
 /// Counts the traffic of one ownership of a bundle.
 #[derive(Debug)]
 pub(crate) struct TrafficCounter {
-    pub(super) bundle: BundleId,
-    pub(super) fence: Fence,
+    pub(crate) bundle: BundleId,
+    pub(crate) fence: Fence,
     /// When `acquire` ended, in nanoseconds of the broker's clock.
     opened_at: AtomicU64,
     messages: AtomicU64,
@@ -47,7 +47,7 @@ impl TrafficCounter {
 
     /// A lower bound for the number of topics. The splitter only needs to know whether there are
     /// two, because a cut cannot divide the traffic of a single key.
-    pub(super) fn topics_min(&self) -> u64 {
+    pub(crate) fn topics_min(&self) -> u64 {
         match self.routed_key.load(Relaxed) {
             NO_KEY => 0,
             SEVERAL_KEYS => 2,
@@ -55,12 +55,12 @@ impl TrafficCounter {
         }
     }
 
-    pub(super) fn opened_at(&self) -> Tick {
+    pub(crate) fn opened_at(&self) -> Tick {
         Tick::from_nanos(self.opened_at.load(Relaxed))
     }
 
     /// Returns what was recorded since the last call.
-    pub(super) fn take(&self) -> Counts {
+    pub(crate) fn take(&self) -> Counts {
         Counts {
             messages: self.messages.swap(0, Relaxed),
             bytes: self.bytes.swap(0, Relaxed),
@@ -70,25 +70,25 @@ impl TrafficCounter {
 
 /// The traffic between two measurements.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     messages: u64,
     bytes: u64,
 }
 
 impl Counts {
-    pub(super) const fn plus(self, other: Self) -> Self {
+    pub(crate) const fn plus(self, other: Self) -> Self {
         Self {
             messages: self.messages.saturating_add(other.messages),
             bytes: self.bytes.saturating_add(other.bytes),
         }
     }
 
-    pub(super) const fn is_zero(self) -> bool {
+    pub(crate) const fn is_zero(self) -> bool {
         self.messages == 0 && self.bytes == 0
     }
 
     /// Recorded traffic has no direction, so all of it is reported as incoming.
-    pub(super) fn rate_over(self, time: Duration) -> Traffic {
+    pub(crate) fn rate_over(self, time: Duration) -> Traffic {
         Traffic {
             message_rate_in: self.messages as f64 / time.as_secs_f64(),
             throughput_in: self.bytes as f64 / time.as_secs_f64(),
@@ -132,7 +132,7 @@ impl TrafficCounters {
         counter.opened_at.store(self.clock.now().nanos(), Relaxed);
     }
 
-    pub(super) fn take_added(&self) -> Vec<Arc<TrafficCounter>> {
+    pub(crate) fn take_added(&self) -> Vec<Arc<TrafficCounter>> {
         mem::take(&mut self.added.lock())
     }
 }
