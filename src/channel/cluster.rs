@@ -1,5 +1,6 @@
 //! A cluster: the log, the registry and the load reports that its brokers share.
 
+use super::observe::failures::Failures;
 use crate::balance::{LoadStore, MemoryLoadStore};
 use crate::clock::{BootClock, Clock};
 use crate::ids::LogId;
@@ -28,6 +29,7 @@ pub struct Cluster {
     pub(super) registry: Arc<dyn Registry>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) loads: Arc<dyn LoadStore>,
+    pub(super) engine_failures: Arc<Failures>,
 }
 
 impl Cluster {
@@ -92,6 +94,7 @@ impl Cluster {
             registry,
             loads: Arc::new(MemoryLoadStore::new(Arc::clone(&clock))),
             clock,
+            engine_failures: Arc::default(),
         }
     }
 
@@ -105,6 +108,7 @@ impl Cluster {
             registry,
             loads: Arc::new(MemoryLoadStore::new(Arc::clone(&clock))),
             clock,
+            engine_failures: Arc::default(),
         }
     }
 
@@ -132,4 +136,11 @@ impl Cluster {
     pub fn registry(&self) -> &Arc<dyn Registry> {
         &self.registry
     }
+}
+
+/// Makes the brokers of a cluster list the failures of its engine's background work.
+#[must_use]
+pub fn with_engine_failures(mut cluster: Cluster, failures: Arc<Failures>) -> Cluster {
+    cluster.engine_failures = failures;
+    cluster
 }

@@ -44,7 +44,7 @@
 // | `Tasks::prepared` | the values that async hooks have prepared | to add or take one | |
 // | `Problems::unhealthy` | the error of the health check | to replace or copy it | |
 // | `Core::balancer_memory` | noise and cool-downs, for `plan` | to replace or copy a pointer | |
-// | `Problems::by_source` | the problems that other threads have found | to replace or copy them | |
+// | `Failures::by_source` | the failures of background work | to replace or copy them | |
 // | `Reporter::latest` | the last report and measurement | to combine them | |
 // | `TrafficCounters::added` | the counters of newly opened bundles | to add one or take all | |
 // | `Lease::state` | the deadline of the lease | to read or set it | |
@@ -64,13 +64,13 @@
 // | `Inner::thread` | the standby thread | to take it out, before it is joined | |
 
 mod builder;
-mod cluster;
+pub(crate) mod cluster;
 mod commands;
 mod handle;
 mod hooks;
 mod jobs;
 mod load;
-mod observe;
+pub(crate) mod observe;
 mod routing;
 mod runtime;
 mod settings;

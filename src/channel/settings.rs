@@ -15,6 +15,7 @@ use super::load::meter::Meter;
 use super::load::reporter::{LoadSource, Reporter};
 use super::load::splitting::LocalSplitter;
 use super::load::traffic;
+use super::observe::failures::Failures;
 use super::observe::health_reporter::HealthReporter;
 use super::observe::problems::Problems;
 use super::observe::trace;
@@ -29,7 +30,6 @@ use super::runtime::health_check::{Check, HealthCheck};
 use super::runtime::threads::Threads;
 use super::witness::WitnessSetting;
 use crate::balance::{LeaderBalancer, LoadStore, Schedule, Splitter};
-use crate::clock::Clock;
 use crate::compactor::Policy;
 use crate::ids::BrokerId;
 use crate::log::Metadata;
@@ -119,11 +119,11 @@ impl Settings {
         open: Arc<dyn Ownerships>,
     ) -> Result<(Parts, JoinHandle<()>), StartError> {
         let cluster = self.check()?;
+        let failures = Arc::new(Failures::new(Arc::clone(&cluster.clock)));
         let (placement, kind) =
-            load_reports::placement(self.placement.take(), self.balancer.as_ref());
+            load_reports::placement(self.placement.take(), self.balancer.as_ref(), &failures);
         let hooks = Arc::new(self.hooks(handler, open));
-        let clock = Arc::clone(&cluster.clock);
-        let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), clock));
+        let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), failures, &cluster));
         let log = Arc::clone(&cluster.log);
         let loads = Arc::clone(&cluster.loads);
         let (reporter, meter) =
@@ -302,12 +302,27 @@ impl Settings {
         &self,
         placement: Box<dyn Placement>,
         jobs: Arc<Runner>,
-        clock: Arc<dyn Clock>,
+        failures: Arc<Failures>,
+        cluster: &Cluster,
     ) -> Core {
-        let (broker, config) = (self.broker.clone(), self.config.clone());
-        let protocol = Protocol::new(broker, config, self.startup, placement, clock.now());
-        let problems = Problems::new(self.startup.rules.min(RULES_VERSION), self.metadata.clone());
-        Core::new(protocol, Outages::new(&self.config), problems, jobs, clock)
+        let clock = Arc::clone(&cluster.clock);
+        let broker = self.broker.clone();
+        let config = &self.config;
+        let protocol = Protocol::new(broker, config.clone(), self.startup, placement, clock.now());
+        let problems = Problems::new(
+            self.startup.rules.min(RULES_VERSION),
+            config.hook_limit,
+            self.metadata.clone(),
+            Arc::clone(&cluster.engine_failures),
+        );
+        Core::new(
+            protocol,
+            Outages::new(config),
+            problems,
+            failures,
+            jobs,
+            clock,
+        )
     }
 }
 

@@ -1,7 +1,7 @@
 //! Decides whether a broker has a witness, and where (docs/failover.md).
 
 use super::cluster::{Cluster, LogUse};
-use super::observe::problems::Source;
+use super::observe::failures::Source;
 use super::runtime::core::Core;
 use crate::protocol::Startup;
 use crate::registry::Registry;
@@ -78,5 +78,5 @@ fn report(core: &Core, chosen: Option<&Path>, error: Option<&io::Error>) {
              bundles wait for its lease"
         )
     });
-    core.problems.set(Source::Witness, problem);
+    core.failures.set(Source::Witness, problem);
 }

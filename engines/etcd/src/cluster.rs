@@ -13,6 +13,7 @@ use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::channel::Cluster;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::LogId;
+use deedbook::internal::{Failures, with_engine_failures};
 use deedbook::log::{EventLog, MemberLog, exclusive};
 use deedbook::pending::{Abandoned, Pending};
 use deedbook::registry::Registry;
@@ -45,6 +46,7 @@ const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 pub struct EtcdCluster {
     log: Arc<EtcdLog>,
     registry: Arc<EtcdRegistry>,
+    failures: Arc<Failures>,
     loads: Arc<dyn LoadStore>,
 }
 
@@ -165,6 +167,7 @@ impl EtcdCluster {
             Ok(Self {
                 log: Arc::new(EtcdLog::new(shared.clone(), keys.clone(), id)),
                 registry: Arc::new(EtcdRegistry::new(shared.clone(), keys)),
+                failures: Arc::clone(&loads.failures),
                 loads: Arc::new(RemoteLoads::new(loads, Arc::new(BootClock))),
             })
         })
@@ -201,7 +204,8 @@ impl EtcdCluster {
 impl From<EtcdCluster> for Cluster {
     fn from(cluster: EtcdCluster) -> Self {
         let loads = cluster.loads();
-        Self::on(cluster.log, cluster.registry, Arc::new(BootClock)).loads_in(loads)
+        let joined = Self::on(cluster.log, cluster.registry, Arc::new(BootClock));
+        with_engine_failures(joined.loads_in(loads), cluster.failures)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::keys::{Keys, to_i64};
 use crate::options::ceil_seconds;
 use deedbook::balance::remote_loads::{Fetched, Transport};
 use deedbook::ids::BrokerId;
+use deedbook::internal::Failures;
 use deedbook::pending::Pending;
 use deedbook::planner::{BrokerLoad, LoadReport, Profile};
 use etcd_client::{DeleteOptions, GetOptions, KeyValue, PutOptions, Txn, TxnOp};
@@ -28,6 +29,7 @@ pub(crate) struct EtcdLoads {
     keys: Keys,
     /// Guards the lease of each broker's report. Held only to add or take one.
     leases: Arc<Mutex<BTreeMap<BrokerId, i64>>>,
+    pub(crate) failures: Arc<Failures>,
 }
 
 /// A part of a compressed report.
@@ -96,6 +98,7 @@ impl EtcdLoads {
             connection,
             keys,
             leases,
+            failures: Arc::default(),
         }
     }
 }
@@ -121,11 +124,14 @@ impl Transport for EtcdLoads {
             connection,
             keys,
             leases,
+            failures,
         } = self.clone();
         self.connection.run(async move {
             for (broker, report) in reports {
                 let lease = leases.lock().remove(&broker);
-                if let Ok(lease) = write_report(&connection, &keys, &broker, &report, lease).await {
+                let written = write_report(&connection, &keys, &broker, &report, lease).await;
+                failures.record_attempt("publish load reports", &written.map_err(Fault::kind));
+                if let Ok(lease) = written {
                     leases.lock().insert(broker, lease);
                 }
             }
@@ -140,7 +146,9 @@ impl Transport for EtcdLoads {
                 .await;
             found.map(|mut found| found.take_kvs())
         });
-        let found = found.wait().ok()?.ok()?;
+        let found = found.wait().ok()?.map_err(Fault::kind);
+        self.failures.record_attempt("read load reports", &found);
+        let found = found.ok()?;
         let owner = |kv: &KeyValue| self.keys.broker_of_load_key(kv.key());
         let by_broker = found.chunk_by(|a, b| owner(a) == owner(b));
         let reports = by_broker.filter_map(|parts| {

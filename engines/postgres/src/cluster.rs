@@ -11,6 +11,7 @@ use deedbook::balance::LoadStore;
 use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::channel::Cluster;
 use deedbook::clock::BootClock;
+use deedbook::internal::with_engine_failures;
 use deedbook::log::EventLog;
 use deedbook::pending::{self, Pending};
 use deedbook::registry::Registry;
@@ -95,6 +96,8 @@ impl PostgresCluster {
 
 impl From<PostgresCluster> for Cluster {
     fn from(cluster: PostgresCluster) -> Self {
-        Self::on(cluster.log, cluster.registry, Arc::new(BootClock)).loads_in(cluster.loads)
+        let failures = Arc::clone(&cluster.log.link.database.failures);
+        let joined = Self::on(cluster.log, cluster.registry, Arc::new(BootClock));
+        with_engine_failures(joined.loads_in(cluster.loads), failures)
     }
 }

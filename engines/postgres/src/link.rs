@@ -11,6 +11,7 @@ use crate::sql::{self, Row};
 use crate::supply::Purpose;
 use deedbook::clock::Tick;
 use deedbook::ids::{LogId, Position};
+use deedbook::internal::Failures;
 use deedbook::pending::{self, Abandoned, Pending};
 use deedbook::state::Entry;
 use parking_lot::Mutex;
@@ -63,6 +64,7 @@ pub(crate) struct Database {
     /// lost commits.
     seen: AtomicU64,
     pub(crate) hints: Arc<Hints>,
+    pub(crate) failures: Arc<Failures>,
     /// Guards the last batch that this process has committed.
     pub(crate) last_batch: Mutex<Batch>,
 }
@@ -86,6 +88,7 @@ impl Database {
             only_reads: options.only_reads,
             seen: AtomicU64::new(0),
             hints,
+            failures: Arc::default(),
             last_batch: Mutex::default(),
         })
     }

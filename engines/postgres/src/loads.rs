@@ -1,6 +1,6 @@
 //! Load reports: one row for each broker.
 
-use crate::link::{Lane, Link};
+use crate::link::{Database, Lane, Link};
 use crate::sql::{self, Row};
 use deedbook::balance::remote_loads::{Fetched, Transport};
 use deedbook::ids::BrokerId;
@@ -21,12 +21,11 @@ impl Transport for Link {
     fn send(&self, reports: BTreeMap<BrokerId, LoadReport>) -> Pending<()> {
         let database = Arc::clone(&self.database);
         self.thread.run(async move {
-            for (broker, LoadReport { load, profile, .. }) in reports {
-                if let Ok(body) = rmp_serde::to_vec_named(&Stored { load, profile }) {
-                    let (name, body) = (sql::text(broker.as_str()), sql::bytes(&body));
-                    let function = format!("put_load({name}, {}, {body})", sql::unique());
-                    let _ = database.call(Lane::Quick, &function).await;
-                }
+            for (broker, report) in reports {
+                let written = write_report(&database, &broker, report).await;
+                database
+                    .failures
+                    .record_attempt("publish load reports", &written);
             }
         })
     }
@@ -38,9 +37,25 @@ impl Transport for Link {
             Lane::Quick,
             format!("select * from {schema}.get_loads('{{{stamps}}}')"),
         );
+        self.database
+            .failures
+            .record_attempt("read load reports", &rows);
         let fetched = |row: &Row| Some((row.text(0)?.parse().ok()?, report_of(row)));
         Some(rows.ok()?.iter().filter_map(fetched).collect())
     }
+}
+
+async fn write_report(
+    database: &Database,
+    broker: &BrokerId,
+    report: LoadReport,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+    let LoadReport { load, profile, .. } = report;
+    let body = sql::bytes(&rmp_serde::to_vec_named(&Stored { load, profile })?);
+    let name = sql::text(broker.as_str());
+    let function = format!("put_load({name}, {}, {body})", sql::unique());
+    database.call(Lane::Quick, &function).await?;
+    Ok(())
 }
 
 fn report_of(row: &Row) -> Option<(u64, LoadReport)> {

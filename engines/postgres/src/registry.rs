@@ -24,6 +24,9 @@ const LOOKS_PER_TTL: u32 = 10;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const RETRY_FOR: Duration = Duration::from_millis(3_500);
 
+const EXPIRE: &str = "end the sessions of dead brokers";
+const RECOVER: &str = "recover from a failover or restore of the database";
+
 /// The registry of a cluster on PostgreSQL.
 #[derive(Debug)]
 pub(crate) struct PostgresRegistry {
@@ -98,6 +101,7 @@ impl PostgresRegistry {
         };
         let values = Vec::from_iter(expired.map(value));
         if values.is_empty() || database.only_reads {
+            database.failures.clear(EXPIRE);
             return Ok(listing);
         }
         // All brokers notice at about the same time. One ends all these sessions in one commit, and
@@ -108,8 +112,10 @@ impl PostgresRegistry {
              expired (token, how, beats) \
              where pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))"
         );
+        let ended = self.link().one(Lane::Write, expire);
+        database.failures.record_attempt(EXPIRE, &ended);
         // A role without write access leaves this to the brokers.
-        let Ok(row) = self.link().one(Lane::Write, expire) else {
+        let Ok(row) = ended else {
             return Ok(listing);
         };
         self.written(row.number(0));
@@ -208,12 +214,15 @@ impl Registry for PostgresRegistry {
             self.link().run(Lane::Heartbeat, String::new())?;
         }
         let listing = self.expire_and_list()?;
+        let failures = &self.link().database.failures;
         if let Some(over) = listing
             .recovery
             .filter(|lease| listing.expired.contains(lease))
         {
             // If this fails, another broker was faster, or the registration is refused and retried.
-            let _ = self.recover(Position::new(over.token));
+            failures.record_attempt(RECOVER, &self.recover(Position::new(over.token)));
+        } else {
+            failures.clear(RECOVER);
         }
         let predecessor = listing.members.session_of(broker);
         if let Some(guest) = predecessor.filter(|session| listing.is_guest(*session)) {

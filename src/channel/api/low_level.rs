@@ -4,9 +4,11 @@ use crate::balance::Switch;
 use crate::channel::commands::admin::{BrokerCommand, NamespaceCommand};
 use crate::channel::commands::results::{CommandResult, LookUpError, LookUpResult};
 use crate::channel::handle::Channel;
+use crate::channel::hooks::handler::describe_panic;
 use crate::channel::load::balancers::Balancers;
 use crate::channel::load::balancing::Balancing;
 use crate::channel::load::splitting::{LocalSplitter, Splitting};
+use crate::channel::observe::failures::Source;
 use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};
 use crate::channel::runtime::listeners::{Interest, Notification};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position, Topic};
@@ -16,6 +18,7 @@ use crate::planner::{LoadReport, Plan};
 use crate::protocol::{Refused, Request};
 use crate::state::Row;
 use crate::table::Table;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 /// # Low-level
@@ -191,11 +194,18 @@ impl<T> Channel<T> {
     /// jump to a snapshot it gets one net change for each row.
     ///
     /// Listeners run on the channel's threads, one at a time. Keep them short, and never wait for
-    /// this channel in one. A listener that panics is removed, and the broker continues.
+    /// this channel in one. A listener that panics is removed and listed as a
+    /// [problem](crate::Status::problems), and the broker continues.
     pub fn listen(&self, mut listener: impl FnMut(&BundleId, Option<&Row>) + Send + 'static) {
+        let failures = self.core().failures.clone();
         self.core().listeners.add(move |change| {
-            listener(&change.bundle, change.after.as_ref());
-            Interest::Keep
+            let call = || listener(&change.bundle, change.after.as_ref());
+            let Err(panic) = catch_unwind(AssertUnwindSafe(call)) else {
+                return Interest::Keep;
+            };
+            let problem = format!("a listener was removed: {}", describe_panic(&*panic));
+            failures.set(Source::Listener, Some(problem));
+            Interest::Remove
         });
     }
 

@@ -102,11 +102,13 @@ impl HookCall {
 
     /// Calls the handler. If the call needs a completion, `completion` creates it from the hook's
     /// ID, kind and bundle.
+    ///
+    /// Returns the failure of a `cancel` hook, which has no completion to report it.
     pub(crate) fn make(
         &self,
         handler: &dyn OwnershipHandler,
         completion: impl FnOnce(HookId, &'static str, &BundleId) -> Completion,
-    ) {
+    ) -> Option<String> {
         match self {
             Self::Hook(id, hook) => {
                 call_hook(handler, hook, completion(*id, hook.kind(), hook.bundle()))
@@ -117,9 +119,12 @@ impl HookCall {
             }
             Self::Preparation(Preparation::Cancel { bundle }) => {
                 // A panic in `cancel` has no effect on the protocol.
-                let _ = catch_unwind(AssertUnwindSafe(|| handler.cancel(bundle)));
+                let panic = catch_unwind(AssertUnwindSafe(|| handler.cancel(bundle))).err()?;
+                let reason = describe_panic(&*panic);
+                return Some(format!("the `cancel` hook failed for {bundle}: {reason}"));
             }
         }
+        None
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::failed_hooks::Failure;
 use super::handler::{Completion, Continuation, HookCall, HookReport, OwnershipHandler};
+use crate::channel::observe::failures::Source;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::ids::BundleId;
@@ -38,7 +39,7 @@ pub(crate) fn call_all(
             *last_reported_period = period;
             core.queue.push(Message::Step(Event::HookCalled(id)));
         }
-        call.make(handler, |id, kind, bundle| {
+        let problem = call.make(handler, |id, kind, bundle| {
             Completion::new(HookRun {
                 core: Arc::clone(core),
                 id,
@@ -48,6 +49,9 @@ pub(crate) fn call_all(
                 is_cancellable: AtomicBool::new(false),
             })
         });
+        if let Some(problem) = problem {
+            core.failures.record_event(Source::Cancel, problem);
+        }
     }
 }
 

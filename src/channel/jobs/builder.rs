@@ -18,7 +18,8 @@ impl<T> Builder<T> {
     ///   fence. Send [`Served::fence`] to storage with every write.
     /// - A task should check [`Served::lost`] before each item, and return when that has completed.
     ///   A planned move then waits for it, for at most
-    ///   [`request_grace`](crate::protocol::Config::request_grace).
+    ///   [`request_grace`](crate::protocol::Config::request_grace). An error at that point is a
+    ///   [problem](crate::Status::problems) for ten minutes.
     /// - It is dropped at its next `.await` when that time is over, or the ownership is in doubt. A
     ///   task that has never called `lost` is dropped as soon as the ownership ends. Its successor
     ///   starts after that, unless this process hangs beyond its lease or the hook timeout.

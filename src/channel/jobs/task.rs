@@ -22,6 +22,9 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     /// Schedules a call of [`Runner::start_tasks`].
     fn wake(&self);
+
+    /// Reports a task that failed after its ownership had ended. Default: ignores it.
+    fn report_failed_stop(&self, _problem: String) {}
 }
 
 /// Polls the application's future while the broker serves the partition, or waits for it to stop.
@@ -93,6 +96,18 @@ impl Task {
             && self.host.is_mine(&self.bundle) == HANDING_OVER
     }
 
+    /// A task that was asked to stop is not restarted, but its error may mean a lost checkpoint.
+    fn report_if_stopping(&self, error: &str) {
+        if !self.may_run()
+            && let Some((job, index)) = self.runner.partitions.get(&self.bundle)
+        {
+            let job = &job.name;
+            let problem =
+                format!("partition {index} of job {job} failed while it was stopping: {error}");
+            self.host.report_failed_stop(problem);
+        }
+    }
+
     /// Drops the future, and only then reports the end.
     fn end(&mut self, error: &str) {
         let Some(running) = self.running.take() else {
@@ -118,7 +133,8 @@ impl Future for Task {
             && Pin::new(&mut running.rejected).poll(context).is_pending()
             && Pin::new(&mut running.cancelled).poll(context).is_pending()
         {
-            std::task::ready!(poll_catching_panic(running.work.as_mut(), context))
+            let ended = std::task::ready!(poll_catching_panic(running.work.as_mut(), context));
+            ended.inspect_err(|error| self.report_if_stopping(error))
         } else {
             Err("it was cancelled".to_owned())
         };

@@ -7,8 +7,8 @@ use crate::balance::{
     RoundInput, SplitReport, Switch, Transfer,
 };
 use crate::channel::hooks::handler::describe_panic;
+use crate::channel::observe::failures::Source;
 use crate::channel::observe::health::{BalancerMemory, Health};
-use crate::channel::observe::problems::Source;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
@@ -164,8 +164,7 @@ impl BalancerHandle {
             Role::Jobs => "deedbook-jobs",
         };
         let own = Arc::clone(&handle);
-        let core = Arc::clone(core);
-        let thread = spawn(name, move || run(&core, &own, &received))?;
+        let thread = spawn(name, core, move |core| run(core, &own, &received))?;
         Ok((handle, thread))
     }
 
@@ -281,13 +280,13 @@ impl BalancerHandle {
             let problem = self.report_check.lock().problem(&balancer);
             // Unusable reports are the cause, and the imbalance is only their symptom.
             let uneven = imbalance.problem(&balancer).filter(|_| problem.is_none());
-            core.problems.set(Source::Imbalance, uneven);
-            core.problems.set(Source::Reports, problem);
+            core.failures.set(Source::Imbalance, uneven);
+            core.failures.set(Source::Reports, problem);
             let memory = Arc::new(BalancerMemory::of(&balancer));
             *core.balancer_memory.lock() = memory;
         } else if is_cluster && balancer.next_wake().is_none() {
-            core.problems.set(Source::Reports, None);
-            core.problems.set(Source::Imbalance, None);
+            core.failures.set(Source::Reports, None);
+            core.failures.set(Source::Imbalance, None);
         }
         let due = balancer.due();
         let merges = balancer.due_merges();
@@ -360,7 +359,7 @@ impl BalancerHandle {
             Role::Jobs => (Source::Spreading, "the spreading of jobs"),
         };
         let describe = |reason| format!("{subject} failed in the last round: {reason}");
-        core.problems.set(source, reason.as_ref().map(describe));
+        core.failures.set(source, reason.as_ref().map(describe));
         *self.failure.lock() = reason;
     }
 

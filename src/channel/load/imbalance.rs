@@ -36,6 +36,8 @@ pub(super) struct ImbalanceCheck {
 struct Workload {
     /// How many of its bundles have any load.
     busy_bundles: usize,
+    /// Whether all its load comes from jobs. Their workers spread those, not the leader.
+    has_only_jobs: bool,
     /// Without a limit, a metric is scored against the average broker. A single connection can
     /// then make 100 points.
     has_metric_limit: bool,
@@ -73,10 +75,28 @@ impl Workload {
             .fold(with_traffic.count(), usize::max);
         Self {
             busy_bundles,
+            has_only_jobs: has_only_jobs(report, profile),
             has_metric_limit: metrics().any(|metric| metric.limit.is_some()),
             busiest: busiest_bundle(report, profile),
         }
     }
+}
+
+fn has_only_jobs(report: &Reported, profile: Option<&Profile>) -> bool {
+    let has_amount = |bundle| {
+        let mut metrics = profile.iter().flat_map(|profile| profile.metrics.values());
+        metrics.any(|metric| metric.bundles.get(bundle) > Some(&0.0))
+    };
+    let mut has_job = false;
+    for (bundle, load) in &report.load.bundles {
+        let has_traffic = load.is_some_and(|load| load.short_term != Traffic::default());
+        if bundle.namespace().job().is_some() {
+            has_job = true;
+        } else if has_traffic || has_amount(bundle) {
+            return false;
+        }
+    }
+    has_job
 }
 
 /// Compares bundles by the application's number for load, or else by their messages.
@@ -142,7 +162,13 @@ impl Imbalance {
                 .iter()
                 .filter_map(|(broker, verdict)| Scored::new(broker, verdict))
         };
-        let hot = scored().max_by(|a, b| a.points.total_cmp(&b.points))?;
+        let could_shed = |one: &Scored<'_>| {
+            let workload = workloads.get(one.broker);
+            !workload.is_some_and(|workload| workload.has_only_jobs)
+        };
+        let hot = scored()
+            .filter(could_shed)
+            .max_by(|a, b| a.points.total_cmp(&b.points))?;
         let cold = scored().min_by(|a, b| a.points.total_cmp(&b.points))?;
         if is_too_small_to_balance(&hot, &cold, workloads) {
             return None;
@@ -250,7 +276,8 @@ fn describe_immovable(verdict: &BrokerVerdict) -> String {
         let count = verdict
             .kept
             .iter()
-            .filter(|(_, kept)| *kept == rule)
+            // The leader pins the partitions of jobs by itself.
+            .filter(|(bundle, kept)| *kept == rule && bundle.namespace().job().is_none())
             .count();
         (count > 0).then(|| format!("; bundles {name}: {count} of {}", verdict.bundles))
     });

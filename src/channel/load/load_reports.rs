@@ -2,6 +2,7 @@
 
 use super::guarded_placement::GuardedPlacement;
 use crate::balance::{LeaderBalancer, LoadStore, Reported, placement_for};
+use crate::channel::observe::failures::Failures;
 use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
@@ -56,6 +57,7 @@ pub(crate) enum PlacementKind {
 pub(crate) fn placement(
     given: Option<Box<dyn Placement>>,
     balancer: Option<&LeaderBalancer>,
+    failures: &Arc<Failures>,
 ) -> (Box<dyn Placement>, PlacementKind) {
     let is_custom = given.is_some();
     let chosen = match balancer {
@@ -65,7 +67,8 @@ pub(crate) fn placement(
         Some(balancer) => placement_for(balancer.shedder(), given),
         None => given,
     };
-    match chosen.map(|chosen| Shared::new(Box::new(GuardedPlacement(chosen)))) {
+    let failures = Arc::clone(failures);
+    match chosen.map(|inner| Shared::new(Box::new(GuardedPlacement { inner, failures }))) {
         Some(shared) => (
             Box::new(shared.clone()),
             PlacementKind::ByLoad {
@@ -172,12 +175,15 @@ impl LoadReports {
         }
         let (sender, requests) = mpsc::channel();
         let _ = sender.send(());
-        let (core, store, ttl) = (Arc::clone(core), Arc::clone(&self.store), self.report_ttl);
+        let store = Arc::clone(&self.store);
+        let ttl = self.report_ttl;
         let placement = self.placement.clone();
-        let started = spawn("deedbook-loads", move || {
-            read(&core, &*store, &placement, ttl, &requests)
+        let started = spawn("deedbook-loads", core, move |core| {
+            read(core, &*store, &placement, ttl, &requests)
         });
         // If no thread can be spawned, the next report tries again.
+        core.failures
+            .record_attempt("start a thread to read load reports", &started);
         *reader = started.ok().map(|_| sender);
     }
 }

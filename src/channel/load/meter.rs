@@ -6,8 +6,8 @@ use super::reporter::Reporter;
 use super::traffic::TrafficSampler;
 use crate::balance::Schedule;
 use crate::channel::cluster::LogUse;
+use crate::channel::observe::failures::Source;
 use crate::channel::observe::health::Health;
-use crate::channel::observe::problems::Source;
 use crate::channel::routing::counters::TrafficCounters;
 use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::runtime::core::Core;
@@ -62,7 +62,7 @@ impl Meter {
     ) -> io::Result<Self> {
         let report = move |core: &Arc<Core>, reporter: &Reporter| {
             let measured = measure();
-            core.problems
+            core.failures
                 .set(Source::Meter, describe_failure(&measured));
             let amounts = measured.into_iter();
             let amounts = amounts.map(|(bundle, amount)| (bundle, amount.ok()));
@@ -91,7 +91,7 @@ impl Meter {
             if let Some(measurement) = sampler.measure(core.clock.now(), cpu, is_served) {
                 reporter.report_traffic(core, measurement);
             }
-            core.problems.set(Source::Meter, None);
+            core.failures.set(Source::Meter, None);
         };
         let subject = "the measurement of traffic";
         let mut meter = Self::start(core, reporter, schedule, subject, report)?;
@@ -109,13 +109,12 @@ impl Meter {
         let (requests, requested) = mpsc::channel();
         let is_measuring = Arc::new(AtomicBool::new(false));
         let flag = Arc::clone(&is_measuring);
-        let core = Arc::clone(core);
         let reporter = Arc::clone(reporter);
-        spawn("deedbook-meter", move || {
+        spawn("deedbook-meter", core, move |core| {
             let mut ignored = 0_u32;
             while requested.recv().is_ok() {
-                report(&core, &reporter);
-                let leader = leader_that_ignores_load(&core, &reporter);
+                report(core, &reporter);
+                let leader = leader_that_ignores_load(core, &reporter);
                 ignored = leader.as_ref().map_or(0, |_| ignored.saturating_add(1));
                 let leader = leader.filter(|_| ignored > MISSED_LEADER_REPORTS_MAX);
                 let problem = leader.map(|leader| {
@@ -124,7 +123,7 @@ impl Meter {
                          cluster the same strategy"
                     )
                 });
-                core.problems.set(Source::Leader, problem);
+                core.failures.set(Source::Leader, problem);
                 flag.store(false, Ordering::Release);
             }
         })?;
@@ -150,7 +149,7 @@ impl Meter {
         if self.is_measuring.swap(true, Ordering::AcqRel) {
             if self.started.is_some_and(|at| now.since(at) > self.timeout) {
                 let problem = format!("{} has not returned in {:?}", self.subject, self.timeout);
-                core.problems.set(Source::Meter, Some(problem));
+                core.failures.set(Source::Meter, Some(problem));
             }
             return now.after(self.interval);
         }

@@ -4,7 +4,7 @@
 
 use super::report_check::{bundles_without_topics, split_problem};
 use crate::balance::{SplitOrder, SplitReport, Splitter, Switch};
-use crate::channel::observe::problems::Source;
+use crate::channel::observe::failures::Source;
 use crate::channel::observe::trace;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::replies::ReplyTo;
@@ -73,7 +73,7 @@ impl LocalSplitter {
             core.submit(order.request(), None, ReplyTo::Internal(Box::new(reply)));
         }
         let problem = split_problem(&self.progress.lock().state.last, &without_topics);
-        core.problems.set(Source::Splitter, problem);
+        core.failures.set(Source::Splitter, problem);
     }
 
     fn plan(

@@ -186,6 +186,21 @@ impl Health {
     }
 }
 
+/// Whether a broker may still be about to publish its first load report.
+///
+/// The log does not show when a session began. But a broker with a balancer publishes an empty
+/// health report at that time, which the store drops after a few minutes.
+#[must_use]
+pub fn is_load_report_awaited(
+    profiles: &Profiles,
+    broker: &BrokerId,
+    session: SessionToken,
+) -> bool {
+    let report = report_name(broker).and_then(|name| profiles.get(&name));
+    let health = report.and_then(|report| Health::from_labels(&report.labels, session));
+    health == Some(Health::default())
+}
+
 pub(super) fn report_name(broker: &BrokerId) -> Option<BrokerId> {
     BrokerId::new(format!("{PREFIX}{broker}")).ok()
 }

@@ -5,7 +5,7 @@ use super::trace;
 use crate::balance::{LeaderBalancer, LoadStore};
 use crate::channel::runtime::core::Core;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, Namespace, Position};
+use crate::ids::{BrokerId, Namespace, Position, SessionToken};
 use crate::planner::{Constraints, LoadReport};
 use crate::protocol::Protocol;
 use crate::protocol::signals::drain_check;
@@ -26,14 +26,18 @@ const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct HealthReporter {
     store: Arc<dyn LoadStore>,
     due: Option<Tick>,
-    /// Whether the last report was non-empty.
-    has_reported: bool,
+    /// The session at the last update.
+    session: Option<SessionToken>,
+    /// Whether to publish even an empty report: it replaces another, or announces a session.
+    must_publish: bool,
     drain_signal: Option<Namespace>,
     /// The version of that signal, while it exists.
     drain_signal_version: Option<Position>,
     /// Whether the broker was not a destination at the last check.
     is_leaving: bool,
     problems: Vec<String>,
+    /// The problem of unserved keys. A report lists the bundles instead.
+    unserved_problem: Option<String>,
     memory: Arc<BalancerMemory>,
     /// The settings of its strategy as JSON, if it has a balancer.
     strategy: Option<String>,
@@ -53,11 +57,13 @@ impl HealthReporter {
             constraints: None,
             store,
             due: None,
-            has_reported: false,
+            must_publish: false,
             drain_signal: drain_check(broker),
             drain_signal_version: None,
             is_leaving: false,
             problems: Vec::new(),
+            unserved_problem: None,
+            session: None,
             memory: Arc::default(),
         }
     }
@@ -88,8 +94,22 @@ impl HealthReporter {
         if constraints != self.constraints.as_ref() {
             (self.constraints, self.due) = (constraints.cloned(), Some(now));
         }
+        let session = protocol.session().map(|holder| holder.session);
+        if session != self.session && self.strategy.is_some() {
+            // See `is_load_report_awaited`.
+            self.must_publish = true;
+            self.due = Some(now);
+        }
+        self.session = session;
         let problems = core.list_problems(&protocol);
+        let unserved = core.problems.describe_unserved(&protocol, now);
         drop(protocol);
+        if unserved != self.unserved_problem
+            && let Some(problem) = &unserved
+        {
+            trace::problem(&core.broker, problem);
+        }
+        self.unserved_problem = unserved;
         let memory = Arc::clone(&core.balancer_memory.lock());
         if memory != self.memory {
             self.due = Some(now);
@@ -149,7 +169,7 @@ impl HealthReporter {
             self.due.get_or_insert(now.after(STRATEGY_INTERVAL));
         }
         let has_content = health != Health::default();
-        if (std::mem::replace(&mut self.has_reported, has_content) || has_content)
+        if (std::mem::replace(&mut self.must_publish, has_content) || has_content)
             && let Some((name, session)) = report_name(&core.broker).zip(session)
         {
             let mut report = LoadReport::new();

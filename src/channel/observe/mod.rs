@@ -1,7 +1,8 @@
 //! What programs and operators can see of a broker.
 
+pub(crate) mod failures;
 pub(super) mod follower;
-pub(super) mod health;
+pub(crate) mod health;
 pub(super) mod health_reporter;
 pub(super) mod metrics;
 pub(super) mod problems;

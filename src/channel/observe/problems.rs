@@ -1,53 +1,42 @@
 //! Problems of a broker that the log does not show.
 
+use super::failures::{Failures, Source};
+use crate::clock::Tick;
 use crate::log::Metadata;
 use crate::protocol::Protocol;
 use crate::protocol::signals::is_balancing_off;
 use crate::registry::Error;
 use crate::sync::Mutex;
-use std::collections::BTreeMap;
-
-/// The component that sets and clears a problem.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Source {
-    /// The strategy failed in the last round.
-    Strategy,
-    /// The last round of spreading jobs failed.
-    Spreading,
-    /// The strategy could not use the load reports.
-    Reports,
-    /// The load stays uneven, and the strategy moves nothing.
-    Imbalance,
-    /// A measurement of this broker's load failed.
-    Meter,
-    /// This broker's splitter could not use its load report.
-    Splitter,
-    /// The leader ignores this broker's measurements.
-    Leader,
-    /// The witness directory cannot be used.
-    Witness,
-}
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Finds what is wrong with this broker's setup or its application.
 #[derive(Debug)]
 pub(crate) struct Problems {
     /// The protocol version that the broker announces.
     rules: u32,
+    hook_limit: Duration,
     /// The metadata that it announces.
     pub(crate) metadata: Metadata,
     /// Guards the error of the last health check. Held to replace or copy it.
     unhealthy: Mutex<Option<Error>>,
-    /// Guards the problems that other threads have set. Held to replace or copy them.
-    by_source: Mutex<BTreeMap<Source, String>>,
+    /// The failures of the engine, which all brokers on its connection share.
+    engine: Arc<Failures>,
 }
 
 impl Problems {
-    pub(crate) fn new(rules: u32, metadata: Metadata) -> Self {
+    pub(crate) fn new(
+        rules: u32,
+        hook_limit: Duration,
+        metadata: Metadata,
+        engine: Arc<Failures>,
+    ) -> Self {
         Self {
             rules,
+            hook_limit,
             metadata,
             unhealthy: Mutex::default(),
-            by_source: Mutex::default(),
+            engine,
         }
     }
 
@@ -57,18 +46,18 @@ impl Problems {
     }
 
     /// One sentence for each problem.
-    pub(crate) fn list(&self, protocol: &Protocol) -> Vec<String> {
+    pub(crate) fn list(&self, protocol: &Protocol, own: &Failures) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
         problems.extend(protocol.log_problem());
         problems.extend(protocol.loss_problem());
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
-        for (source, problem) in &*self.by_source.lock() {
+        for (source, problem) in [own.list(), self.engine.list()].concat() {
             let is_from_balancer = matches!(
                 source,
                 Source::Strategy | Source::Reports | Source::Imbalance
             );
             if balances || !is_from_balancer {
-                problems.push(problem.clone());
+                problems.push(problem);
             }
         }
         let own = protocol.members().zip(protocol.session());
@@ -97,15 +86,27 @@ impl Problems {
         problems
     }
 
-    pub(crate) fn set(&self, source: Source, problem: Option<String>) {
-        let mut by_source = self.by_source.lock();
-        match problem {
-            Some(problem) => by_source.insert(source, problem),
-            None => by_source.remove(&source),
-        };
-    }
-
     pub(crate) fn set_unhealthy(&self, error: Option<Error>) {
         *self.unhealthy.lock() = error;
+    }
+
+    /// Describes the keys that have been unserved for longer than a hook may hang. A hook that retries
+    /// in a loop looks alive, so its own timeout comes much later.
+    pub(super) fn describe_unserved(&self, protocol: &Protocol, now: Tick) -> Option<String> {
+        let limit = self.hook_limit;
+        let unserved = protocol.unserved(now);
+        let mut overdue = unserved.iter().filter(|it| it.unserved_for > limit);
+        let longest = overdue.next()?;
+        let subject = match overdue.count() {
+            0 => format!("{} has", longest.bundle),
+            others => format!("{} and {others} more have", longest.bundle),
+        };
+        let cause = match &longest.error {
+            Some(error) => error.clone(),
+            None => format!("a hook of {} has not succeeded", longest.broker),
+        };
+        Some(format!(
+            "{subject} not been served for more than {limit:?}: {cause}"
+        ))
     }
 }

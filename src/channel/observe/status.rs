@@ -26,8 +26,9 @@ pub struct Status {
     /// Whether it accepts commands: it has a valid lease, has caught up with the log, and passes
     /// its [health check](crate::channel::Builder::health_check).
     pub ready: bool,
-    /// What is wrong with its setup or its application, one sentence each: a failed health check,
-    /// a job whose tasks fail or, on the leader, load reports that the strategy cannot use.
+    /// What needs an operator's attention, one sentence each: mistakes in its setup, keys that stay
+    /// unserved, and background work that has stopped or keeps failing, such as compaction or the
+    /// tasks of a job.
     pub problems: Vec<String>,
     /// The partitions of its [jobs](crate::channel::Builder::run) that do not run: no broker serves
     /// them, or their task is waiting here to be restarted.
@@ -91,6 +92,8 @@ impl Status {
         let leader = protocol.members().and_then(Members::leader_holder);
         let is_served = |bundle: &BundleId| core.served_at(&protocol, bundle).is_some();
         let mut problems = core.list_problems(&protocol);
+        // Health reports omit these, because `deedbook cluster` has its own rules for them.
+        problems.extend(core.problems.describe_unserved(&protocol, now));
         problems.extend(describe_missing_broker(&protocol));
         problems.extend(describe_forbidden(&protocol));
         Self {

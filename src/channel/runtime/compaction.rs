@@ -1,13 +1,19 @@
 //! Compaction of the log while this broker leads.
 
+use crate::channel::observe::failures::{Failures, Source};
 use crate::channel::observe::trace;
 use crate::clock::Tick;
 use crate::compactor::{self, Compactor, Counters, End, Policy, Report};
 use crate::ids::Epoch;
 use crate::log::EventLog;
-use crate::pending::Pending;
+use crate::pending::{self, Pending};
 use crate::state::Entry;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How soon a failed compaction is repeated. The policy alone might wait for an hour, and the
+/// problem would be listed long after its cause was fixed.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Starts compactions by the policy, one at a time, while this broker leads.
 #[derive(Debug)]
@@ -24,6 +30,7 @@ pub(crate) struct Compaction {
     /// The number of changes minus the number of entries read since the last attempt began.
     extra_changes: u64,
     last_attempt: Option<Tick>,
+    has_failed: bool,
 }
 
 /// The inputs of the compaction policy.
@@ -50,6 +57,7 @@ impl Compaction {
             snapshot_rows: 0,
             extra_changes: 0,
             last_attempt: None,
+            has_failed: false,
         }
     }
 
@@ -59,25 +67,18 @@ impl Compaction {
     }
 
     /// Records the result of the last attempt, and starts another if one is due.
-    ///
-    /// A failed attempt leaves nothing behind. Damage is not reported here: the reader of the log
-    /// finds it too.
-    pub(crate) fn check(&mut self, now: Tick, state: LogState) {
+    pub(crate) fn check(&mut self, now: Tick, state: LogState, failures: &Failures) {
         if let Some(answer) = self.running.as_ref().and_then(Pending::get) {
             self.running = None;
             self.last_attempt = Some(now);
-            let answer = answer.ok();
-            if let Some(result) = &answer {
-                trace::compacted(result);
-            }
-            if let Some(Ok(report)) = answer {
-                self.compacted_at = self.requested_at;
-                self.snapshot_rows = report.rows_after;
-            }
+            self.record_result(answer.unwrap_or(Err(compactor::Error::Stopped)), failures);
         }
         let Some(epoch) = state.epoch else {
             // The policy restarts its timer when this broker leads again.
             self.last_attempt = None;
+            if std::mem::take(&mut self.has_failed) {
+                failures.set(Source::Compaction, None);
+            }
             return;
         };
         let counters = Counters {
@@ -87,19 +88,41 @@ impl Compaction {
             rows: state.rows,
             last_attempt: *self.last_attempt.get_or_insert(now),
         };
-        if self.running.is_none() && self.policy.due(&counters, now).is_some() {
-            (self.requested_at, self.extra_changes) = (state.records, 0);
-            self.request(epoch);
+        let retry_interval = RETRY_INTERVAL.max(self.policy.interval_min);
+        let is_retry_due = self.has_failed && now.since(counters.last_attempt) >= retry_interval;
+        if self.running.is_none() && (is_retry_due || self.policy.due(&counters, now).is_some()) {
+            self.requested_at = state.records;
+            self.extra_changes = 0;
+            self.running = Some(self.request(epoch));
         }
     }
 
-    fn request(&mut self, epoch: Epoch) {
-        if self.compactor.is_none() {
-            let log = Arc::clone(&self.log);
-            // If no thread can be spawned, the log grows until a later check gets one.
-            self.compactor = Compactor::start(log, compactor::Config::default()).ok();
+    fn record_result(&mut self, result: Result<Report, compactor::Error>, failures: &Failures) {
+        trace::compacted(&result);
+        self.has_failed = result.is_err();
+        match result {
+            Ok(report) => {
+                self.compacted_at = self.requested_at;
+                self.snapshot_rows = report.rows_after;
+                failures.set(Source::Compaction, None);
+            }
+            Err(error) => {
+                // A compactor that has panicked refuses all further requests.
+                self.compactor = None;
+                let problem = format!("compaction failed, so the log keeps growing: {error}");
+                failures.set(Source::Compaction, Some(problem));
+            }
         }
-        let compactor = self.compactor.as_ref();
-        self.running = compactor.map(|compactor| compactor.request(epoch, End::CaughtUp));
+    }
+
+    fn request(&mut self, epoch: Epoch) -> Pending<Result<Report, compactor::Error>> {
+        let start = || Compactor::start(Arc::clone(&self.log), compactor::Config::default());
+        match self.compactor.take().map_or_else(start, Ok) {
+            Ok(compactor) => self
+                .compactor
+                .insert(compactor)
+                .request(epoch, End::CaughtUp),
+            Err(error) => pending::ready(Err(error)),
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::jobs::runner::Runner;
 use crate::channel::jobs::task::Host;
+use crate::channel::observe::failures::{Failures, Source};
 use crate::channel::observe::health::BalancerMemory;
 use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
@@ -50,6 +51,7 @@ pub(crate) struct Core {
     pub(crate) failed_hooks: FailedHooks,
     pub(crate) cancellations: Cancellations,
     pub(crate) problems: Problems,
+    pub(crate) failures: Arc<Failures>,
     /// Guards what the last round of balancing knew. Held to copy or replace a pointer.
     pub(crate) balancer_memory: Mutex<Arc<BalancerMemory>>,
     pub(crate) jobs: Arc<Runner>,
@@ -63,6 +65,7 @@ impl Core {
         protocol: Protocol,
         outages: Outages,
         problems: Problems,
+        failures: Arc<Failures>,
         jobs: Arc<Runner>,
         clock: Arc<dyn Clock>,
     ) -> Self {
@@ -81,6 +84,7 @@ impl Core {
             failed_hooks: FailedHooks::default(),
             cancellations: Cancellations::default(),
             problems,
+            failures,
             balancer_memory: Mutex::default(),
             jobs,
             is_poisoned: AtomicBool::new(false),
@@ -234,8 +238,15 @@ impl Core {
 
     /// What is wrong with this broker's setup or its application, one sentence each.
     pub(crate) fn list_problems(&self, protocol: &Protocol) -> Vec<String> {
-        let jobs = self.jobs.problems(self.clock.now());
-        [self.problems.list(protocol), jobs].concat()
+        let mut problems = self.problems.list(protocol, &self.failures);
+        problems.extend(self.jobs.problems(self.clock.now()));
+        if let Some(error) = self.progress.error().as_ref().or(protocol.stopped()) {
+            problems.push(format!("this broker has stopped reading the log: {error}"));
+        }
+        if self.is_poisoned() {
+            problems.push("this broker has panicked and serves nothing; restart it".to_owned());
+        }
+        problems
     }
 
     /// Whether the broker accepts commands.
@@ -276,6 +287,10 @@ impl Host for Core {
 
     fn now(&self) -> Tick {
         self.clock.now()
+    }
+
+    fn report_failed_stop(&self, problem: String) {
+        self.failures.record_event(Source::StoppingTask, problem);
     }
 
     fn wake(&self) {

@@ -373,7 +373,7 @@ impl Stepper {
         }
         // A task needs only the lease, and restarts while the log is unreachable.
         let backoff = core.jobs.start_tasks(core, now);
-        self.compaction.check(now, state);
+        self.compaction.check(now, state, &core.failures);
         let retry = self.deferred.submit_due(now);
         let report = self.health.run(core, now);
         [wake, self.lease_until, retry, report, backoff]

@@ -4,10 +4,16 @@
 use super::core::Core;
 use super::health_check::HealthCheck;
 use super::queue::Message;
+use crate::channel::observe::failures::Source;
+use crate::ids::SessionToken;
 use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall};
 use crate::registry::{Error, Registry};
 use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
+
+// Registrations and renewals share a name, because a success of either ends the problem.
+const KEEP_SESSION: &str = "register or renew this broker's session";
+const CAMPAIGN: &str = "campaign for leadership";
 
 /// One queue for renewals, and one for all other calls.
 #[derive(Debug)]
@@ -23,11 +29,13 @@ pub(crate) fn run(
     health_check: Option<&Mutex<HealthCheck>>,
     calls: &Receiver<RegistryCall>,
 ) {
+    let mut registered = None;
     for call in calls {
         if let (Some(check), RegistryCall::Register(_)) = (health_check, call) {
             check_health(core, &mut check.lock());
         }
         if let Some(answer) = call_registry(core, registry, &call) {
+            record_answer(core, &answer, &mut registered);
             core.queue
                 .push(Message::Step(Event::Registry(Box::new(answer))));
         }
@@ -83,16 +91,53 @@ fn call_registry(
         }
         // These have no answer: the next member list shows their effect.
         RegistryCall::Drain(session) => {
-            let _ = registry.drain(session);
+            record(
+                core,
+                "mark this broker as draining",
+                &registry.drain(session),
+            );
             None
         }
         RegistryCall::Resign(epoch) => {
-            let _ = registry.resign(epoch);
+            record(core, "end a term of leadership", &registry.resign(epoch));
             None
         }
         RegistryCall::Leave(session) => {
+            // After a failure the session expires by itself.
             let _ = registry.close_session(session);
             None
         }
+    }
+}
+
+/// Updates the broker's problems. `registered` is the last session of this process, if it is known.
+fn record_answer(core: &Core, answer: &RegistryAnswer, registered: &mut Option<SessionToken>) {
+    match answer {
+        RegistryAnswer::Registered { result, .. } => {
+            *registered = result.as_ref().ok().copied();
+            record(core, KEEP_SESSION, result);
+        }
+        RegistryAnswer::Renewed { result, .. } => record(core, KEEP_SESSION, result),
+        RegistryAnswer::Campaigned { result, .. } => record(core, CAMPAIGN, result),
+        RegistryAnswer::Members { result, .. } => {
+            record(core, "list the members", result);
+            let Ok(members) = result else { return };
+            if members.leader().is_some() {
+                core.failures.clear(CAMPAIGN);
+            }
+            let is_replaced =
+                registered.is_some() && members.session_of(&core.broker) > *registered;
+            let problem = "a later process has this broker's name; stop or rename one of them";
+            core.failures
+                .set(Source::Name, is_replaced.then(|| problem.to_owned()));
+        }
+    }
+}
+
+fn record<T>(core: &Core, work: &'static str, result: &Result<T, Error>) {
+    match result {
+        Err(Error::Unavailable(_)) => core.failures.record_attempt(work, result),
+        // The end of a session or an epoch is an answer, and the health check has its own problem.
+        _ => core.failures.clear(work),
     }
 }

@@ -20,6 +20,8 @@ use std::task::{Poll, Wake, Waker};
 /// How many items go into the queue at once.
 const BATCH_MAX: usize = 64;
 
+const READ: &str = "read the log";
+
 /// The waker that the log calls after an append.
 struct SharedReader {
     /// Guards the reader. `None` after shutdown, so that the broker does not keep the log open.
@@ -111,6 +113,7 @@ impl Reader {
 
     /// Reads a batch into the queue. May wait for the log.
     fn read(&mut self) -> Result<(), Error> {
+        let live_at = self.feed.live_at();
         let result = loop {
             // Block only while the batch is empty.
             let next = if self.batch.is_empty() {
@@ -126,6 +129,12 @@ impl Reader {
                 break Ok(());
             }
         };
+        match &result {
+            Err(error) if is_transient(error) => self.core.failures.record_attempt(READ, &result),
+            // A wait that times out between two failed attempts is not a success.
+            Ok(()) if self.batch.is_empty() && self.feed.live_at() == live_at => {}
+            _ => self.core.failures.clear(READ),
+        }
         match result {
             Ok(()) => self.flush_batch(),
             Err(_) => self.core.queue.push_from_log(&mut self.batch),

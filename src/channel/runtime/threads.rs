@@ -41,14 +41,14 @@ impl Threads {
     ///
     /// Fails if a thread cannot be spawned.
     pub(crate) fn start(self, driver: &Arc<Driver>) -> io::Result<JoinHandle<()>> {
+        let core = &driver.core;
         let (registry_runs, registry_ended) = mpsc::channel::<()>();
         let health_check = self.health_check.map(|check| Arc::new(Mutex::new(check)));
         let start_registry_thread = |name, calls: Receiver<RegistryCall>, runs| {
-            let core = Arc::clone(&driver.core);
             let registry = Arc::clone(&self.registry);
             let check = health_check.clone();
-            spawn(name, move || {
-                registry_calls::run(&core, &*registry, check.as_deref(), &calls);
+            spawn(name, core, move |core| {
+                registry_calls::run(core, &*registry, check.as_deref(), &calls);
                 drop((registry, runs));
             })
         };
@@ -57,21 +57,23 @@ impl Threads {
         start_registry_thread("deedbook-registry", others, registry_runs)?;
 
         let lease = Arc::clone(&driver.lease);
-        let clock = Arc::clone(&driver.core.clock);
-        spawn("deedbook-lease", move || lease.watch(&*clock))?;
+        spawn("deedbook-lease", core, move |core| {
+            lease.watch(&*core.clock)
+        })?;
 
         let (wake_tail, woken) = mpsc::channel();
-        let core = Arc::clone(&driver.core);
         let wake = wake_tail.clone();
-        let tail = spawn("deedbook-tail", move || {
-            tail::run(self.log, &core, (wake, woken))
+        let tail = spawn("deedbook-tail", core, move |core| {
+            tail::run(self.log, core, (wake, woken))
         })?;
 
         let own = Arc::clone(driver);
-        spawn("deedbook-driver", move || drive(&own, &*self.handler))?;
+        spawn("deedbook-driver", core, move |_| {
+            drive(&own, &*self.handler)
+        })?;
 
         let driver = Arc::clone(driver);
-        spawn("deedbook-standby", move || {
+        spawn("deedbook-standby", core, move |_| {
             let wait_for_registry = || _ = registry_ended.recv_timeout(REGISTRY_END_WAIT);
             stand_by(&driver);
             let report = driver.end(wait_for_registry);

@@ -300,6 +300,7 @@ fn no_report(overview: &Overview) -> Option<Problem> {
     let (with, mut without): (Vec<_>, Vec<_>) = brokers.partition(|broker| broker.load.is_some());
     // Jobs are spread by count if nothing measures them.
     without.retain(|broker| !overview.workers.contains(&broker.broker));
+    without.retain(|broker| !broker.is_load_awaited);
     let first = without.first().filter(|_| !with.is_empty())?;
     let others = match without.len() {
         1 => String::new(),

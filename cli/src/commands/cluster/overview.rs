@@ -12,6 +12,7 @@ use crate::moment::as_stamp;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
 use deedbook::ids::{BrokerId, BundleId, Holder, Namespace, Position, SessionToken};
+use deedbook::internal::is_load_report_awaited;
 use deedbook::log::Members;
 use deedbook::planner::Avoided;
 use deedbook::planner::{BrokerLoad, Metric, Profile, Profiles, ResourceKind};
@@ -125,6 +126,9 @@ pub(super) struct Broker {
     pub(super) rules: Option<u32>,
     /// What it reports; none if it reports nothing.
     pub(super) load: Option<Load>,
+    /// Whether it may have joined too recently to report.
+    #[serde(skip)]
+    pub(super) is_load_awaited: bool,
 }
 
 /// The load of a broker.
@@ -228,6 +232,12 @@ impl Overview {
             // Only a registry knows what each broker serves.
             None => Default::default(),
         };
+        // Failures expire. If the log does not date them, the broker's own report has to.
+        let mut avoided = history.avoided();
+        avoided.retain(|broker, avoided| {
+            let has_failed = hooks.failed_hooks.iter().any(|it| it.broker == *broker);
+            has_failed || listed.is_none() || !history.is_undated(broker, avoided)
+        });
         Ok(Self {
             unwanted,
             idle_partitions,
@@ -264,7 +274,7 @@ impl Overview {
                 .map(|one| Moved::new(one, history))
                 .collect(),
             position: table.next().previous().get(),
-            avoided: history.avoided(),
+            avoided,
             history_from: history.times.first(),
         })
     }
@@ -338,6 +348,7 @@ fn brokers(
             },
             session: session.get(),
             since: since(session),
+            is_load_awaited: is_load_report_awaited(profiles, &info.broker, session),
             bundles: table.held_by(&holder).count(),
             unserved: hooks.unserved_on(&info.broker),
             rules: listed.map(|listed| listed.rules_of(session)),
@@ -361,6 +372,7 @@ fn brokers(
         unserved: table.held_by(holder).count(),
         rules: None,
         load: None,
+        is_load_awaited: false,
     });
     alive.into_iter().chain(dead).collect()
 }

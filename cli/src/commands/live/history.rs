@@ -31,6 +31,8 @@ pub(crate) struct ClusterHistory {
     pub(crate) owned_since: OwnedSince,
     /// Tracks broker health as the brokers do, but with the default timeouts.
     handovers: Handovers,
+    /// The brokers that were avoided according to the snapshot alone.
+    avoided_in_snapshot: BTreeMap<BrokerId, Avoided>,
     /// Whether the reader has caught up, so that further records are live.
     is_live: bool,
 }
@@ -46,6 +48,7 @@ impl ClusterHistory {
             moves: Moves::default(),
             owned_since: OwnedSince::default(),
             handovers: Handovers::new(Config::default()),
+            avoided_in_snapshot: BTreeMap::new(),
             is_live: false,
         }
     }
@@ -63,6 +66,12 @@ impl ClusterHistory {
     /// The avoided brokers, according to the retained log.
     pub(crate) fn avoided(&self) -> BTreeMap<BrokerId, Avoided> {
         self.handovers.avoided(tick(UnixTime::now()))
+    }
+
+    /// Whether all failures of an avoided broker come from the snapshot, which has no times.
+    pub(crate) fn is_undated(&self, broker: &BrokerId, avoided: &Avoided) -> bool {
+        let earlier = self.avoided_in_snapshot.get(broker);
+        avoided.probe_in.is_some() && earlier.is_some_and(|it| it.failures == avoided.failures)
     }
 
     /// Passes the moves in flight and the avoided brokers to a balancer.
@@ -130,6 +139,7 @@ impl ClusterHistory {
                 for change in &changes {
                     self.handovers.on_change(now, None, change, table);
                 }
+                self.avoided_in_snapshot = self.avoided();
                 Vec::new()
             }
             ReaderEvent::CaughtUp { .. } => {
