@@ -53,7 +53,7 @@
 // | `OpenBundle::kept` | the references to the embedder's value | to take it out | |
 // | `Opened::waiters` | waiters for the loss of an ownership | to add or take one | |
 // | `Run::on_end` | the callback for a hook's end | to put or take it | |
-// | `LoadReports::reader` | the sender to the thread that reads load reports | to wake or start it | |
+// | `LoadReports::reader` | the sender to the thread that reads load reports | to wake or start it | `Failures::by_source` |
 // | `BalancerHandle::balancer` | the balancer | before and after a plan | `recent`, `published`, `failure`, `report_check`, `protocol` to read |
 // | `BalancerHandle::failure` | the error of the last round | to replace or copy it | |
 // | `BalancerHandle::report_check` | the check of each round's reports | before and after a plan, by the balancer's thread | |

@@ -24,7 +24,7 @@ use super::routing::outages::Outages;
 use super::runtime::compaction::Compaction;
 use super::runtime::core::Core;
 use super::runtime::deferred::Deferred;
-use super::runtime::driver::Driver;
+use super::runtime::driver::{Driver, Reporting};
 use super::runtime::effects::Effects;
 use super::runtime::health_check::{Check, HealthCheck};
 use super::runtime::threads::Threads;
@@ -144,7 +144,11 @@ impl Settings {
             effects,
             Compaction::new(Arc::clone(&log), self.policy),
             Releases::new(&core, config, Arc::clone(&hooks) as _),
-            (health, meter),
+            Reporting {
+                health,
+                meter,
+                load: Arc::clone(&reporter),
+            },
             balancer.clone(),
             Deferred::new(config.waiting_max),
         ));

@@ -1,4 +1,6 @@
 //! The traffic of an idle follower among 10 and among 100 brokers (docs/performance.md).
+//!
+//! Numbers on the command line replace these sizes.
 
 use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::LoadReport;
@@ -13,15 +15,18 @@ use std::time::Duration;
 
 const BUNDLES_PER_BROKER: u32 = 10;
 
-/// Five times the usual rate, so that a minute covers a whole cycle of reading the reports.
+/// Five times the usual rate, so that a minute has enough reports to average over.
 const REPORT_INTERVAL: Duration = Duration::from_secs(6);
 const REPORTS: u32 = 10;
 
 fn main() -> Result<(), HookError> {
     // `cargo test --all-targets` only builds it.
     if std::env::args().any(|argument| argument == "--bench") {
-        measure(10)?;
-        measure(100)?;
+        let mut sizes = Vec::from_iter(std::env::args().filter_map(|it| it.parse().ok()));
+        if sizes.is_empty() {
+            sizes = vec![10, 100];
+        }
+        sizes.into_iter().try_for_each(measure)?;
     }
     Ok(())
 }

@@ -1,9 +1,8 @@
 //! Waiting until a broker is ready, and closing it.
 
 use crate::channel::handle::Channel;
-use crate::channel::runtime::queue::Message;
 use crate::pending::Pending;
-use crate::protocol::{CloseReport, Event};
+use crate::protocol::CloseReport;
 use std::time::Duration;
 
 /// # Readiness and shutdown
@@ -55,10 +54,13 @@ impl<T> Channel<T> {
     /// the session is left to expire, which delays the takeover.
     pub fn close(&self, within: Duration) -> Pending<CloseReport> {
         let (completer, pending) = self.core().pending();
-        let core = self.core();
-        core.shutdown.request(completer);
-        let deadline = core.clock.now().after(within);
-        core.queue.push(Message::Step(Event::Close { deadline }));
+        let parts = self.parts();
+        if parts.core.shutdown.request(completer) {
+            parts
+                .reporter
+                .load_reports
+                .refresh_and_close(&parts.core, within);
+        }
         pending
     }
 

@@ -1,22 +1,30 @@
 //! Publishes load reports, and passes them to placement.
+//!
+//! If every broker kept reading all reports, a server's traffic would grow with the square of the
+//! brokers. A follower places nothing while the log is idle, so it skips these reads. It catches up
+//! when it is about to place many bundles: when it is elected, drained or closed.
 
 use super::guarded_placement::GuardedPlacement;
 use crate::balance::{LeaderBalancer, LoadStore, Reported, placement_for};
-use crate::channel::observe::failures::Failures;
+use crate::channel::observe::failures::{Failures, Source};
 use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
+use crate::channel::runtime::deferred::Retry;
 use crate::channel::runtime::queue::Message;
 use crate::channel::runtime::spawn::spawn;
-use crate::ids::Position;
+use crate::clock::Tick;
 use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared, SpreadJobs};
 use crate::protocol::Event;
 use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use crate::sync::mpsc::{self, Receiver, Sender};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many reports an idle follower downloads, on average, for each that it publishes.
-const IDLE_READS_PER_REPORT: usize = 10;
+const THREAD: &str = "deedbook-loads";
+
+/// How long `close` waits for the reports at most, and no more than a tenth of its timeout.
+const CLOSE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// Publishes the load reports of a broker, and passes those of all brokers to placement.
 #[derive(Debug)]
@@ -27,17 +35,18 @@ pub(crate) struct LoadReports {
     report_ttl: Duration,
     /// Guards the sender to the thread that reads reports from a blocking store. The thread starts
     /// on first use, and ends with the last handle.
-    reader: Mutex<Option<Sender<()>>>,
-    /// Guards what decides whether to read from a blocking store. Held to update it.
-    last_read: Mutex<Option<LastRead>>,
+    reader: Mutex<Option<Sender<ReadRequest>>>,
+    /// The table's next position when a report last caused a read.
+    read_at: AtomicU64,
+    /// Whether a read was skipped since the last one.
+    is_stale: AtomicBool,
 }
 
-#[derive(Debug)]
-struct LastRead {
-    /// The end of the log at that time.
-    position: Position,
-    /// How many reports this broker has published since.
-    reports_since: usize,
+/// Asks the thread to read the reports.
+#[derive(Clone, Copy, Debug, Default)]
+struct ReadRequest {
+    /// The deadline of a `close` that waits for them.
+    close_by: Option<Tick>,
 }
 
 /// Whether placement uses load, even if no constraint needs it.
@@ -106,7 +115,8 @@ impl LoadReports {
             placement,
             report_ttl,
             reader: Mutex::default(),
-            last_read: Mutex::default(),
+            read_at: AtomicU64::new(u64::MAX),
+            is_stale: AtomicBool::new(false),
         }
     }
 
@@ -123,13 +133,36 @@ impl LoadReports {
                 self.placement.update_profiles(core, &*self.store);
                 update_placement(core, reports, self.report_ttl);
             }
-            None if self.is_read_due(core) => self.read_later(core),
-            None => {}
+            None if self.is_read_due(core) => self.read_later(core, ReadRequest::default()),
+            None => self.is_stale.store(true, Ordering::Relaxed),
         }
     }
 
-    /// A follower places nothing while the log is idle. It still needs rough weights for a sudden
-    /// `close`, so it keeps reading, but the less often the larger the cluster is.
+    /// Reads the reports in the background, if a read was skipped.
+    pub(crate) fn refresh(&self, core: &Arc<Core>) {
+        if self.is_stale.load(Ordering::Relaxed) {
+            self.read_later(core, ReadRequest::default());
+        }
+    }
+
+    /// Begins to close the broker, once placement has the reports to choose destinations by.
+    pub(crate) fn refresh_and_close(&self, core: &Arc<Core>, within: Duration) {
+        let now = core.clock.now();
+        let deadline = now.after(within);
+        if !self.is_stale.load(Ordering::Relaxed) {
+            return close(core, deadline);
+        }
+        let close_by = Some(deadline);
+        self.read_later(core, ReadRequest { close_by });
+        // The store may not answer. A second request to close changes nothing.
+        let later = Arc::clone(core);
+        core.queue.push(Message::Defer(Retry {
+            deadline: now.after(CLOSE_WAIT_MAX.min(within / 10)),
+            waits_for_readiness: false,
+            submit: Box::new(move |_| close(&later, deadline)),
+        }));
+    }
+
     fn is_read_due(&self, core: &Core) -> bool {
         let protocol = core.protocol.read();
         let is_custom = matches!(
@@ -141,44 +174,29 @@ impl LoadReports {
         );
         let needs_fresh_load =
             is_custom || protocol.epoch().is_some() || protocol.constraints().need_load();
-        let position = protocol.table().next();
-        let members = protocol
-            .members()
-            .map_or(0, |members| members.sessions().len());
-        drop(protocol);
-
-        let mut last_read = self.last_read.lock();
-        if let Some(last) = &mut *last_read
-            && last.position == position
-            && !needs_fresh_load
-        {
-            last.reports_since += 1;
-            if last.reports_since * IDLE_READS_PER_REPORT < members {
-                return false;
-            }
-        }
-        *last_read = Some(LastRead {
-            position,
-            reports_since: 0,
-        });
-        true
+        let position = protocol.table().next().get();
+        let has_log_changed = self.read_at.swap(position, Ordering::Relaxed) != position;
+        needs_fresh_load || has_log_changed
     }
 
     /// Requests a read of the reports on a background thread.
-    fn read_later(&self, core: &Arc<Core>) {
+    fn read_later(&self, core: &Arc<Core>, request: ReadRequest) {
+        self.is_stale.store(false, Ordering::Relaxed);
         let mut reader = self.reader.lock();
         if reader
             .as_ref()
-            .is_some_and(|sender| sender.send(()).is_ok())
+            .is_some_and(|sender| sender.send(request).is_ok())
         {
             return;
         }
+        // A panic of the store has ended the last thread, if there was one.
+        core.failures.set(Source::Thread(THREAD), None);
         let (sender, requests) = mpsc::channel();
-        let _ = sender.send(());
+        let _ = sender.send(request);
         let store = Arc::clone(&self.store);
         let ttl = self.report_ttl;
         let placement = self.placement.clone();
-        let started = spawn("deedbook-loads", core, move |core| {
+        let started = spawn(THREAD, core, move |core| {
             read(core, &*store, &placement, ttl, &requests)
         });
         // If no thread can be spawned, the next report tries again.
@@ -194,14 +212,22 @@ fn read(
     store: &dyn LoadStore,
     placement: &PlacementKind,
     ttl: Duration,
-    requests: &Receiver<()>,
+    requests: &Receiver<ReadRequest>,
 ) {
-    while requests.recv().is_ok() {
-        requests.try_iter().for_each(drop);
+    while let Ok(first) = requests.recv() {
+        let all = requests.try_iter().chain([first]);
+        let close_by = all.filter_map(|request| request.close_by).min();
         let reports = store.collect();
         placement.update_profiles(core, store);
         update_placement(core, reports, ttl);
+        if let Some(deadline) = close_by {
+            close(core, deadline);
+        }
     }
+}
+
+fn close(core: &Core, deadline: Tick) {
+    core.queue.push(Message::Step(Event::Close { deadline }));
 }
 
 /// Passes the unexpired reports to placement.

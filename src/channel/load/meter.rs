@@ -115,6 +115,10 @@ impl Meter {
             while requested.recv().is_ok() {
                 report(core, &reporter);
                 let leader = leader_that_ignores_load(core, &reporter);
+                if leader.is_some() {
+                    // The last read may have come before the leader published its strategy.
+                    reporter.load_reports.refresh(core);
+                }
                 ignored = leader.as_ref().map_or(0, |_| ignored.saturating_add(1));
                 let leader = leader.filter(|_| ignored > MISSED_LEADER_REPORTS_MAX);
                 let problem = leader.map(|leader| {

@@ -28,7 +28,7 @@ pub(crate) enum LoadSource {
 /// Passes every load report to the splitter, the load store and placement.
 #[derive(Debug)]
 pub(crate) struct Reporter {
-    pub(super) load_reports: LoadReports,
+    pub(crate) load_reports: LoadReports,
     /// The splitter of this broker's own bundles, if it has one.
     pub(crate) local_splitter: Option<LocalSplitter>,
     source: LoadSource,

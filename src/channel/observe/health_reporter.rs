@@ -68,6 +68,11 @@ impl HealthReporter {
         }
     }
 
+    /// Whether this broker is leaving, or an operator is about to drain it.
+    pub(crate) const fn expects_drain(&self) -> bool {
+        self.is_leaving || self.drain_signal_version.is_some()
+    }
+
     /// Schedules a check if keys may be unserved, a drain begins, or an operator asks about one.
     pub(crate) fn watch(&mut self, now: Tick, protocol: &Protocol) {
         // An outdated member list may lack the broker that has just joined to take the bundles.
@@ -139,7 +144,7 @@ impl HealthReporter {
         if protocol.may_have_unserved() {
             self.check_soon(now);
         }
-        let checks_drain = self.is_leaving || self.drain_signal_version.is_some();
+        let checks_drain = self.expects_drain();
         let refused = checks_drain.then(|| protocol.check_own_drain().err());
         drop(protocol);
         unserved.retain(|bundle| bundle.error.is_some() || bundle.unserved_for >= CHECK_INTERVAL);

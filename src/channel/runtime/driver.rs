@@ -12,6 +12,7 @@ use crate::channel::hooks::releases::Releases;
 use crate::channel::jobs::keeper::Keeper;
 use crate::channel::load::balancers::Balancers;
 use crate::channel::load::meter::Meter;
+use crate::channel::load::reporter::Reporter;
 use crate::channel::observe::health_reporter::HealthReporter;
 use crate::channel::observe::trace::{self, StateTrace};
 use crate::clock::{Tick, UnixTime};
@@ -42,8 +43,7 @@ struct Stepper {
     effects: Effects,
     compaction: Compaction,
     releases: Releases,
-    health: HealthReporter,
-    meter: Option<Meter>,
+    reporting: Reporting,
     /// The balancers, if this broker has any.
     balancer: Option<Balancers>,
     trace: StateTrace,
@@ -62,6 +62,14 @@ struct Stepper {
     end: End,
 }
 
+/// The parts that use the load store.
+#[derive(Debug)]
+pub(crate) struct Reporting {
+    pub(crate) health: HealthReporter,
+    pub(crate) meter: Option<Meter>,
+    pub(crate) load: Arc<Reporter>,
+}
+
 /// How a broker ended: with a report if it has closed, without one if it was stopped.
 type End = Option<CloseReport>;
 
@@ -71,7 +79,7 @@ impl Driver {
         effects: Effects,
         compaction: Compaction,
         releases: Releases,
-        (health, meter): (HealthReporter, Option<Meter>),
+        reporting: Reporting,
         balancer: Option<Balancers>,
         deferred: Deferred,
     ) -> Self {
@@ -80,8 +88,7 @@ impl Driver {
             effects,
             compaction,
             releases,
-            health,
-            meter,
+            reporting,
             balancer,
             trace: StateTrace::new(core.broker.clone()),
             lease: Arc::clone(&lease),
@@ -214,7 +221,7 @@ impl Stepper {
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
-            Event::HookDone { end: Err(_), .. } => self.health.check_soon(now),
+            Event::HookDone { end: Err(_), .. } => self.reporting.health.check_soon(now),
             _ => {}
         }
         let mut protocol = core.protocol.write();
@@ -260,7 +267,7 @@ impl Stepper {
             self.lease.set(lease_until);
         }
         if updates_health {
-            self.health.update(core, now);
+            self.reporting.health.update(core, now);
             core.wake_waits_for_dead_owners();
         }
         if trace::IS_ENABLED {
@@ -356,26 +363,32 @@ impl Stepper {
             rows: u64::try_from(table.row_count()).unwrap_or(u64::MAX),
         };
         let wake = protocol.next_wake();
-        self.health.watch(now, &protocol);
+        self.reporting.health.watch(now, &protocol);
         let may_cancel = !core.cancellations.is_empty() && !protocol.machine.startup().is_legacy;
         let overdue = may_cancel.then(|| protocol.hooks_to_cancel());
         drop(protocol);
         for bundle in overdue.into_iter().flatten() {
             core.cancellations.remove(&bundle);
         }
+        if state.epoch.is_some() || self.reporting.health.expects_drain() {
+            self.reporting.load.load_reports.refresh(core);
+        }
         let mut while_ready = [None; 2];
         if self.was_ready {
             self.deferred.submit_ready();
             while_ready = [
                 self.check_partitions(core, now),
-                self.meter.as_mut().map(|meter| meter.run(core, now)),
+                self.reporting
+                    .meter
+                    .as_mut()
+                    .map(|meter| meter.run(core, now)),
             ];
         }
         // A task needs only the lease, and restarts while the log is unreachable.
         let backoff = core.jobs.start_tasks(core, now);
         self.compaction.check(now, state, &core.failures);
         let retry = self.deferred.submit_due(now);
-        let report = self.health.run(core, now);
+        let report = self.reporting.health.run(core, now);
         [wake, self.lease_until, retry, report, backoff]
             .into_iter()
             .chain(while_ready)

@@ -27,8 +27,10 @@ enum State {
 
 impl Shutdown {
     /// Adds a caller of `close`. After the end it gets the same result as the earlier callers.
-    pub(crate) fn request(&self, caller: Completer<CloseReport>) {
+    /// Returns whether it is the first one, whose timeout applies.
+    pub(crate) fn request(&self, caller: Completer<CloseReport>) -> bool {
         let mut state = self.state.lock();
+        let is_first = matches!(*state, State::Running);
         match &mut *state {
             State::Running => *state = State::Closing(vec![caller]),
             State::Closing(callers) | State::Detached(callers) => callers.push(caller),
@@ -38,6 +40,7 @@ impl Shutdown {
                 answer([caller], report.as_ref());
             }
         }
+        is_first
     }
 
     /// Completes when the broker has ended.
