@@ -95,14 +95,16 @@ impl QueueAccount {
         self.charged <= self.limit.fair_share() / 2
     }
 
-    /// Charges a new item.
-    pub(super) fn charge(&mut self, bytes: u64) {
+    /// Charges a new item. Returns whether it needed memory beyond the limit.
+    pub(super) fn charge(&mut self, bytes: u64) -> bool {
         self.charged += bytes;
-        if self.charged > self.reserved {
-            let extra = self.charged - self.reserved + self.reserve_size();
-            self.limit.force_reserve(extra);
-            self.reserved += extra;
+        if self.charged <= self.reserved {
+            return false;
         }
+        let extra = self.charged - self.reserved + self.reserve_size();
+        self.limit.force_reserve(extra);
+        self.reserved += extra;
+        self.limit.is_exceeded()
     }
 
     /// Refunds removed items. Returns how many bytes to release once the queue's lock is released.

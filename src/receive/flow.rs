@@ -71,6 +71,25 @@ impl Flow {
         self.size_max
     }
 
+    /// The smallest possible size.
+    pub(crate) fn size_min(&self) -> usize {
+        self.size_min
+    }
+
+    /// The size after the next growth.
+    pub(crate) fn size_doubled(&self) -> usize {
+        self.size.saturating_mul(2).min(self.size_max)
+    }
+
+    /// How many items the queue may come to hold. It exceeds the size for a while after shrinking.
+    pub(crate) fn slots(&self) -> usize {
+        self.size.max(self.held + self.queued)
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        self.side == Side::Remote
+    }
+
     /// Whether halving would reduce the size.
     pub(crate) fn can_halve(&self) -> bool {
         self.size > self.size_initial
@@ -137,7 +156,7 @@ impl Flow {
         if !can_grow {
             return 0;
         }
-        self.size = self.size.saturating_mul(2).min(self.size_max);
+        self.size = self.size_doubled();
         let total = self.held + self.queued + self.spent;
         let granted = self.spent + self.size.saturating_sub(total);
         self.spent = 0;
@@ -161,6 +180,14 @@ impl Flow {
     pub(crate) fn shrink_to(&mut self, size: usize) {
         self.size = size.clamp(self.size_min, self.size);
         self.drop_excess_permits();
+    }
+
+    /// Revokes the permits of a local producer that halving would not revoke in time. Queues have
+    /// been halved only twice when usage reaches twice the limit.
+    pub(crate) fn revoke_permits(&mut self) {
+        if self.side == Side::Local && self.size > self.size_initial.saturating_mul(4) {
+            self.shrink_to(self.queued.max(self.size_initial));
+        }
     }
 
     /// Resets the permits for a producer that holds none. Returns how many it gets.

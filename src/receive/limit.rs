@@ -34,6 +34,11 @@ use std::time::Duration;
 /// each queue that holds more than its share halves its size once. After usage has exceeded 100 %,
 /// such a queue shrinks to the number of items that fit in its share, before it grants new permits.
 ///
+/// The permits of a [remote](super::QueueBuilder::remote) producer cannot be revoked, so each counts
+/// in advance, at the average weight of its queue's recent items. These queues grow beyond twice
+/// their minimum size only while all their permits fit in the limit. Permits are not part of
+/// [`used`](Self::used).
+///
 /// Producers reserve memory before they allocate it. A reservation succeeds if usage does not
 /// already exceed the limit. A reservation larger than the whole limit therefore succeeds too, and
 /// others wait until it is released.
@@ -69,6 +74,8 @@ struct Shared {
     shrink_requests: AtomicU64,
     /// How many queues share it.
     queues: AtomicU64,
+    /// The bytes that queues with remote producers would hold if all their permits were used.
+    committed: AtomicU64,
 }
 
 impl MemoryLimit {
@@ -82,6 +89,7 @@ impl MemoryLimit {
             waiting: AtomicUsize::new(0),
             shrink_requests: AtomicU64::new(0),
             queues: AtomicU64::new(0),
+            committed: AtomicU64::new(0),
         }))
     }
 
@@ -196,6 +204,32 @@ impl MemoryLimit {
         let limit = self.0.usage.limit()?;
         let queues = self.0.queues.load(Ordering::Acquire).max(1);
         Some(limit / divisor / queues)
+    }
+
+    /// How many bytes a queue may commit in place of its `own` commitment.
+    ///
+    /// The memory above the growth threshold is only for queues within their fair share. As they
+    /// take it, the larger queues have less room, and shrink.
+    pub(super) fn room_to_commit(&self, own: u64) -> u64 {
+        let Some(limit) = self.0.usage.limit() else {
+            return u64::MAX;
+        };
+        let others = self.0.committed.load(Ordering::Acquire).saturating_sub(own);
+        let threshold = limit.saturating_mul(GROWTH_STOPS_PERCENT) / 100;
+        let within_share = limit.saturating_sub(others).min(self.fair_share());
+        threshold.saturating_sub(others).max(within_share)
+    }
+
+    pub(super) fn replace_commitment(&self, before: u64, after: u64) {
+        // The addition wraps too, so this also subtracts.
+        let difference = after.wrapping_sub(before);
+        self.0.committed.fetch_add(difference, Ordering::AcqRel);
+    }
+
+    /// Whether usage is above the limit.
+    pub(super) fn is_exceeded(&self) -> bool {
+        let limit = self.0.usage.limit();
+        limit.is_some_and(|limit| self.used() > limit)
     }
 
     /// Adds a queue to the limit.

@@ -5,7 +5,7 @@
 //! between that left space. Permits tell the producer how many items it may send. New ones are
 //! granted when half of the size has been consumed or the size has grown. Any number of queues and
 //! producers share a [`MemoryLimit`]: queues may grow only while less than 75 % of it is used, and
-//! halve their size when more than 95 % is used.
+//! halve their size when more than 95 % is used. The permits of remote producers count in advance.
 //!
 //! The decisions are made by state machines without threads or clocks (`flow`, `state`,
 //! `memory_waiters`). The other modules add locks and waiting. Memory usage under a limit is
@@ -44,6 +44,7 @@
 mod account;
 mod batch;
 mod builder;
+mod commitment;
 mod flow;
 mod limit;
 mod listen;

@@ -3,6 +3,7 @@
 
 use super::account::QueueAccount;
 use super::batch::Batch;
+use super::commitment::Commitment;
 use super::flow::Flow;
 use super::waiters::{Waiters, Woken};
 use std::collections::VecDeque;
@@ -35,6 +36,8 @@ pub(super) struct QueueState<T> {
     items: VecDeque<(T, usize)>,
     bytes: usize,
     account: Option<QueueAccount>,
+    /// Set while the queue is open, if it has a limit and a remote producer.
+    commitment: Option<Commitment>,
     phase: Phase,
     pub(super) takers: Waiters,
     pub(super) batch_takers: Waiters,
@@ -70,7 +73,9 @@ pub(super) enum TakeResult<T> {
 
 impl<T> QueueState<T> {
     pub(super) fn new(flow: Flow, batch: Batch, account: Option<QueueAccount>) -> Self {
+        let remote = account.as_ref().filter(|_| flow.is_remote());
         Self {
+            commitment: remote.map(|account| Commitment::new(account.limit().clone())),
             flow,
             batch,
             items: VecDeque::new(),
@@ -148,8 +153,14 @@ impl<T> QueueState<T> {
         self.flow.put();
         self.items.push_back((item, bytes));
         self.bytes += bytes;
-        if let Some(account) = &mut self.account {
-            account.charge(bytes as u64);
+        if let Some(account) = &mut self.account
+            && account.charge(bytes as u64)
+        {
+            self.flow.revoke_permits();
+        }
+        if let Some(commitment) = &mut self.commitment {
+            commitment.record_item(bytes);
+            commitment.update(&self.flow, false);
         }
         if !self.flow.can_halve() {
             // Nothing else would stop large items from filling a size that is meant for a batch.
@@ -240,15 +251,21 @@ impl<T> QueueState<T> {
 
     /// Handles a consumer that wants more than there is.
     fn on_demand(&mut self, deferred: &mut Deferred) {
+        let has_room = self.commitment.as_ref().is_none_or(|commitment| {
+            self.flow.size_doubled() <= commitment.size_allowed(&self.flow)
+        });
         let account = self.account.as_mut();
         let granted = self
             .flow
-            .on_demand(|| account.is_none_or(QueueAccount::may_grow));
+            .on_demand(|| account.is_none_or(QueueAccount::may_grow) && has_room);
         self.issue_permits(granted, deferred);
     }
 
     fn on_removed(&mut self, count: usize, bytes: usize, deferred: &mut Deferred) {
         self.fit_in_share(self.items.len() + count);
+        if let Some(commitment) = &self.commitment {
+            self.flow.shrink_to(commitment.size_allowed(&self.flow));
+        }
         self.bytes -= bytes;
         if let Some(account) = &mut self.account {
             deferred.released += account.refund(bytes as u64);
@@ -266,6 +283,9 @@ impl<T> QueueState<T> {
 
     /// Passes on new permits, unless the queue is closed for new items.
     fn issue_permits(&mut self, granted: usize, deferred: &mut Deferred) {
+        if let Some(commitment) = &mut self.commitment {
+            commitment.update(&self.flow, granted > 0);
+        }
         if granted > 0 && self.phase == Phase::Open {
             deferred.granted += granted;
             deferred.putters.merge(self.putters.wake(granted));
@@ -310,6 +330,7 @@ impl<T> QueueState<T> {
 
     /// Wakes all waiters, and releases this many bytes.
     fn wake_all_and_release(&mut self, bytes: usize) -> Deferred {
+        self.commitment = None;
         let account = self.account.as_mut();
         Deferred {
             released: account.map_or(0, |account| account.refund(bytes as u64) + account.end()),

@@ -8,6 +8,7 @@
 )]
 
 mod batches;
+mod bursts;
 mod faults;
 mod limits;
 mod memory;

@@ -1,0 +1,70 @@
+//! The memory that a queue commits by granting permits to a remote producer.
+//!
+//! Such permits cannot be revoked, so shrinking when their items arrive is too late. Each permit
+//! therefore counts as an item of average weight from the moment it is granted. Commitments limit
+//! only the sizes of these queues. If they counted as usage, idle queues would block reservations.
+
+use super::flow::Flow;
+use super::limit::MemoryLimit;
+
+/// Roughly how many recent items determine the average weight.
+const WINDOW: u32 = 32;
+
+/// What one queue would hold if its producer used all its permits.
+#[derive(Debug)]
+pub(super) struct Commitment {
+    limit: MemoryLimit,
+    average_weight: f64,
+    /// How many items the average covers, up to [`WINDOW`].
+    samples: u32,
+    /// The slots and the bytes that the limit has on record for this queue.
+    slots: usize,
+    bytes: u64,
+}
+
+impl Commitment {
+    pub(super) fn new(limit: MemoryLimit) -> Self {
+        Self {
+            limit,
+            average_weight: 0.0,
+            samples: 0,
+            slots: 0,
+            bytes: 0,
+        }
+    }
+
+    /// The largest size that the commitments of the other queues leave room for.
+    pub(super) fn size_allowed(&self, flow: &Flow) -> usize {
+        if self.average_weight == 0.0 {
+            return usize::MAX;
+        }
+        let fitting = self.limit.room_to_commit(self.bytes) as f64 / self.average_weight;
+        // Idle queues keep their permits for good. A later queue may still double once, so that its
+        // producer can send while its consumer works.
+        (fitting as usize).max(flow.size_min().saturating_mul(2))
+    }
+
+    pub(super) fn record_item(&mut self, bytes: usize) {
+        self.samples = WINDOW.min(self.samples + 1);
+        self.average_weight += (bytes as f64 - self.average_weight) / f64::from(self.samples);
+    }
+
+    /// Updates the limit's record. All queues share that, so a change of the average weight alone
+    /// waits for the next grant.
+    pub(super) fn update(&mut self, flow: &Flow, has_granted: bool) {
+        let slots = flow.slots();
+        if self.samples == 0 || (slots == self.slots && !has_granted) {
+            return;
+        }
+        let bytes = (slots as f64 * self.average_weight) as u64;
+        self.limit.replace_commitment(self.bytes, bytes);
+        self.slots = slots;
+        self.bytes = bytes;
+    }
+}
+
+impl Drop for Commitment {
+    fn drop(&mut self) {
+        self.limit.replace_commitment(self.bytes, 0);
+    }
+}

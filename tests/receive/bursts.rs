@@ -1,0 +1,88 @@
+//! The memory limit holds when queues that grew at different times all fill up at once.
+
+use crate::builder;
+use deedbook::receive::{MemoryLimit, Queue};
+
+const ITEM: usize = 1_000;
+const LIMIT: usize = 1_000 * ITEM;
+
+fn remote(limit: &MemoryLimit) -> Queue<usize> {
+    builder().limit(limit).remote(|_| {}).build()
+}
+
+fn fill(queue: &Queue<usize>) {
+    while queue.try_put(ITEM).is_ok() {}
+}
+
+/// Lets a queue grow as far as it may, and leaves it empty.
+fn burst(queue: &Queue<usize>) {
+    for _ in 0..12 {
+        fill(queue);
+        assert!(!queue.is_empty(), "a queue starves");
+        while queue.try_take().unwrap().is_some() {}
+    }
+}
+
+/// However full the limit is, each queue has room for two items.
+fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
+    for count in [3, 20, 100] {
+        let limit = MemoryLimit::new(LIMIT as u64);
+        // Consumers connect one after another, so the first ones have the largest fair shares.
+        let queues = Vec::from_iter((0..count).map(|_| build(&limit)).inspect(burst));
+        queues.iter().for_each(fill);
+        let held: usize = queues.iter().map(|queue| queue.status().bytes).sum();
+        assert!(
+            held <= LIMIT + 2 * count * ITEM,
+            "{count} queues hold {held}"
+        );
+    }
+}
+
+#[test]
+fn limit_holds_for_remote_producers() {
+    assert_limit_holds(remote);
+}
+
+#[test]
+fn limit_holds_for_local_producers() {
+    assert_limit_holds(|limit| builder().limit(limit).build());
+}
+
+#[test]
+fn single_queue_grants_no_more_than_the_limit() {
+    let queue = remote(&MemoryLimit::new(100 * ITEM as u64));
+    for _ in 0..12 {
+        burst(&queue);
+        assert!((32..=100).contains(&queue.status().permits));
+    }
+}
+
+#[test]
+fn busy_queue_makes_room_for_later_ones() {
+    let limit = MemoryLimit::new(LIMIT as u64);
+    let queues = Vec::from_iter((0..10).map(|_| remote(&limit)).inspect(burst));
+    for _ in 0..3 {
+        queues.iter().for_each(burst);
+    }
+    // A fair share is 75 items, and a queue grows only by doubling.
+    for queue in &queues {
+        assert!((38..=150).contains(&queue.size()), "{queues:?}");
+    }
+}
+
+#[test]
+fn ended_queues_return_their_permits() {
+    let limit = MemoryLimit::new(LIMIT as u64);
+    let mut ended = Vec::new();
+    for round in 0..4 {
+        let queue = remote(&limit);
+        burst(&queue);
+        assert_eq!(queue.size(), 512, "the last power of two below 75 %");
+        match round {
+            0 => queue.close(),
+            1 => queue.finish(),
+            _ => continue,
+        }
+        ended.push(queue);
+    }
+}
