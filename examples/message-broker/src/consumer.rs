@@ -9,10 +9,11 @@ use super::Error;
 use super::topics::Topics;
 use axum::body::Body;
 use deedbook::Served;
-use deedbook::receive::{MemoryLimit, Queue};
+use deedbook::receive::{MemoryLimit, PutError, Queue};
 use futures_util::stream;
 use serde::Deserialize;
 use serde_json::json;
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use tokio::task::JoinHandle;
 
@@ -97,19 +98,14 @@ impl Reader {
             // Subscribe before reading, or a message that arrives in between would be missed.
             let mut appended = self.bundle.appended.subscribe();
             let store = &self.bundle.store;
-            let limit = self.queue.size();
+            // Read what the queue has room for, and one message with which to wait for more room.
+            let limit = self.queue.status().permits + 1;
             let bodies = store.read(&self.topic, self.cursor.from, limit).await?;
-            let is_at_end = bodies.len() < limit;
+            let end = self.cursor.from + bodies.len() as u64;
+            let has_read_all = bodies.len() < limit;
+            self.enqueue(bodies).await?;
 
-            for body in bodies {
-                let line = json!({ "offset": self.cursor.from, "body": body });
-                // This waits while the queue is full, so a slow client slows down only its reader.
-                self.queue.put_async(format!("{line}\n")).await?;
-                self.bundle.record_traffic(1, body.len());
-                self.cursor.from += 1;
-            }
-
-            if is_at_end {
+            if has_read_all && self.cursor.from == end {
                 if !self.cursor.follow {
                     return Ok(());
                 }
@@ -118,4 +114,33 @@ impl Reader {
             }
         }
     }
+
+    /// Adds messages to the queue, up to the first one that has to wait for room.
+    async fn enqueue(&mut self, bodies: Vec<String>) -> Result<(), Error> {
+        let mut bodies = VecDeque::from(bodies);
+        while let Some(body) = bodies.pop_front() {
+            let bytes = body.len();
+            let line = encode(self.cursor.from, body);
+            match self.queue.try_put(line) {
+                Err(PutError::Full(line)) => {
+                    // The client may never read on, and the memory limit counts only what is in
+                    // the queue. So drop the other messages, and read them again later.
+                    bodies.clear();
+                    self.queue.put_async(line).await?;
+                }
+                result => result?,
+            }
+            self.bundle.record_traffic(1, bytes);
+            self.cursor.from += 1;
+        }
+        Ok(())
+    }
+}
+
+fn encode(offset: u64, body: String) -> String {
+    let mut line = json!({ "offset": offset, "body": body }).to_string();
+    line.push('\n');
+    // The queue weighs a line by its length.
+    line.shrink_to_fit();
+    line
 }

@@ -4,6 +4,8 @@
 mod clients;
 mod command;
 mod curl;
+#[cfg(target_os = "linux")]
+mod memory;
 mod process;
 mod recipes;
 mod replay;
