@@ -120,3 +120,20 @@ fn leader_balances_brokers_on_other_connections() {
     until("a knows it", || a.owned().len() + b.owned().len() == 8);
     assert!(!a.owned().is_empty(), "not everything moves");
 }
+
+#[test]
+fn reports_that_cannot_be_published_are_a_problem() {
+    let etcd = Etcd::one();
+    // etcd refuses a lease of more than 9,000,000,000 seconds. Each attempt takes one timeout.
+    let options = patient()
+        .timeout(Duration::from_secs(6))
+        .load_ttl(Duration::from_secs(10_000_000_000));
+    let channel = Channel::join(etcd.connect(options), broker("a:1"))
+        .start()
+        .unwrap();
+    until("it is listed", || {
+        channel.report(LoadReport::new());
+        let problems = channel.status().problems.concat();
+        problems.contains("cannot publish load reports")
+    });
+}

@@ -22,6 +22,7 @@ mod imbalance;
 mod inspection;
 mod members;
 mod outbox;
+mod problems;
 mod reading;
 mod recovery;
 mod roles;

@@ -1,0 +1,131 @@
+//! When a follower reads the load reports of a store on a server.
+
+use crate::setup::*;
+use deedbook::balance::{LoadStore, Reported};
+use deedbook::clock::{Clock, ManualClock};
+use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport};
+use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange, Strategy};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::Duration;
+
+/// Each read waits for the test's answer.
+#[derive(Debug)]
+struct ManualStore(Sender<Sender<Vec<Reported>>>);
+
+impl LoadStore for ManualStore {
+    fn publish(&self, _: &BrokerId, _: BrokerLoad) {}
+
+    fn collect(&self) -> Vec<Reported> {
+        let (sender, answer) = mpsc::channel();
+        let _ = self.0.send(sender);
+        answer.recv().unwrap_or_default()
+    }
+}
+
+/// A leader with one bundle, an empty broker, and a follower with eight that has skipped reads.
+struct Idle {
+    reads: Receiver<Sender<Vec<Reported>>>,
+    leader: Channel,
+    empty: Channel,
+    follower: Channel,
+    clock: Arc<ManualClock>,
+}
+
+impl Idle {
+    fn start() -> Self {
+        let (cluster, clock) = manual_cluster();
+        let join = |cluster: &Cluster, broker| Channel::join(cluster.clone(), name(broker));
+        let leader = start(join(&cluster, "leader"));
+        here(&leader, 0);
+        until(|| leader.status().rules_version == 2);
+        let empty = start(join(&cluster, "empty"));
+        let (sender, reads) = mpsc::channel();
+        let cluster = cluster.loads_in(Arc::new(ManualStore(sender)));
+        let follower = start(join(&cluster, "follower").balance(Strategy::Avg));
+        let all = deedbook::BundleId::new("acme/events".parse().unwrap(), KeyRange::FULL);
+        let cuts = Cuts::even(KeyRange::FULL, 8);
+        follower
+            .ensure_namespace(all.namespace(), cuts.clone())
+            .wait_result()
+            .unwrap();
+        for bundle in all.children(&cuts.unwrap()) {
+            follower
+                .on(&bundle)
+                .assign(name("follower"))
+                .wait_result()
+                .unwrap();
+        }
+        catch_up(&follower);
+
+        follower.report(LoadReport::new());
+        reads.recv_timeout(LIMIT).unwrap();
+        for _ in 0..50 {
+            follower.report(LoadReport::new());
+            catch_up(&follower);
+        }
+        assert!(reads.try_recv().is_err(), "an idle follower has read");
+        Self {
+            reads,
+            leader,
+            empty,
+            follower,
+            clock,
+        }
+    }
+
+    fn report(&self, broker: &Channel, rate: f64) -> Reported {
+        let mut traffic = BundleLoad::default();
+        traffic.short_term.message_rate_in = rate;
+        let mut load = BrokerLoad::default();
+        for bundle in broker.owned() {
+            load.bundles.insert(bundle, Some(traffic));
+        }
+        Reported {
+            broker: broker.status().broker,
+            load,
+            at: self.clock.now(),
+        }
+    }
+}
+
+#[test]
+fn close_places_bundles_by_fresh_reports() {
+    let idle = Idle::start();
+    let reports = vec![
+        idle.report(&idle.leader, 1_000.0),
+        idle.report(&idle.follower, 1.0),
+    ];
+    let closed = idle.follower.close(LIMIT);
+    idle.reads
+        .recv_timeout(LIMIT)
+        .unwrap()
+        .send(reports)
+        .unwrap();
+    assert!(closed.wait_for(LIMIT).is_some());
+    until(|| idle.empty.owned().len() == 8);
+}
+
+#[test]
+fn close_continues_if_the_store_does_not_answer() {
+    let idle = Idle::start();
+    let closed = idle.follower.close(LIMIT);
+    let _unanswered = idle.reads.recv_timeout(LIMIT).unwrap();
+    idle.clock.advance(Duration::from_millis(500));
+    assert_eq!(closed.wait_for(LIMIT).unwrap().unwrap().left, []);
+}
+
+#[test]
+fn drain_causes_a_read() {
+    let idle = Idle::start();
+    let _drained = idle.follower.drain(&name("follower"));
+    assert!(idle.reads.recv_timeout(LIMIT).is_ok());
+}
+
+#[test]
+fn change_of_the_log_causes_a_read_with_the_next_report() {
+    let idle = Idle::start();
+    idle.follower.unload(&whole()).wait_result().unwrap();
+    idle.follower.report(LoadReport::new());
+    assert!(idle.reads.recv_timeout(LIMIT).is_ok());
+}

@@ -1,0 +1,165 @@
+//! Background work that fails is listed as a problem, and normal states are not.
+
+use crate::setup::*;
+use deedbook::balance::{LoadStore, Reported};
+use deedbook::internal::{Failures, with_engine_failures};
+use deedbook::planner::{BrokerLoad, LoadReport, Placement};
+use deedbook::{
+    BrokerId, BundleId, Channel, Cluster, Completion, Fence, OwnershipHandler, Served, Strategy,
+};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn problems(broker: &Channel) -> String {
+    broker.status().problems.join("\n")
+}
+
+/// Leaves each `acquire` to the test.
+struct ManualAcquire(mpsc::Sender<Completion>);
+
+impl OwnershipHandler for ManualAcquire {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        let _ = self.0.send(done);
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+#[test]
+fn keys_behind_a_hook_that_keeps_trying_are_listed_after_the_hook_timeout() {
+    let (cluster, clock) = manual_cluster();
+    let (sender, acquires) = mpsc::channel();
+    let a = start(Channel::join(cluster, name("a")).handler(ManualAcquire(sender)));
+    let _placed = a.place(&whole());
+    let acquire = acquires.recv_timeout(LIMIT).unwrap();
+    for _ in 0..7 {
+        assert_eq!(problems(&a), "");
+        clock.advance(MINUTE / 6);
+        acquire.progress();
+        catch_up(&a);
+    }
+    assert!(problems(&a).contains(&format!("{} has not been served", whole())));
+    acquire.done();
+    until(|| problems(&a).is_empty());
+}
+
+#[test]
+fn error_of_a_stopping_task_is_listed_for_ten_minutes() {
+    let (cluster, clock) = manual_cluster();
+    let runtime = runtime();
+    let (sender, started) = mpsc::channel();
+    let task = move |_, served: Served| {
+        let lost = served.lost();
+        let _ = sender.send(served.bundle().clone());
+        async move {
+            lost.await?;
+            Err("the checkpoint was refused".into())
+        }
+    };
+    let mut config = deedbook::protocol::Config::default();
+    config.request_grace = LIMIT;
+    let start_worker = |worker| {
+        let builder = Channel::join(cluster.clone(), name(worker)).config(config.clone());
+        start(builder.run("shop/emails", 1, runtime.handle().clone(), task.clone()))
+    };
+    let a = start_worker("a");
+    let mut partition = None;
+    advance_until(&clock, &[&a], || {
+        partition = started.try_recv().ok();
+        partition.is_some()
+    });
+    let b = start_worker("b");
+    b.transfer(&partition.unwrap(), &name("b"))
+        .wait_result()
+        .unwrap();
+    clock.advance(9 * MINUTE);
+    assert!(problems(&a).contains("the checkpoint was refused"));
+    clock.advance(MINUTE);
+    assert_eq!(problems(&a), "");
+}
+
+#[derive(Debug)]
+struct Broken;
+
+impl Placement for Broken {
+    fn place(&mut self, _: &BundleId, _: &[BrokerId]) -> Option<BrokerId> {
+        panic!("bug in the placement")
+    }
+}
+
+impl LoadStore for Broken {
+    fn publish(&self, _: &BrokerId, _: BrokerLoad) {}
+
+    fn collect(&self) -> Vec<Reported> {
+        panic!("bug in the store")
+    }
+}
+
+#[test]
+fn panics_of_callbacks_and_threads_are_listed() {
+    let cluster = manual_cluster().0.loads_in(Arc::new(Broken));
+    let a = start(Channel::join(cluster, name("a")).placement(Broken));
+    a.listen(|_, _| panic!("bug in the listener"));
+    a.place(&whole()).wait_result().unwrap();
+    a.report(LoadReport::new());
+    for culprit in ["placement", "listener", "store"] {
+        until(|| problems(&a).contains(&format!("bug in the {culprit}")));
+    }
+}
+
+#[test]
+fn single_failure_of_retried_work_is_not_listed() {
+    let failures = Arc::new(Failures::default());
+    let cluster = with_engine_failures(manual_cluster().0, Arc::clone(&failures));
+    let a = start(Channel::join(cluster, name("a")));
+    failures.record_attempt("publish load reports", &Err::<(), _>("connection reset"));
+    assert_eq!(problems(&a), "");
+}
+
+#[test]
+fn broker_that_has_lost_its_name_says_so() {
+    let cluster = Cluster::memory();
+    let a = start(Channel::join(cluster.clone(), name("a")));
+    let later = cluster.registry().register(&name("a")).unwrap();
+    until(|| {
+        cluster.registry().renew(later).unwrap();
+        problems(&a).contains("a later process has this broker's name")
+    });
+    cluster.registry().leave(later).unwrap();
+    until(|| problems(&a).is_empty());
+}
+
+#[test]
+fn job_that_cannot_be_more_even_is_not_listed() {
+    let (cluster, clock) = manual_cluster();
+    let runtime = runtime();
+    let start_worker = |worker| {
+        let builder = Channel::join(cluster.clone(), name(worker)).balance(Strategy::Avg);
+        let task = |_, _| std::future::pending();
+        start(builder.run("shop/emails", 5, runtime.handle().clone(), task))
+    };
+    let a = start_worker("a");
+    wait_until_leader(&a);
+    let b = start_worker("b");
+    advance_until(&clock, &[&a, &b], || a.owned().len() * b.owned().len() == 6);
+    for _ in 0..30 {
+        // The workers are at 90 % and 60 % of their capacity.
+        for worker in [&a, &b] {
+            let amounts = worker.owned().into_iter().map(|bundle| (bundle, 30.0));
+            worker.report(
+                LoadReport::new()
+                    .amounts("load", amounts)
+                    .limit("load", 100.0),
+            );
+        }
+        clock.advance(MINUTE);
+        // The first dry run wakes the balancer, and the second waits for its round.
+        a.plan_balancing().wait().unwrap();
+        a.plan_balancing().wait().unwrap();
+        assert_eq!(problems(&a), "");
+    }
+}
