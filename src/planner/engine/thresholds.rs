@@ -4,24 +4,32 @@
 //! although one may be empty. At 70 % none can lead by 40, whatever its clients ask of it.
 
 /// The thresholds apply in full if scores can differ by this much. It equals the high threshold of
-/// `avg`, which an empty or a saturated broker therefore reaches at every level.
+/// `avg`, which is therefore within reach at every level.
 const FULL_RANGE: f64 = 40.0;
 
 /// A broker this close to 0 is idle, and one this close to 100 is saturated. Smaller differences
 /// mostly come from load that has nothing to do with bundles.
 const MARGIN: f64 = 5.0;
 
+/// Bundles explain a difference if the colder broker has at most this share of the other's work.
+const WORK_SHARE_MAX: f64 = 0.75;
+
 /// Returns the factor, at most 1, for the thresholds of a broker with a score of `points`, in a
 /// cluster with this even level.
-pub(crate) fn scale(points: f64, level: f64) -> f64 {
-    if points < MARGIN || level.is_nan() {
-        return 1.0;
+///
+/// `work_share` is the traffic or metric of the coldest broker over that of this one, both relative
+/// to their capacity. Under light load, other programs can make most of a score. Evening that out
+/// would empty a broker, and overload the others when the load returns.
+pub(crate) fn scale(points: f64, level: f64, work_share: f64) -> f64 {
+    let mut range = FULL_RANGE;
+    if points >= MARGIN && work_share <= WORK_SHARE_MAX {
+        range = range.min(level);
     }
-    let mut range = level;
-    if is_saturated(points) && level < 100.0 - MARGIN {
-        range = range.min(points - level);
+    let reportable = points.min(100.0);
+    if is_saturated(reportable) && level < 100.0 - MARGIN {
+        range = range.min(reportable - level);
     }
-    range.clamp(MARGIN, FULL_RANGE) / FULL_RANGE
+    range.max(MARGIN) / FULL_RANGE
 }
 
 /// Whether a broker with this score may be asked for more than it can report. A score far above

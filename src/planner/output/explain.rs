@@ -65,7 +65,14 @@ impl Plan {
     #[must_use]
     pub fn outcome<'p>(&'p self, bundle: &BundleId, load: &'p ClusterLoad) -> BundleOutcome<'p> {
         if let Some(planned) = self.moves.iter().find(|planned| planned.bundle == *bundle) {
-            let because = self.cause(&planned.from);
+            let mut because = self.cause(&planned.from);
+            // A broker can shed to several partners.
+            let mut own_pairs = self.pairs.iter().filter(|pair| pair.hot == planned.from);
+            if let Some(Cause::Pair(first)) = &mut because {
+                *first = own_pairs
+                    .find(|pair| pair.cold == planned.to)
+                    .unwrap_or(first);
+            }
             return BundleOutcome::Moves { planned, because };
         }
         if let Some(planned) = self

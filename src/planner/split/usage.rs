@@ -3,7 +3,7 @@
 use super::{METRIC_SHARE_MAX, SplitReason};
 use crate::ids::BundleId;
 use crate::planner::engine::model::{Dimension, Report};
-use crate::planner::{ClusterLoad, Profiles, Traffic, Weights};
+use crate::planner::{BundleLoad, ClusterLoad, Profiles, Traffic, Weights};
 use std::collections::BTreeMap;
 
 /// A bundle above this many points is too big in any cluster.
@@ -26,10 +26,18 @@ pub(super) fn oversized(load: &ClusterLoad) -> BTreeMap<BundleId, SplitReason> {
         let slope = slopes.fold(f64::INFINITY, f64::min);
         for report in &reports {
             let usage = dimension.usage(report).unwrap_or(0.0);
+            let amount_of = |(bundle, reported): (_, &Option<BundleLoad>)| {
+                let traffic = reported.unwrap_or_default().short_term;
+                dimension
+                    .amount(report, bundle, Some(&traffic))
+                    .unwrap_or(0.0)
+            };
+            // Its messages may be cheaper than those of the other brokers.
+            let inferred: f64 = report.load.bundles.iter().map(amount_of).sum();
+            let used_share = (usage / inferred).min(1.0);
             for (bundle, reported) in &report.load.bundles {
                 let traffic = reported.unwrap_or_default().short_term;
-                let amount = dimension.amount(report, bundle, Some(&traffic));
-                let points = amount.unwrap_or(0.0).min(usage) * slope;
+                let points = amount_of((bundle, reported)) * used_share * slope;
                 if points > max && traffic.is_sound() && traffic != Traffic::default() {
                     oversized.insert(bundle.clone(), SplitReason::Usage { points, max });
                 }

@@ -195,7 +195,7 @@ impl Cluster {
         }
     }
 
-    fn reports(&self) -> ClusterLoad {
+    pub(super) fn reports(&self) -> ClusterLoad {
         let mut load = ClusterLoad::default();
         for (owner, machine) in self.machines.iter().enumerate() {
             let mut report = BrokerLoad::default();

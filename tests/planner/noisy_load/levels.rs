@@ -2,7 +2,8 @@
 
 use super::STRATEGIES;
 use super::cluster::{Cluster, Cycle, MINUTE};
-use deedbook::planner::{Mode, Settings, Strategy};
+use crate::support::load::{broker, cluster_with_bundles};
+use deedbook::planner::{Constraints, Mode, Resource, Settings, Strategy};
 
 const LEVELS: [f64; 5] = [5.0, 12.0, 30.0, 70.0, 95.0];
 
@@ -81,6 +82,51 @@ fn saturated_broker_is_relieved_within_a_quarter_of_an_hour() {
                 cluster.scores()
             );
         }
+    }
+}
+
+/// `a` reports 100 % CPU. Its traffic has either grown that far, or has been cheap from the start.
+#[test]
+fn only_growth_of_traffic_beyond_the_cpu_limit_counts_as_unmet_demand() {
+    for strategy in STRATEGIES {
+        for (first, expected) in [(90.0, 130.0), (130.0, 100.0)] {
+            let mut shedder = strategy.settings(Mode::Safe).build().unwrap();
+            let [_, plan] = [first, 130.0].map(|demand| {
+                let mut load = cluster_with_bundles(&[("a", demand), ("b", 90.0), ("c", 90.0)]);
+                let report = load.brokers.get_mut(&broker("a")).unwrap();
+                report.cpu = Some(Resource::new(demand.min(100.0), 100.0));
+                shedder.plan(&load, &Constraints::default())
+            });
+            let estimate = plan.brokers[&broker("a")].smoothed.unwrap_or(100.0);
+            assert_eq!(estimate.round(), expected, "{strategy}");
+        }
+    }
+}
+
+#[test]
+fn other_programs_do_not_empty_a_broker_of_a_lightly_loaded_cluster() {
+    for strategy in STRATEGIES {
+        let mut cluster = even_cluster(strategy, 4, 3.0, 16);
+        cluster.machines[0].background = 8.0;
+        cluster.run(60 * MINUTE);
+        assert_eq!(cluster.moved, 0.0, "{strategy}");
+    }
+}
+
+/// The example of the manual.
+#[test]
+fn broker_sheds_to_several_partners_and_each_move_names_its_own() {
+    let mut cluster = Cluster::new(Strategy::Avg, 0);
+    cluster.add(100.0, &[10.0; 9]);
+    cluster.add(100.0, &[]);
+    cluster.add(100.0, &[]);
+    cluster.round();
+    let load = cluster.reports();
+    let plan = cluster.round();
+    assert_eq!(cluster.scores(), [30.0; 3]);
+    for planned in &plan.moves {
+        let text = plan.outcome(&planned.bundle, &load).to_string();
+        assert!(text.contains(&format!("above {}", planned.to)), "{text}");
     }
 }
 

@@ -136,3 +136,15 @@ fn moves_stop_within_the_tolerance() {
     service.round(&mut planner(|_| ()));
     assert_eq!(service.sums(), [21.875, 18.125, 95.0]);
 }
+
+/// The exchange would move about 65 points in order to gain about 15.
+#[test]
+fn exchange_must_be_worth_all_the_load_that_it_moves() {
+    for (noise, exchanges) in [(0.0, true), (2.0, false)] {
+        let mut service = Service::new(&[("a", &[45.0; 2]), ("b", &[10.0; 5])]);
+        let mut reports = service.reports(|_, report| report);
+        reports.1.noise = noise;
+        let plan = service.round_by(&mut planner(|_| ()), &reports);
+        assert_eq!(!plan.moves.is_empty(), exchanges, "noise {noise}");
+    }
+}

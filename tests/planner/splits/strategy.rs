@@ -9,7 +9,7 @@ use deedbook::planner::split::{
     Config, NoSplitReason, PartLimits, SplitAlgorithm, SplitContext, SplitPlan, SplitReason,
     SplitStrategy, TopicLoad, Topics, cut_by_topic_count, cut_by_traffic, cut_in_the_middle,
 };
-use deedbook::planner::{BundleLoad, Traffic};
+use deedbook::planner::{BundleLoad, Resource, Traffic};
 use deedbook::protocol::{Action, Answer, Refused, Request};
 
 const NONE: [u32; 0] = [];
@@ -420,4 +420,24 @@ fn bundle_can_be_cut_on_request() {
     let max = full.namespace_bundles_max;
     let found = cut(full, &[], &book.table);
     assert_eq!(found, whole(NoSplitReason::NamespaceFull { max }));
+}
+
+/// Neither bundle exceeds half of the CPU for four rounds in a row, but the first does on average.
+#[test]
+fn bundle_is_split_by_its_lasting_cpu_usage() {
+    let book = TestLog::with_owner();
+    for (cycle, is_split) in [([90.0, 90.0, 30.0], true), ([90.0, 10.0, 10.0], false)] {
+        let mut splitter = Splitter::new(Config::default()).unwrap();
+        let has_split = cycle.repeat(20).into_iter().any(|percent| {
+            let mut busy = hot(9);
+            busy.short_term = messages(50.0 * percent);
+            let mut load = cluster(&[(lower(), busy)]);
+            let (_, mut report) = load.brokers.pop_first().unwrap();
+            report.cpu = Some(Resource::new(percent, 100.0));
+            load.brokers.insert(support::broker("a"), report);
+            let plan = splitter.round(&book.table, load, Topics::new());
+            !plan.splits.is_empty()
+        });
+        assert_eq!(has_split, is_split, "{cycle:?}");
+    }
 }

@@ -21,6 +21,10 @@ pub(super) struct Background {
 }
 
 impl Background {
+    pub(super) const fn is_known(&self) -> bool {
+        self.level.is_known()
+    }
+
     pub(super) fn value(&self) -> f64 {
         self.level.value()
     }

@@ -1,7 +1,6 @@
 //! One number to balance by: a resource, a metric of the application, or the count of bundles.
 
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::thresholds::is_saturated;
 use crate::planner::input::score;
 use crate::planner::{
     BrokerLoad, ClusterLoad, Metric, Profile, Profiles, ResourceKind, Traffic, Weights,
@@ -165,19 +164,12 @@ impl Dimension {
         let known = reports
             .iter()
             .filter_map(|report| Some((report, new.usage(report)?)));
-        let mut known: Vec<_> = known.collect();
+        let known: Vec<_> = known.collect();
         known.first()?;
         new.limit = score::average(reports.iter().filter_map(|report| new.limit_of(report)));
         if new.limit == 0.0 {
             let average = known.iter().map(|usage| usage.1).sum::<f64>() / reports.len() as f64;
             new.limit = (average * 100.0 / AVERAGE_POINTS).max(1.0 / AMOUNT_MAX);
-        }
-        // The usage of a saturated broker understates what its traffic needs.
-        let shows_cost = |&(report, _): &(&Report<'_>, f64)| {
-            !new.is_at_limit(report) && !report.load.bundles.is_empty()
-        };
-        if known.iter().any(shows_cost) {
-            known.retain(|(report, _)| !new.is_at_limit(report));
         }
         let lists = |report| {
             new.metric(report)
@@ -226,13 +218,6 @@ impl Dimension {
             Source::Traffic(rate) => sound(rate.of(&report.load.traffic)),
             Source::Count => Some(report.load.bundles.len() as f64),
         }
-    }
-
-    /// Whether a broker has exhausted this resource, so that its usage is only a lower bound.
-    pub(super) fn is_at_limit(&self, report: &Report<'_>) -> bool {
-        let resource = self.resource().and_then(|kind| report.load.resource(kind));
-        let percent = resource.and_then(|resource| resource.percent());
-        percent.is_some_and(is_saturated)
     }
 
     /// Returns a broker's points per unit.

@@ -81,6 +81,13 @@ impl<'a> Node<'a> {
         self.present_with(std::iter::repeat(0.0))
     }
 
+    /// Returns the points that its reported bundles explain in one dimension.
+    pub(in crate::planner) fn bundle_points(&self, dimension: usize) -> f64 {
+        let count = self.report.load.bundles.len() as f64;
+        let gauge = self.gauges.get(dimension);
+        gauge.map_or(0.0, |gauge| gauge.average * count * gauge.slope)
+    }
+
     /// Returns the uncertainty of its score.
     pub(in crate::planner) fn uncertainty(&self) -> Uncertainty {
         let fullest = self.gauges.get(self.fullest());

@@ -228,9 +228,10 @@ impl Series {
             let slope = dimension.slope(report);
             let usage = dimension.usage(report).unwrap_or(self.sums.samples);
             let mut rest = usage - self.sums.samples;
-            // Traffic beyond the limit is unmet demand, not a fall in the load of other programs.
-            let is_at_limit = dimension.is_at_limit(report);
-            if is_at_limit {
+            // At the limit, growing traffic is unmet demand, not a fall in the load of other
+            // programs. A first report is trusted, because the broker's messages may just be cheap.
+            let is_at_limit = dimension.resource().is_some() && is_saturated(usage * slope);
+            if is_at_limit && self.background.is_known() {
                 rest = rest.max(self.background.value());
             }
             self.is_throttled = is_at_limit && is_saturated((self.sums.samples + rest) * slope);

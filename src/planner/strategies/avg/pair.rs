@@ -6,7 +6,8 @@ use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::guard::BrokerState;
 use crate::planner::engine::kept_bundles::KeptBundles;
-use crate::planner::{Mode, PairVerdict, Plan, StopReason, Weights, score};
+use crate::planner::engine::thresholds;
+use crate::planner::{Measure, Mode, PairVerdict, Plan, StopReason, Weights, score};
 use std::collections::BTreeSet;
 
 /// A broker that takes part in the round, with its score.
@@ -38,6 +39,24 @@ pub(super) fn rank<'a>(
         partners: 0,
     });
     ranked.collect()
+}
+
+/// Adapts the thresholds of each broker to the even level of the cluster.
+pub(super) fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weights) {
+    let Some((hottest, others @ &[coldest, ..])) = ranking.split_last() else {
+        return;
+    };
+    let level = even_level(hottest, others, weights);
+    let capacity_of = capacity_for(hottest, weights);
+    let work = |broker: &RankedBroker<'_>, measure: Measure| {
+        measure.of(&broker.state.load.traffic) / capacity_of(broker)
+    };
+    for broker in ranking {
+        let share = |measure| work(&coldest, measure) / work(broker, measure);
+        // A measure without traffic gives NaN, which `min` ignores.
+        let work_share = share(Measure::Messages).min(share(Measure::Bytes));
+        broker.threshold_scale = thresholds::scale(broker.points, level, work_share);
+    }
 }
 
 /// Returns a function that gives a broker's limit of the resource of which `hot` uses the most.

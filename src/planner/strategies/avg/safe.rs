@@ -1,14 +1,15 @@
 //! One round of safe mode. [`Round::plan`] lists its steps.
 
 use super::config::EVEN_RATIO;
-use super::pair::{Decision, Pair, RankedBroker, capacity_for, check_due, even_level, rank};
+use super::pair::{
+    Decision, Pair, RankedBroker, capacity_for, check_due, even_level, rank, scale_thresholds,
+};
 use super::select::Chosen;
 use super::{AvgShedder, Config};
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::guard::{BrokerState, OVERSHOOT_MAX};
 use crate::planner::engine::model::LastingLoad;
 use crate::planner::engine::rebalancer::Rebalancer;
-use crate::planner::engine::thresholds;
 use crate::planner::{
     Constraints, Measure, Mode, Newcomers, Plan, StopReason, Wanted, Weights, score,
 };
@@ -74,14 +75,8 @@ impl<'a> Round<'a> {
         // A broker whose report predates its last move would shed or receive the same load again.
         let unsettled = shedder.unreported.unsettled(load);
         let mut ranking = rank(&mut draft, &unsettled, weights);
-        if lasting.uses_level
-            && shedder.config.has_default_thresholds()
-            && let Some((hottest, others)) = ranking.split_last()
-        {
-            let level = even_level(hottest, others, weights);
-            for broker in &mut ranking {
-                broker.threshold_scale = thresholds::scale(broker.points, level);
-            }
+        if lasting.uses_level && shedder.config.has_default_thresholds() {
+            scale_thresholds(&mut ranking, weights);
         }
         Self {
             shedder,

@@ -96,11 +96,15 @@ impl Config {
     pub(super) fn for_round(&self, model: &Model<'_>, context: &Context) -> Cow<'_, Self> {
         let points = |config: &Self| [config.trigger_points, config.tolerance_points];
         let mut config = Cow::Borrowed(self);
+        let mut nodes = model.coldest_first().map(|index| model.node(index));
         if context.uses_level()
             && points(self) == points(&Self::default())
-            && let Some(hottest) = model.coldest_first().next_back()
+            && let Some(coldest) = nodes.next()
+            && let Some(hottest) = nodes.next_back()
         {
-            let scale = thresholds::scale(model.node(hottest).score(), model.level());
+            let dimension = hottest.fullest();
+            let work_share = coldest.bundle_points(dimension) / hottest.bundle_points(dimension);
+            let scale = thresholds::scale(hottest.score(), model.level(), work_share);
             config.to_mut().trigger_points *= scale;
             config.to_mut().tolerance_points *= scale;
         }
