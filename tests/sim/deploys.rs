@@ -7,9 +7,9 @@ use deedbook::planner::{BrokerLoad, ClusterLoad, Mode, PlacementKind, Resource, 
 use deedbook::sim::FastRun;
 use deedbook::sim::load::{Shape, SyntheticBroker, SyntheticCluster, SyntheticNamespace};
 use deedbook::sim::measures::History;
-use deedbook::sim::scenario::{Error, Scenario};
+use deedbook::sim::scenario::{Error, Event, EventKind, Scenario};
 use serde_json::{Value, from_value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const BUNDLES: u32 = 240;
@@ -184,4 +184,85 @@ fn second_deploy_is_refused_because_its_names_are_taken() {
         scenario.add_deploy(&deploy),
         Err(Error::NoSuccessor { .. })
     ));
+}
+
+/// Two brokers become 4, 8 and then 12, three minutes apart.
+fn autoscaled() -> Scenario {
+    let mut scenario = scenario(12, None, 27);
+    let later = Vec::from_iter(scenario.owners.keys().skip(2).cloned());
+    let rounds = [10, 10, 13, 13, 13, 13, 16, 16, 16, 16];
+    for (index, (broker, round)) in later.into_iter().zip(rounds).enumerate() {
+        let bundles = scenario.owners.remove(&broker).unwrap();
+        let first_owner = scenario.owners.values_mut().nth(index % 2).unwrap();
+        first_owner.extend(bundles);
+        let what = EventKind::Return(broker);
+        scenario.events.push(Event { round, what });
+    }
+    scenario
+}
+
+#[test]
+fn cluster_is_even_ten_minutes_after_the_last_step_of_an_autoscaler() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let last = counts(&run(&autoscaled(), strategy)).pop().unwrap();
+        // A broker's share is 20 bundles.
+        assert!(
+            last.iter().all(|count| count.unwrap() <= 26),
+            "{strategy}: {last:?}"
+        );
+    }
+}
+
+#[test]
+fn only_the_default_cool_down_yields_and_only_to_a_broker_that_joined_later() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        for minutes in [30, 40] {
+            let mut scenario = autoscaled();
+            scenario.balance.cool_down = Duration::from_secs(60 * minutes);
+            let mut last_moves = BTreeMap::new();
+            let mut has_yielded = false;
+            for moved in run(&scenario, strategy).moves {
+                if let Some(previous) = last_moves.insert(moved.bundle, moved.round) {
+                    let join = EventKind::Return(moved.to);
+                    let joined = scenario.events.iter().find(|event| event.what == join);
+                    assert!(joined.unwrap().round > previous, "{strategy}");
+                    has_yielded = true;
+                }
+            }
+            assert_eq!(has_yielded, minutes == 30, "{strategy}");
+        }
+    }
+}
+
+/// Counts the moves from a round on, while those for the autoscaler are still cooling down.
+fn late_moves(mut scenario: Scenario, strategy: Strategy, from_round: u32) -> usize {
+    scenario.rounds.max = 45;
+    let moves = run(&scenario, strategy).moves;
+    moves
+        .iter()
+        .filter(|moved| moved.round >= from_round)
+        .count()
+}
+
+#[test]
+fn restarts_do_not_make_bundles_in_their_cool_down_churn() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let mut crashing = autoscaled();
+        let broker = crashing.owners.keys().next().unwrap().clone();
+        let crashes = json!({ "broker": broker, "round": 26, "crashes": 5, "up": 3 });
+        crashing.add_crash_loop(&from_value(crashes).unwrap());
+        // Only its first return is filled, with about a share of 20 bundles.
+        let moves = late_moves(crashing, strategy, 26);
+        assert!(moves <= 26, "{strategy}, crash loop: {moves}");
+
+        let mut restarting = autoscaled();
+        let brokers = Vec::from_iter(restarting.load.brokers().cloned());
+        for (round, broker) in (26..).zip(brokers) {
+            let what = EventKind::Restart(broker);
+            restarting.events.push(Event { round, what });
+        }
+        // Each broker inherits the bundles of the next one, so only the last one is left to fill.
+        let moves = late_moves(restarting, strategy, 26);
+        assert!(moves <= 26, "{strategy}, rolling restart: {moves}");
+    }
 }
