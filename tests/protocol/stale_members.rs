@@ -146,6 +146,15 @@ fn transfer_to_a_restarted_broker_waits_for_the_member_list() {
 }
 
 #[test]
+fn drain_towards_a_new_broker_waits_for_the_member_list() {
+    let mut cluster = owned_by(&["old"], &["old"]);
+    cluster.cut_registry(&broker("old"), seconds(1));
+    cluster.add_broker(&broker("new"));
+    until_ready(&mut cluster, "new");
+    done(&mut cluster, "old", drain("old"));
+}
+
+#[test]
 fn leader_with_a_slow_registry_leaves_an_assignment_to_a_new_broker() {
     let (mut cluster, bundle) = (cluster(&["old"]), bundle(0, 1));
     create(&mut cluster, 1);

@@ -1,11 +1,13 @@
-//! Commands that name a broker which is not a known destination: it may have joined a moment ago,
-//! so they wait for a new member list before they are refused. And commands that come while the
-//! leader is about to raise the protocol version: they wait for that, so that they are prepared.
+//! Commands that lack a destination: it may have joined a moment ago, so they wait for a new member
+//! list before they are refused. And commands that come while the leader is about to raise the
+//! protocol version: they wait for that, so that they are prepared.
 
 use crate::clock::Tick;
 use crate::ids::BundleId;
-use crate::protocol::io::Ticket;
+use crate::protocol::destinations::Destinations;
 use crate::protocol::io::ask::Ask;
+use crate::protocol::io::{Request, Ticket};
+use crate::protocol::requests::drain::check_destinations;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeMap;
 
@@ -22,13 +24,18 @@ struct Waiting {
 }
 
 /// Whether a command has to wait.
-pub(crate) fn must_wait(view: &BrokerView, request: &Ask) -> bool {
-    first_list(view, request).is_some() || awaits_rules(view, request)
+pub(crate) fn must_wait(view: &BrokerView, destinations: &Destinations, request: &Ask) -> bool {
+    first_list(view, destinations, request).is_some() || awaits_rules(view, request)
 }
 
 /// The first member list with which the command can be checked, unless this broker has it.
-fn first_list(view: &BrokerView, request: &Ask) -> Option<u64> {
+fn first_list(view: &BrokerView, destinations: &Destinations, request: &Ask) -> Option<u64> {
     let members = &view.members;
+    if let Ask::Request(Request::Drain { broker, .. }) = request
+        && check_destinations(destinations, view, broker).is_err()
+    {
+        return Some(members.next_request());
+    }
     let broker = (request.broker()).filter(|broker| !members.has_destination(broker))?;
     match members.list().and_then(|list| list.session_of(broker)) {
         None => Some(members.next_request()),
@@ -53,11 +60,12 @@ impl AwaitingMembers {
     pub(crate) fn wait(
         &mut self,
         view: &BrokerView,
+        destinations: &Destinations,
         ticket: Ticket,
         request: Ask,
         deadline: Tick,
     ) -> bool {
-        let listed_from = first_list(view, &request);
+        let listed_from = first_list(view, destinations, &request);
         let waiting = Waiting {
             request,
             deadline,

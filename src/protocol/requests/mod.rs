@@ -66,7 +66,8 @@ impl Requests<'_> {
         };
         let deadline = deadline.unwrap_or_else(|| view.now.after(limit));
         let mut needs_list = false;
-        let waits = !request.is_lookup() && view.is_ready() && must_wait(view, &request);
+        let waits =
+            !request.is_lookup() && view.is_ready() && must_wait(view, self.destinations, &request);
         let begun = match request {
             Ask::Request(Request::Owner { bundle }) => {
                 self.begin_lookup(ticket, Lookup::Owner(bundle));
@@ -77,7 +78,9 @@ impl Requests<'_> {
                 Ok(())
             }
             request if waits => {
-                needs_list = self.awaiting_members.wait(view, ticket, request, deadline);
+                needs_list =
+                    self.awaiting_members
+                        .wait(view, self.destinations, ticket, request, deadline);
                 Ok(())
             }
             request => self.begin_command(ticket, request, deadline),
