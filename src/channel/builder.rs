@@ -93,7 +93,6 @@ impl Builder {
     pub(crate) fn with_behavior(broker: BrokerId, behavior: Behavior) -> Self {
         let mut builder = Self::new(broker);
         builder.settings.startup.behavior = behavior;
-        builder.settings.startup.is_legacy = !behavior.cancels_overdue_hooks;
         builder
     }
 

@@ -30,7 +30,8 @@ impl WitnessSetting {
         let is_useful = !startup.is_guest && cluster.log_use == LogUse::Shared && !cfg!(shuttle);
         // Earlier releases promised these brokers their own bundles after a quick restart. With a
         // witness, the bundles would be reassigned or freed before that.
-        let expects_its_bundles = startup.replaces_predecessor || startup.is_legacy;
+        let expects_its_bundles =
+            startup.replaces_predecessor || !startup.behavior.has_witness_by_default;
         match self {
             Self::Directory(path) if is_useful => wrap(cluster, Some(path.clone()), core),
             Self::Default if is_useful && !expects_its_bundles => wrap(cluster, None, core),

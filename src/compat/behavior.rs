@@ -1,3 +1,5 @@
+//! How the brokers of earlier releases behaved.
+
 use crate::protocol::Behavior;
 
 impl Behavior {

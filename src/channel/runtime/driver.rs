@@ -364,7 +364,8 @@ impl Stepper {
         };
         let wake = protocol.next_wake();
         self.reporting.health.watch(now, &protocol);
-        let may_cancel = !core.cancellations.is_empty() && !protocol.machine.startup().is_legacy;
+        let may_cancel = !core.cancellations.is_empty()
+            && protocol.machine.startup().behavior.cancels_overdue_hooks;
         let overdue = may_cancel.then(|| protocol.hooks_to_cancel());
         drop(protocol);
         for bundle in overdue.into_iter().flatten() {

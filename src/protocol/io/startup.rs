@@ -14,8 +14,6 @@ pub(crate) struct Startup {
     /// Whether a supervisor guarantees that all earlier processes with this name have exited.
     pub(crate) replaces_predecessor: bool,
     pub(crate) behavior: Behavior,
-    /// The inverse of [`Behavior::cancels_overdue_hooks`], for the driver.
-    pub(crate) is_legacy: bool,
     /// Whether it owns nothing, and only sends requests.
     pub(crate) is_guest: bool,
 }
@@ -59,7 +57,6 @@ impl Default for Startup {
             rules_read: RULES_VERSION,
             replaces_predecessor: false,
             behavior: Behavior::CURRENT,
-            is_legacy: false,
             is_guest: false,
         }
     }
