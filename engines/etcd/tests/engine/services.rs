@@ -158,17 +158,17 @@ fn status_shows_the_measured_number_and_plan_uses_the_settings_of_the_leader() {
         json(&etcd, &["plan"])["rounds"] == 3
     });
     assert_eq!(json(&etcd, &["plan", "--high-hits", "1"])["rounds"], 1);
-    // The share of a broker is 13.3 connections.
+    // The share of a broker is 13.3 connections, and both empty ones get theirs.
     assert_eq!(
         json(&etcd, &["plan"])["moves"].as_array().unwrap().len(),
-        13
+        2 * 13
     );
     assert_eq!(
         json(&etcd, &["balance", "dry-run"])["moves"]
             .as_array()
             .unwrap()
             .len(),
-        13
+        2 * 13
     );
     for flags in [&["--details"][..], &["--explain", "a"], &["--drain", "a"]] {
         assert_nothing_is_invented(&run(&etcd, &[&["plan"], flags].concat()));

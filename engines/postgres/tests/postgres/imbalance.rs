@@ -13,10 +13,19 @@ use std::time::Duration;
 
 /// Starts a broker with short rounds. Each of its bundles has a load of 1.
 fn start(server: &Postgres, name: &str, strategy: Strategy) -> Channel {
+    start_with(server, name, strategy, balance::Config::default())
+}
+
+fn start_with(
+    server: &Postgres,
+    name: &str,
+    strategy: Strategy,
+    limits: balance::Config,
+) -> Channel {
     let mut schedule = Schedule::default();
     schedule.interval = Duration::from_millis(50);
     let shedder = strategy.settings(Mode::Safe).build().unwrap();
-    let balancer = Balancer::new(shedder, balance::Config::default());
+    let balancer = Balancer::new(shedder, limits);
     let broker = Channel::join(server.connect(options()), name.parse().unwrap())
         .handler(Ignore)
         .balance(LeaderBalancer::new(balancer, schedule))
@@ -47,16 +56,35 @@ fn until_imbalance(url: &str, text: &str) {
 }
 
 #[test]
+fn bundles_in_their_cool_down_move_to_a_broker_that_joined_later() {
+    let server = Postgres::start();
+    let a = start(&server, "a", Strategy::Payback);
+    fill(&a, 8);
+    let b = start(&server, "b", Strategy::Payback);
+    until("b has its half", || b.served().len() == 4);
+    until("the leader has seen the moves end", || {
+        a.balancing().unwrap().reports.len() == 4
+    });
+
+    let _newer = ["c", "d"].map(|name| start(&server, name, Strategy::Payback));
+    until("b passes bundles on", || b.served().len() < 4);
+}
+
+#[test]
 fn status_and_plan_show_that_cool_downs_keep_the_load_uneven() {
     let server = Postgres::start();
     let url = server.url();
-    let a = start(&server, "a", Strategy::Avg);
+    // Unlike the default, a configured cool-down also keeps bundles from new brokers.
+    let mut limits = balance::Config::default();
+    limits.cool_down *= 2;
+    let start = |name| start_with(&server, name, Strategy::Avg, limits.clone());
+    let a = start("a");
     fill(&a, 24);
-    let b = start(&server, "b", Strategy::Avg);
+    let b = start("b");
     until("b has its half", || b.served().len() == 12);
 
     // All bundles of b have just moved, so only a can share with c.
-    let c = start(&server, "c", Strategy::Avg);
+    let c = start("c");
     until("a shares with c", || c.served().len() >= 5);
     until_imbalance(&url, "bundles in their cool-down: 12 of 12");
     until("the plan promises no move", || {
