@@ -39,8 +39,7 @@ impl Commitment {
             return usize::MAX;
         }
         let fitting = self.limit.room_to_commit(self.bytes) as f64 / self.average_weight;
-        // Idle queues keep their permits for good. A later queue may still double once, so that its
-        // producer can send while its consumer works.
+        // Any queue may double once, so that its producer can send while its consumer works.
         (fitting as usize).max(flow.size_min().saturating_mul(2))
     }
 

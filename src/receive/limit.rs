@@ -36,8 +36,8 @@ use std::time::Duration;
 ///
 /// The permits of a [remote](super::QueueBuilder::remote) producer cannot be revoked, so each counts
 /// in advance, at the average weight of its queue's recent items. These queues grow beyond twice
-/// their minimum size only while all their permits fit in the limit. Permits are not part of
-/// [`used`](Self::used).
+/// their minimum size, and beyond an eighth of their share, only while all permits fit in the
+/// limit. Permits are not part of [`used`](Self::used).
 ///
 /// Producers reserve memory before they allocate it. A reservation succeeds if usage does not
 /// already exceed the limit. A reservation larger than the whole limit therefore succeeds too, and
@@ -217,7 +217,12 @@ impl MemoryLimit {
         let others = self.0.committed.load(Ordering::Acquire).saturating_sub(own);
         let threshold = limit.saturating_mul(GROWTH_STOPS_PERCENT) / 100;
         let within_share = limit.saturating_sub(others).min(self.fair_share());
-        threshold.saturating_sub(others).max(within_share)
+        // Idle queues never return their permits, and must not starve a later one.
+        let guaranteed = self.fair_share() / 8;
+        threshold
+            .saturating_sub(others)
+            .max(within_share)
+            .max(guaranteed)
     }
 
     pub(super) fn replace_commitment(&self, before: u64, after: u64) {

@@ -2,7 +2,7 @@
 
 use super::scene::*;
 use super::windows::{NAMES, served_by, stopped_cluster};
-use deedbook::sim::SimulatedCluster;
+use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 
 /// Starts the three brokers two seconds apart, and checks that they share 60 bundles.
 fn assert_restart_spreads(cluster: &mut SimulatedCluster) {
@@ -117,4 +117,25 @@ fn takeover_by_a_broker_that_has_just_joined_does_not_wait() {
     }
     cluster.advance(seconds(3) / 2).unwrap();
     assert_eq!(served_by(&cluster, "b"), 8);
+}
+
+#[test]
+fn offers_that_a_closing_broker_refused_do_not_count_after_its_restart() {
+    let names = ["a", "b"];
+    let mut cluster = owned_by(&names, &["a"; 60]);
+    // So `b` has not answered the offers of `a` when it closes too.
+    let slow = HookFault::hangs().in_hook(HookKind::Prepare);
+    cluster.break_hooks(slow.lasting(seconds(5)));
+    for name in names {
+        cluster.close(&broker(name), seconds(10));
+        cluster.advance(seconds(1)).unwrap();
+    }
+    cluster.advance(seconds(30)).unwrap();
+    for name in names {
+        cluster.add_broker(&broker(name));
+    }
+    cluster.advance(seconds(5)).unwrap();
+    // The simulator places at random.
+    let counts = names.map(|name| served_by(&cluster, name));
+    assert!(counts.iter().all(|count| *count >= 15), "{counts:?}");
 }

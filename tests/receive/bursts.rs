@@ -23,7 +23,7 @@ fn burst(queue: &Queue<usize>) {
     }
 }
 
-/// However full the limit is, each queue has room for two items.
+/// However full the limit is, each queue has room for two items, and for an eighth of its share.
 fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
     for count in [3, 20, 100] {
         let limit = MemoryLimit::new(LIMIT as u64);
@@ -31,8 +31,9 @@ fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
         let queues = Vec::from_iter((0..count).map(|_| build(&limit)).inspect(burst));
         queues.iter().for_each(fill);
         let held: usize = queues.iter().map(|queue| queue.status().bytes).sum();
+        let guaranteed: usize = (1..=count).map(|queues| LIMIT * 3 / 4 / queues / 8).sum();
         assert!(
-            held <= LIMIT + 2 * count * ITEM,
+            held <= LIMIT + guaranteed + 2 * count * ITEM,
             "{count} queues hold {held}"
         );
     }
@@ -68,6 +69,19 @@ fn busy_queue_makes_room_for_later_ones() {
     for queue in &queues {
         assert!((38..=150).contains(&queue.size()), "{queues:?}");
     }
+}
+
+#[test]
+fn idle_queues_do_not_starve_a_later_one() {
+    let limit = MemoryLimit::new(LIMIT as u64);
+    let _idle = Vec::from_iter((0..19).map(|_| remote(&limit)).inspect(burst));
+    let later = remote(&limit);
+    for _ in 0..12 {
+        while later.try_put(10).is_ok() {}
+        while later.try_take().unwrap().is_some() {}
+    }
+    // An eighth of its share is 468 of these items, and a queue grows only by doubling.
+    assert!(later.size() >= 256, "{later:?}");
 }
 
 #[test]

@@ -267,6 +267,7 @@ impl Destinations {
         // A bundle that keeps killing brokers is the cause of their crash loops. Avoiding them would
         // endanger the stable ones, and after a rollback it would send all bundles to those.
         let avoids_crash_loops = view.table.crashes(bundle) <= 1;
+        let last_change = SessionToken::at(Row::version_of(view.table.get(bundle)));
         let mut ranked: BTreeMap<Preference, Vec<BrokerId>> = BTreeMap::new();
         for (rank, broker) in candidates.filter(|(rank, _)| ranks.contains(rank)) {
             let order = attempts
@@ -278,7 +279,9 @@ impl Destinations {
                     .is_some_and(|attempts| session() >= Some(SessionToken::at(attempts.began))),
                 rank,
                 is_unstable: avoids_crash_loops && self.unstable.contains(broker),
-                refusal_order: order,
+                // Brokers that close together refuse each other's bundles. That says nothing
+                // about the sessions that start afterwards.
+                refusal_order: order.filter(|_| session() <= Some(last_change)),
             };
             ranked.entry(preference).or_default().push(broker.clone());
         }
