@@ -67,7 +67,9 @@ pub use crate::planner::{AtRandom, Placement};
 pub use appends::ENTRIES_UNDER_WAY_MAX;
 #[doc(hidden)]
 pub use destinations::handovers::Handovers;
-pub(crate) use destinations::history::{Exit, MemberHistory, STABLE_AFTER};
+#[cfg(feature = "sim")]
+pub(crate) use destinations::history::Exit;
+pub(crate) use destinations::history::{MemberHistory, STABLE_AFTER};
 pub(crate) use destinations::windows::{Window, WindowState, Windows};
 pub use io::answer::{Answer, Refused};
 #[doc(hidden)]

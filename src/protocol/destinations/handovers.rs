@@ -45,6 +45,8 @@ struct Watched {
     probed: Option<BrokerId>,
     is_opening: bool,
     is_unserved: bool,
+    /// Whether a broker has yet to report how its attempt ends.
+    is_pending: bool,
     /// When this reader first saw a failure.
     failing_since: Option<Tick>,
 }
@@ -74,10 +76,15 @@ impl Handovers {
     /// Returns the bundles that have not been served since an attempt to open them failed.
     #[must_use]
     pub fn retried(&self) -> BTreeSet<BundleId> {
-        self.unserved().cloned().collect()
+        self.watched
+            .iter()
+            .filter(|(_, watched)| watched.is_unserved && !watched.is_pending)
+            .map(|(bundle, _)| bundle.clone())
+            .collect()
     }
 
-    /// Like [`retried`](Self::retried), in no particular order.
+    /// Like [`retried`](Self::retried), in no particular order, and with the bundles whose attempt
+    /// after a crash has been announced.
     pub(crate) fn unserved(&self) -> impl Iterator<Item = &BundleId> {
         self.watched
             .iter()
@@ -300,6 +307,7 @@ impl Handovers {
             probed: probed.cloned(),
             is_opening: record.and_then(|record| record.current) == Some(AttemptState::Opening),
             is_unserved: record.is_some_and(|record| record.is_unserved(table.get(bundle))),
+            is_pending: record.is_some_and(BundleAttempts::is_pending),
             failing_since: record
                 .filter(|record| record.failures > 0)
                 .map(|_| failing_since.unwrap_or(now)),

@@ -260,7 +260,8 @@ impl Protocol {
 
     /// The bundles that have not been served since an attempt to open them failed.
     pub(crate) fn retried(&self) -> BTreeSet<BundleId> {
-        self.machine.destinations.tracker.retried()
+        let tracker = &self.machine.destinations.tracker;
+        tracker.unserved().cloned().collect()
     }
 
     /// The constraints on placement.
