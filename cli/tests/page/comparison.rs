@@ -16,7 +16,8 @@ fn page_shows_what_moved_and_why() {
             "simulate",
             "scenarios/six-brokers.toml",
             "--strategy",
-            "avg,threshold,global",
+            // One of these must win clearly, because a tie marks no column.
+            "threshold,global,overload",
         ])
         .args(["--seeds", "2", "--report", page.to_str().unwrap()])
         .assert()
