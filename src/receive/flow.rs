@@ -61,6 +61,12 @@ impl Flow {
         }
     }
 
+    /// Starts at the minimum size instead. The producer must not have been sent any permits yet.
+    pub(crate) fn start_small(&mut self) {
+        self.size = self.size_min;
+        self.held = self.size_min;
+    }
+
     /// The current size: how many items the queue may hold.
     pub(crate) fn size(&self) -> usize {
         self.size
@@ -95,7 +101,7 @@ impl Flow {
         self.size > self.size_initial
     }
 
-    /// Whether large items have made the queue too small for a batch of the full count.
+    /// Whether the memory limit has made the queue too small for a batch of the full count.
     pub(crate) fn is_below_initial_size(&self) -> bool {
         self.size < self.size_initial
     }

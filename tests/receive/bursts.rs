@@ -1,7 +1,7 @@
 //! The memory limit holds when queues that grew at different times all fill up at once.
 
 use crate::builder;
-use deedbook::receive::{MemoryLimit, Queue};
+use deedbook::receive::{Batch, MemoryLimit, Queue};
 
 const ITEM: usize = 1_000;
 const LIMIT: usize = 1_000 * ITEM;
@@ -47,6 +47,43 @@ fn limit_holds_for_remote_producers() {
 #[test]
 fn limit_holds_for_local_producers() {
     assert_limit_holds(|limit| builder().limit(limit).build());
+}
+
+fn remote_with_batches(limit: &MemoryLimit) -> Queue<usize> {
+    let builder = builder().batch(Batch::default());
+    builder.limit(limit).remote(|_| {}).build()
+}
+
+#[test]
+fn initial_permits_for_batches_fit_in_the_limit() {
+    for item in [4 << 10, 16 << 10] {
+        let limit = MemoryLimit::new(64 << 20);
+        let queues = Vec::from_iter((0..1_000).map(|_| remote_with_batches(&limit)));
+        for queue in &queues {
+            while queue.try_put(item).is_ok() {}
+            assert!(!queue.is_empty(), "a queue starves");
+        }
+        assert!(limit.used() <= 64 << 20, "{} MiB", limit.used() >> 20);
+    }
+}
+
+#[test]
+fn first_batch_can_fill_at_once_if_the_limit_has_room() {
+    for limit in [MemoryLimit::new(64 << 20), MemoryLimit::unlimited()] {
+        assert_eq!(remote_with_batches(&limit).status().permits, 2 * 100 - 2);
+    }
+}
+
+#[test]
+fn queue_that_starts_small_grows_until_its_batches_are_full() {
+    let queue = remote_with_batches(&MemoryLimit::new(LIMIT as u64));
+    let mut lengths = Vec::new();
+    for _ in 0..20 {
+        fill(&queue);
+        lengths.push(queue.try_batch().unwrap().len());
+    }
+    // Eight doublings lead from one item to more than two batches.
+    assert_eq!(lengths[10..], [100; 10], "{lengths:?}");
 }
 
 #[test]
