@@ -164,13 +164,24 @@ impl<'a> Guard<'a> {
         measure: Measure,
         amount: f64,
     ) -> Option<f64> {
-        let larger = broker.bundles.iter().filter_map(|(bundle, load)| {
+        let larger = self.movable_between(broker, measure, amount, amount * OVERSHOOT_MAX);
+        larger.map(|(traffic, ..)| traffic).min_by(f64::total_cmp)
+    }
+
+    /// The movable bundles whose traffic exceeds `amount` but not `limit`, with that traffic.
+    pub(crate) fn movable_between(
+        &self,
+        broker: &'a BrokerLoad,
+        measure: Measure,
+        amount: f64,
+        limit: f64,
+    ) -> impl Iterator<Item = (f64, &'a BundleId, &'a BundleLoad)> {
+        broker.bundles.iter().filter_map(move |(bundle, load)| {
             let load = load.as_ref()?;
             let traffic = measure.of(&load.short_term);
-            let is_near = traffic > amount && traffic <= amount * OVERSHOOT_MAX;
-            (is_near && self.keep(bundle, load).is_none()).then_some(traffic)
-        });
-        larger.min_by(f64::total_cmp)
+            let is_between = traffic > amount && traffic <= limit;
+            (is_between && self.keep(bundle, load).is_none()).then_some((traffic, bundle, load))
+        })
     }
 
     /// Returns the result of moving one more bundle, or the rule that keeps it.

@@ -29,27 +29,18 @@ impl<'a> Pair<'a> {
     ) -> Option<f64> {
         let hot = &self.hot.state;
         let guard = &mut draft.guard;
-        let mut larger = Vec::new();
-        for (bundle, load) in &hot.load.bundles {
-            let Some(load) = load else { continue };
-            let traffic = wanted.measure.of(&load.short_term);
-            if traffic > wanted.amount && traffic <= limit && guard.keep(bundle, load).is_none() {
-                let load_share = hot.projection.load_share_of(&load.short_term);
-                larger.push((
-                    traffic,
-                    MovableBundle {
-                        bundle,
-                        load,
-                        load_share,
-                    },
-                ));
-            }
-        }
-        larger.sort_by(|(a, _), (b, _)| a.total_cmp(b));
-        let can_move = larger
-            .iter()
-            .find(|(_, movable)| guard.check(movable, hot, &self.cold.state).is_ok());
-        can_move.or(larger.first()).map(|&(traffic, _)| traffic)
+        let larger = guard.movable_between(hot.load, wanted.measure, wanted.amount, limit);
+        let mut larger = Vec::from_iter(larger);
+        larger.sort_by(|(a, ..), (b, ..)| a.total_cmp(b));
+        let can_move = larger.iter().find(|&&(_, bundle, load)| {
+            let movable = MovableBundle {
+                bundle,
+                load,
+                load_share: hot.projection.load_share_of(&load.short_term),
+            };
+            guard.check(&movable, hot, &self.cold.state).is_ok()
+        });
+        can_move.or(larger.first()).map(|&(traffic, ..)| traffic)
     }
 }
 
