@@ -5,7 +5,8 @@ use deedbook::balance::{LoadStore, Reported};
 use deedbook::internal::{Failures, with_engine_failures};
 use deedbook::planner::{BrokerLoad, LoadReport, Placement};
 use deedbook::{
-    BrokerId, BundleId, Channel, Cluster, Completion, Fence, OwnershipHandler, Served, Strategy,
+    BrokerId, BundleId, Channel, Cluster, Completion, Fence, Origin, OwnershipHandler, Served,
+    Strategy,
 };
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -109,6 +110,43 @@ fn panics_of_callbacks_and_threads_are_listed() {
     for culprit in ["placement", "listener", "store"] {
         until(|| problems(&a).contains(&format!("bug in the {culprit}")));
     }
+}
+
+/// Prepares forever, and panics when that is cancelled.
+struct BrokenCancel(mpsc::Sender<Completion>);
+
+impl OwnershipHandler for BrokenCancel {
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+
+    fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
+        let _ = self.0.send(done);
+    }
+
+    fn cancel(&self, _: &BundleId) {
+        panic!("bug in cancel")
+    }
+}
+
+#[test]
+fn panic_in_cancel_is_listed() {
+    let (cluster, _clock) = manual_cluster();
+    let a = start(Channel::join(cluster.clone(), name("a")));
+    a.place(&whole()).wait_result().unwrap();
+    let (sender, prepares) = mpsc::channel();
+    let b = start(Channel::join(cluster, name("b")).handler(BrokenCancel(sender)));
+
+    let _transfer = b.transfer(&whole(), &name("b"));
+    let prepare = prepares.recv_timeout(LIMIT).unwrap();
+    catch_up(&a);
+    a.unload(&whole()).wait_result().unwrap();
+    prepare.done();
+    until(|| problems(&b).contains("bug in cancel"));
 }
 
 #[test]

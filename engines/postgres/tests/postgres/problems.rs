@@ -86,6 +86,21 @@ fn dead_session_that_cannot_be_ended_is_listed() {
 }
 
 #[test]
+fn failing_recovery_from_a_restore_is_listed() {
+    let server = Postgres::start();
+    drop(start(join(&server, "a")));
+    let dump = server.dump();
+    server.admin("drop schema deedbook cascade");
+    server.script(&dump);
+
+    refuse(&server, "insert on deedbook.blocks");
+    let broker = join(&server, "b").start().unwrap();
+    until("it is listed", || lists(&broker, "cannot recover from"));
+    repair(&server, &broker);
+    assert!(broker.wait_ready(TIMEOUT));
+}
+
+#[test]
 fn outage_is_listed_until_it_ends() {
     let server = Postgres::start();
     let broker = start(join(&server, "a"));
