@@ -62,9 +62,9 @@ impl<T> QueueBuilder<T> {
     /// the memory limit is exceeded, in this queue's share of it. Default: [`Batch::default`],
     /// which does not affect the initial size.
     ///
-    /// A queue with a [remote](Self::remote) producer starts that large only if its share of the
-    /// memory limit has room for twice [`Batch::bytes_max`]. Otherwise it starts at its minimum
-    /// size and doubles on demand, so its first batches can be shorter.
+    /// With a [remote](Self::remote) producer and a memory limit, the queue starts at its minimum
+    /// size instead, and doubles on demand while its permits fit in the limit. If batches must be
+    /// full regardless of memory, raise [`size_min`](Self::size_min).
     pub fn batch(mut self, batch: Batch) -> Self {
         self.batch = Some(batch);
         self
@@ -101,18 +101,14 @@ impl<T> QueueBuilder<T> {
             Some(_) => Side::Remote,
             None => Side::Local,
         };
-        let account = self.limit.clone().map(QueueAccount::new);
-        let batch = self.batch.unwrap_or_default();
-
-        // No item has been weighed yet, and remote permits cannot be revoked once one has. So the
-        // batch's own limit has to serve as the estimate.
-        let two_batches = (batch.bytes_max as u64).saturating_mul(2);
-        let share = self.limit.as_ref().map(MemoryLimit::fair_share);
         let mut flow = Flow::new(self.size_min, for_batch, self.size_max, side);
-        if flow.is_remote() && share.is_some_and(|share| share < two_batches) {
+        if flow.is_remote() && self.limit.as_ref().is_some_and(MemoryLimit::is_finite) {
+            // No item has been weighed yet, and these permits cannot be revoked once one has.
             flow.start_small();
         }
         let granted = flow.held();
+        let account = self.limit.clone().map(QueueAccount::new);
+        let batch = self.batch.unwrap_or_default();
         let queue = Queue {
             shared: Arc::new(Shared {
                 state: Mutex::new(QueueState::new(flow, batch, account)),

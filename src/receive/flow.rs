@@ -29,7 +29,7 @@ pub(crate) enum Side {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flow {
     size_min: usize,
-    /// The size at the start: the minimum, or more if a full batch needs that.
+    /// The usual size at the start: the minimum, or more if a full batch needs that.
     size_initial: usize,
     size_max: usize,
     size: usize,
@@ -147,6 +147,10 @@ impl Flow {
         let count = count.min(self.held);
         self.held -= count;
         self.spent += count;
+        // Otherwise a producer that always skips its last permit would keep the batches short.
+        if count > 0 && self.held == 0 && self.is_remote() && self.is_below_initial_size() {
+            self.was_full = true;
+        }
         self.grant()
     }
 

@@ -37,7 +37,8 @@ use std::time::Duration;
 /// The permits of a [remote](super::QueueBuilder::remote) producer cannot be revoked, so each counts
 /// in advance, at the average weight of its queue's recent items. These queues grow beyond twice
 /// their minimum size, and beyond an eighth of their share, only while all permits fit in the
-/// limit. Permits are not part of [`used`](Self::used).
+/// limit. Until such a queue can hold a batch, that is the only condition for its growth. Permits
+/// are not part of [`used`](Self::used).
 ///
 /// Producers reserve memory before they allocate it. A reservation succeeds if usage does not
 /// already exceed the limit. A reservation larger than the whole limit therefore succeeds too, and
@@ -163,6 +164,10 @@ impl MemoryLimit {
             bytes,
             ticket: None,
         }
+    }
+
+    pub(super) fn is_finite(&self) -> bool {
+        self.0.usage.limit().is_some()
     }
 
     /// Whether queues may grow.

@@ -217,10 +217,11 @@ impl<T> QueueState<T> {
         // counts as demand, it never grows back when its items become smaller.
         let is_cut_short = self.flow.is_below_initial_size()
             && !self.batch.is_full(self.items.len(), self.bytes)
-            && self
-                .account
-                .as_ref()
-                .is_some_and(QueueAccount::has_room_to_double);
+            && (self.grows_by_commitment_alone()
+                || self
+                    .account
+                    .as_ref()
+                    .is_some_and(QueueAccount::has_room_to_double));
         if is_cut_short || !self.is_batch_ready() {
             self.on_demand(deferred);
         }
@@ -249,15 +250,24 @@ impl<T> QueueState<T> {
         TakeResult::Nothing
     }
 
+    /// Whether this is a remote queue that is too small for a batch. It has started that small, and
+    /// the memory that others use must not keep it there if its own permits fit.
+    fn grows_by_commitment_alone(&self) -> bool {
+        self.commitment.is_some() && self.flow.is_below_initial_size()
+    }
+
     /// Handles a consumer that wants more than there is.
     fn on_demand(&mut self, deferred: &mut Deferred) {
         let has_room = self.commitment.as_ref().is_none_or(|commitment| {
             self.flow.size_doubled() <= commitment.size_allowed(&self.flow)
         });
+        let ignores_usage = self.grows_by_commitment_alone();
         let account = self.account.as_mut();
-        let granted = self
-            .flow
-            .on_demand(|| account.is_none_or(QueueAccount::may_grow) && has_room);
+        let granted = self.flow.on_demand(|| {
+            // This comes first, because a refusal asks the larger queues to shrink.
+            let is_usage_low = account.is_none_or(QueueAccount::may_grow);
+            has_room && (is_usage_low || ignores_usage)
+        });
         self.issue_permits(granted, deferred);
     }
 

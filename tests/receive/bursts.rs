@@ -56,9 +56,9 @@ fn remote_with_batches(limit: &MemoryLimit) -> Queue<usize> {
 
 #[test]
 fn initial_permits_for_batches_fit_in_the_limit() {
-    for item in [4 << 10, 16 << 10] {
+    for (count, item) in [(1_000, 4 << 10), (2, 1 << 20)] {
         let limit = MemoryLimit::new(64 << 20);
-        let queues = Vec::from_iter((0..1_000).map(|_| remote_with_batches(&limit)));
+        let queues = Vec::from_iter((0..count).map(|_| remote_with_batches(&limit)));
         for queue in &queues {
             while queue.try_put(item).is_ok() {}
             assert!(!queue.is_empty(), "a queue starves");
@@ -68,22 +68,44 @@ fn initial_permits_for_batches_fit_in_the_limit() {
 }
 
 #[test]
-fn first_batch_can_fill_at_once_if_the_limit_has_room() {
-    for limit in [MemoryLimit::new(64 << 20), MemoryLimit::unlimited()] {
-        assert_eq!(remote_with_batches(&limit).status().permits, 2 * 100 - 2);
-    }
+fn first_batch_can_fill_at_once_without_a_limit() {
+    let queue = remote_with_batches(&MemoryLimit::unlimited());
+    assert_eq!(queue.status().permits, 2 * 100 - 2);
+}
+
+/// The longest of 50 batches. The producer uses all its permits before each.
+fn longest_batch(queue: &Queue<usize>, produce: fn(&Queue<usize>)) -> usize {
+    let lengths = (0..50).map(|_| {
+        produce(queue);
+        queue.try_batch().unwrap().len()
+    });
+    lengths.max().unwrap()
 }
 
 #[test]
-fn queue_that_starts_small_grows_until_its_batches_are_full() {
+fn batches_become_full_beside_unused_queues() {
+    let limit = MemoryLimit::new(LIMIT as u64);
+    let queues = Vec::from_iter((0..100).map(|_| remote_with_batches(&limit)));
+    assert_eq!(longest_batch(&queues[99], fill), 100);
+}
+
+#[test]
+fn batches_become_full_beside_a_large_reservation() {
+    let limit = MemoryLimit::new(64 << 20);
+    let _held = limit.try_reserve(50 << 20).unwrap();
+    assert_eq!(longest_batch(&remote_with_batches(&limit), fill), 100);
+}
+
+#[test]
+fn batches_become_full_although_the_last_permit_is_always_skipped() {
     let queue = remote_with_batches(&MemoryLimit::new(LIMIT as u64));
-    let mut lengths = Vec::new();
-    for _ in 0..20 {
-        fill(&queue);
-        lengths.push(queue.try_batch().unwrap().len());
-    }
-    // Eight doublings lead from one item to more than two batches.
-    assert_eq!(lengths[10..], [100; 10], "{lengths:?}");
+    let produce = |queue: &Queue<usize>| {
+        while queue.status().permits > 1 {
+            queue.try_put(ITEM).unwrap();
+        }
+        queue.skip(1);
+    };
+    assert_eq!(longest_batch(&queue, produce), 100);
 }
 
 #[test]
