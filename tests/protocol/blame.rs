@@ -143,3 +143,25 @@ fn crash_loop_is_over_after_ten_minutes_of_uptime() {
     cluster.advance(seconds(1)).unwrap();
     assert!(served_by(&cluster, "b") >= 10);
 }
+
+/// These outages are about as long as a lease, so some sessions survive them and others do not.
+#[test]
+fn outages_of_the_store_are_no_crash_loop() {
+    let names = ["a", "b", "c", "d"];
+    let mut lost_sessions = 0;
+    for seed in 1..=6 {
+        let mut cluster = own(cluster_with(seeded(seed), &names), &names.repeat(12));
+        for _ in 0..2 {
+            let before = cluster.members().sessions().clone();
+            for name in names {
+                cluster.cut_registry(&broker(name), seconds(8));
+                cluster.cut_log(&broker(name), seconds(8));
+            }
+            cluster.advance(seconds(240)).unwrap();
+            let members = cluster.members();
+            lost_sessions += before.keys().filter(|it| !members.is_alive(**it)).count();
+        }
+        assert!(cluster.table().attempts().is_empty(), "seed {seed}");
+    }
+    assert!(lost_sessions > 0);
+}

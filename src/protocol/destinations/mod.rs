@@ -113,6 +113,13 @@ impl Destinations {
             .follow(view.now, author, change, offer, &view.table)
     }
 
+    /// The registry answers again after an outage.
+    pub(crate) fn on_reconnected(&mut self, view: &BrokerView) {
+        self.restarts.on_reconnected(view);
+        self.history
+            .on_reconnected(view.now, view.config.session_ttl);
+    }
+
     /// Follows a new member list, and replaces old choices with the table's state.
     pub(crate) fn on_members(&mut self, view: &BrokerView) {
         self.restarts.on_members(view);

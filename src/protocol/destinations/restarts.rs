@@ -67,14 +67,15 @@ impl Restarts {
                 position: session,
                 peers: Arc::clone(peers),
             };
-            self.arrivals.insert(session, arrival);
+            // This broker may have just arrived by reconnecting.
+            self.arrivals.entry(session).or_insert(arrival);
             self.newest_session = Some(session);
         }
     }
 
     /// The registry answers again. This broker counts as an arrival even if its session has survived,
     /// because the others may lose theirs to the same outage.
-    pub(crate) fn on_reconnected(&mut self, view: &BrokerView) {
+    pub(super) fn on_reconnected(&mut self, view: &BrokerView) {
         let (Some(own), Some(list)) = (view.session.token(), view.members.list()) else {
             return;
         };

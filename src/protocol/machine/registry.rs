@@ -87,10 +87,10 @@ impl Machine {
             return;
         };
         self.publish_peers();
-        self.destinations.on_members(&self.view);
         if update.ends_outage {
-            self.destinations.restarts.on_reconnected(&self.view);
+            self.destinations.on_reconnected(&self.view);
         }
+        self.destinations.on_members(&self.view);
         self.membership().list_members_at_expiry();
         self.touch_offers();
         self.check_for_faults();

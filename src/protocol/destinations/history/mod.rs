@@ -40,6 +40,8 @@ pub(crate) struct MemberHistory {
     newest: SessionToken,
     /// The crash loops that the table had at the last list.
     recorded: BTreeMap<BrokerId, Duration>,
+    /// Until then, sessions may still expire because of an outage that this broker has seen too.
+    excused_until: Tick,
 }
 
 impl Exit {
@@ -120,11 +122,13 @@ impl MemberHistory {
         let before = std::mem::take(&mut self.members);
         let has_observed = observer == self.observer;
         for gone in before.difference(&members) {
-            if has_observed {
-                self.on_exit(now, &gone.broker, Exit::of(gone, list));
+            let exit = Exit::of(gone, list);
+            let is_excused = exit == Exit::Crash && now < self.excused_until;
+            if has_observed && !is_excused {
+                self.on_exit(now, &gone.broker, exit);
                 continue;
             }
-            // This broker has lost its session too, probably to the same outage.
+            // This broker has lost the registry or its session too, probably to the same outage.
             self.on_leaving(now, &gone.broker);
             if list.session_of(&gone.broker).is_none() {
                 self.sessions_of(now, &gone.broker).start = None;
@@ -157,6 +161,11 @@ impl MemberHistory {
             }
         }
         self.expire(now);
+    }
+
+    /// Records that the registry answers again after an outage.
+    pub(crate) fn on_reconnected(&mut self, now: Tick, session_ttl: Duration) {
+        self.excused_until = now.after(session_ttl);
     }
 
     /// Records that the log shows a session of this broker.
