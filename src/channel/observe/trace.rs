@@ -2,7 +2,8 @@
 //! emitted.
 //!
 //! The names are stable; docs/metrics.md lists them with their fields. The channel's own
-//! threads emit them, outside locks that others wait for.
+//! threads emit them. Changes of the session, leadership and readiness are emitted under the
+//! protocol's lock, and the others outside it.
 
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::compactor;
