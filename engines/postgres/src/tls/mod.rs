@@ -188,6 +188,7 @@ fn provider() -> Arc<CryptoProvider> {
 
 /// The provider that the application has installed, or has chosen with a feature of rustls.
 #[cfg(deedbook_no_ring)]
+#[allow(deprecated, reason = "only this call applies those features")]
 fn provider() -> Arc<CryptoProvider> {
     Arc::clone(ClientConfig::builder().crypto_provider())
 }
