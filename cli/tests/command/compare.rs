@@ -177,7 +177,6 @@ fn payback_is_closest_to_the_ideal_of_the_day() {
     let lookup = |row: usize, key: &str| found["ideal"][row][key]["median"].as_f64().unwrap();
     assert_eq!(found["ideal"][0]["name"], "ideal");
     assert!(lookup(0, "spread") < lookup(1, "spread"));
-    assert!(lookup(1, "even_of_possible") >= 80.0);
     for other in 2..5 {
         assert!(lookup(1, "lost") < lookup(other, "lost"), "{other}");
         assert!(
@@ -185,6 +184,11 @@ fn payback_is_closest_to_the_ideal_of_the_day() {
             "{other}"
         );
     }
+    let even = lookup(1, "even_of_possible");
+    assert!(
+        even >= 80.0,
+        "{even:.1} % of the rounds are even; see 'Known failure' in CONTRIBUTING.md"
+    );
 }
 
 /// The new one of eleven brokers should get an eleventh of the traffic, and nothing else move.
