@@ -233,6 +233,36 @@ fn estimate_recovers_from_a_series_of_invalid_or_absurd_reports() {
     }
 }
 
+/// Each value is valid, but their ratios exceed single precision. A rate that decays exponentially
+/// while its bundle is idle becomes that small.
+#[test]
+fn estimate_stays_finite_when_load_jumps_between_extremes() {
+    let extremes = [0.0, 1e-42, 1e-20, 4.0, 1e20];
+    for_each_seed("estimate_stays_finite", |rng| {
+        for strategy in STRATEGIES {
+            let mut cluster = Cluster::new(strategy, 0);
+            for _ in 0..4 {
+                cluster.add(100.0, &[4.0; 3]);
+            }
+            for _ in 0..30 {
+                let common = pick(rng, &extremes);
+                for owner in 0..4 {
+                    let own = pick(rng, &extremes);
+                    let load = pick(rng, &[common, common, common, own]);
+                    for bundle in cluster.bundles_of(owner) {
+                        bundle.load = load;
+                    }
+                    cluster.machines[owner].is_silent = rng.next_u32().is_multiple_of(8);
+                }
+                for verdict in cluster.round().brokers.values() {
+                    let is_finite = verdict.smoothed.is_none_or(f64::is_finite);
+                    assert!(is_finite, "{strategy}: {verdict:?}");
+                }
+            }
+        }
+    });
+}
+
 /// Returns the minutes until a broker sheds after a step of 26 points, in noise of 10 points.
 fn minutes_to_answer_hidden_step(strategy: Strategy, seed: u64) -> u32 {
     let mut cluster = Cluster::new(strategy, seed);

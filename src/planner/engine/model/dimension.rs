@@ -14,7 +14,7 @@ const METRICS_MAX: usize = 32;
 const AVERAGE_POINTS: f64 = 50.0;
 
 /// Larger values are invalid. Sums of smaller ones stay finite in single precision.
-const AMOUNT_MAX: f64 = 1e30;
+pub(super) const AMOUNT_MAX: f64 = 1e30;
 
 /// The report of one broker.
 #[derive(Clone, Copy, Debug)]

@@ -1,5 +1,6 @@
 //! The lasting part of one amount: a moving average that restarts at a step.
 
+use super::dimension::AMOUNT_MAX;
 use std::time::Duration;
 
 /// The time constant of the moving averages of load and noise.
@@ -120,9 +121,13 @@ impl Level {
         is_jump(self.value(), sample)
     }
 
+    /// Multiplies it by a factor, up to the largest valid amount. The factor may come from other
+    /// bundles that were almost idle, so the product could otherwise be infinite.
     pub(super) fn scale(&mut self, factor: f64) {
-        self.value = (f64::from(self.value) * factor) as f32;
-        self.recent = (f64::from(self.recent) * factor) as f32;
+        // Unlike `min`, `clamp` leaves an unknown level unknown.
+        let scaled = |amount: f32| (f64::from(amount) * factor).clamp(0.0, AMOUNT_MAX) as f32;
+        self.value = scaled(self.value);
+        self.recent = scaled(self.recent);
     }
 
     /// Returns by how much the last few minutes exceed the average.
