@@ -81,12 +81,14 @@ fn status_and_plan_show_that_cool_downs_keep_the_load_uneven() {
     let a = start("a");
     fill(&a, 24);
     let b = start("b");
-    until("b has its half", || b.served().len() == 12);
+    // Brokers with 13 and 11 bundles are 8 points apart, which is below the threshold of avg.
+    until("b has about half", || b.served().len() >= 11);
 
     // All bundles of b have just moved, so only a can share with c.
     let c = start("c");
     until("a shares with c", || c.served().len() >= 5);
-    until_imbalance(&url, "bundles in their cool-down: 12 of 12");
+    let all = b.served().len();
+    until_imbalance(&url, &format!("bundles in their cool-down: {all} of {all}"));
     until("the plan promises no move", || {
         succeeds(&["plan", &url]).contains("nothing moves while bundles are in their cool-down")
     });
