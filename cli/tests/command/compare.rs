@@ -170,6 +170,9 @@ fn contest(name: &str, flags: &str) -> Value {
     json(&line.split(' ').collect::<Vec<_>>(), &[0])
 }
 
+/// Only one of these seeds can be balanced, and almost any change to the planner shifts its share
+/// of even rounds by a few points. Judge a change by a hundred seeds or more
+/// (docs/decisions/planner-strategies.md), and by the load that it moves on real traces.
 #[test]
 #[ignore = "slow; part of scripts/verify slow"]
 fn payback_is_closest_to_the_ideal_of_the_day() {
@@ -185,10 +188,7 @@ fn payback_is_closest_to_the_ideal_of_the_day() {
         );
     }
     let even = lookup(1, "even_of_possible");
-    assert!(
-        even >= 80.0,
-        "{even:.1} % of the rounds are even; see 'Known failure' in CONTRIBUTING.md"
-    );
+    assert!(even >= 80.0, "{even:.1} % of the rounds are even");
 }
 
 /// The new one of eleven brokers should get an eleventh of the traffic, and nothing else move.

@@ -46,7 +46,7 @@ fn emptied_broker_waits_for_the_next_restart_and_a_new_one_does_not() {
 
 /// Another program takes 24 points of `a` in the tenth round.
 #[test]
-fn headroom_covers_about_half_of_a_background_burst() {
+fn headroom_covers_a_part_of_a_background_burst() {
     let mut service = Service::new(&[("a", &[1.0; 40]), ("b", &[1.0; 40])]);
     let mut planner = planner(|_| ());
     for round in 1..=12 {

@@ -7,7 +7,9 @@ use crate::planner::input::score;
 
 /// The share of a background burst for which a broker reserves headroom. With half, it would be as
 /// far below the others between bursts as above them in one; but steady rounds are more frequent.
-const RESERVE_RATIO: f64 = 0.45;
+/// On `scenarios/day.toml`, a larger share raises the average spread and the number of moves, and
+/// a share of a fifth leaves fewer rounds even.
+const RESERVE_RATIO: f64 = 1.0 / 3.0;
 
 /// A broker within this share of the level needs no move: loads vary by as much.
 const SLACK_RATIO: f64 = 0.1;
