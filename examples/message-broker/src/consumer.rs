@@ -18,6 +18,7 @@ use std::convert::Infallible;
 use tokio::task::JoinHandle;
 
 const QUEUE_SIZE_MAX: usize = 256;
+const TOPIC_LOST: &str = "this broker no longer serves the topic";
 
 /// What a client wants to read next.
 #[derive(Default, Deserialize)]
@@ -84,7 +85,7 @@ impl Reader {
         let lost = self.bundle.lost();
         let result = tokio::select! {
             result = self.fill_queue() => result,
-            _ = lost => Err("this broker no longer serves the topic".into()),
+            _ = lost => Err(TOPIC_LOST.into()),
         };
         if let Err(error) = result {
             let line = json!({ "error": error.to_string(), "resume_from": self.cursor.from });
@@ -117,8 +118,14 @@ impl Reader {
 
     /// Adds messages to the queue, up to the first one that has to wait for room.
     async fn enqueue(&mut self, bodies: Vec<String>) -> Result<(), Error> {
+        let lost = self.bundle.lost();
         let mut bodies = VecDeque::from(bodies);
         while let Some(body) = bodies.pop_front() {
+            // `select!` can stop this loop only while it waits. On a busy machine, encoding a whole
+            // batch can take longer than a handover waits for requests.
+            if lost.get().is_some() {
+                return Err(TOPIC_LOST.into());
+            }
             let bytes = body.len();
             let line = encode(self.cursor.from, body);
             match self.queue.try_put(line) {
@@ -143,4 +150,59 @@ fn encode(offset: u64, body: String) -> String {
     // The queue weighs a line by its length.
     line.shrink_to_fit();
     line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{MemoryStore, Store};
+    use crate::topics::{self, Hooks};
+    use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
+    use serde_json::Value;
+    use std::sync::Arc;
+    use std::time::Duration;
+    use tokio::runtime::Handle;
+
+    #[tokio::test]
+    async fn reader_stops_in_the_middle_of_a_batch_when_the_bundle_is_lost() -> Result<(), Error> {
+        let timeout = Duration::from_secs(60);
+        let store = Arc::new(Store::Memory(MemoryStore::default()));
+        let channel = Channel::join(Cluster::memory(), "a".parse()?)
+            .async_handler(Hooks { store }, Handle::current())
+            .start()?;
+        channel.ready().await?;
+        let namespace = "demo/topics".parse()?;
+        let created = channel.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 1));
+        created.result().await?;
+        let Route::Here(bundle) = channel.route_key_within(&namespace, 0, timeout).await else {
+            panic!("the only broker does not serve the bundle");
+        };
+        for body in ["first", "second", "third"] {
+            topics::append(bundle.clone(), "orders".into(), None, body.into()).await?;
+        }
+
+        // The queue has room for all messages. The ownership ends when it weighs the first one.
+        let owner = bundle.clone();
+        let end_ownership = move |line: &String| {
+            owner.fence_rejected();
+            line.len()
+        };
+        let queue = Queue::builder().size_min(8).weigh(end_ownership).build();
+        let reader = Reader {
+            bundle,
+            topic: "orders".into(),
+            cursor: Cursor::default(),
+            queue: queue.clone(),
+        };
+        reader.run().await;
+
+        let mut lines = Vec::<Value>::new();
+        while let Ok(line) = queue.take_async().await {
+            lines.push(serde_json::from_str(&line)?);
+        }
+        assert_eq!(lines.len(), 2, "{lines:?}");
+        assert_eq!(lines[0]["body"], "first");
+        assert_eq!(lines[1]["resume_from"], 1);
+        Ok(())
+    }
 }
