@@ -7,6 +7,8 @@ pub use crate::channel::claim_first::claim_before_acquire;
 pub use crate::channel::cluster::with_engine_failures;
 pub use crate::channel::observe::failures::Failures;
 pub use crate::channel::observe::health::is_load_report_awaited;
+pub use crate::channel::scope::{attach_in_acquire, is_in_hook, is_in_release};
+pub use crate::channel::served::Ownership;
 pub use crate::planner::restrict::restrict_namespace;
 #[cfg(feature = "sim")]
 pub use crate::sim::cluster::{HookPool, SimulatedService};

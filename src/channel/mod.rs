@@ -91,7 +91,6 @@ pub use commands::results::{
 pub(crate) use commands::results::{command_result, lookup_result};
 pub use handle::Channel;
 pub use hooks::async_handler::{AsyncHandler, HookError, HookTask, Spawn};
-pub(crate) use hooks::claim_first;
 #[cfg(feature = "sim")]
 pub(crate) use hooks::dispatch::Dispatch;
 pub use hooks::failed_hooks::FailedHook;
@@ -100,6 +99,7 @@ pub use hooks::handler::{Completion, Ignore, OwnershipHandler};
 pub(crate) use hooks::handler::{HookCall, HookReport};
 #[cfg(feature = "sim")]
 pub(crate) use hooks::tasks::inline_handler;
+pub(crate) use hooks::{claim_first, scope};
 #[cfg(feature = "sim")]
 pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing::Balancing;
@@ -115,5 +115,6 @@ pub(crate) use routing::open_bundles::Ownerships;
 pub use routing::outages::NotServed;
 pub use routing::pending_route::Routing;
 pub use routing::router::Route;
+pub(crate) use routing::served;
 pub use routing::served::{Loss, Served};
 pub use settings::StartError;

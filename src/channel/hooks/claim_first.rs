@@ -2,10 +2,13 @@
 
 use super::async_handler::{HookError, Spawn};
 use super::handler::{Completion, OwnershipHandler};
+use super::scope::Scope;
 use super::tasks::error_chain;
 use crate::channel::builder::Builder;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::protocol::Origin;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::Arc;
 
 /// Wraps whichever handler a broker has when it starts.
@@ -50,10 +53,12 @@ where
         let claim = (self.claim)(bundle.clone(), fence);
         let handler = Arc::clone(&self.handler);
         let bundle = bundle.clone();
+        let mut scope = Scope::take();
         self.runtime.spawn(Box::pin(async move {
-            let claimed = claim.await;
+            let mut claim = pin!(claim);
+            let claimed = poll_fn(|context| scope.run(|| claim.as_mut().poll(context))).await;
             // A handler may block, or rely on being called by one thread.
-            done.resume(move |done| match claimed {
+            done.resume(scope, move |done| match claimed {
                 Ok(guard) => {
                     let keep_guard = move |_: &BundleId, _: bool| {
                         let _guard = &guard;

@@ -1,5 +1,6 @@
 //! The hooks of an embedder, which run when ownership changes.
 
+use super::scope::Scope;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::Pending;
 use crate::protocol::{Hook, HookEnd, HookId, Origin, Preparation};
@@ -115,7 +116,9 @@ impl HookCall {
             }
             Self::Preparation(Preparation::Begin { id, bundle, origin }) => {
                 let done = completion(*id, "prepare", bundle);
-                call_catching_panic(done, |done| handler.prepare(bundle, origin, done));
+                call_catching_panic(Scope::OtherHook, done, |done| {
+                    handler.prepare(bundle, origin, done)
+                });
             }
             Self::Preparation(Preparation::Cancel { bundle }) => {
                 // A panic in `cancel` has no effect on the protocol.
@@ -129,7 +132,16 @@ impl HookCall {
 }
 
 fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
-    call_catching_panic(done, |done| match hook {
+    let scope = match hook {
+        Hook::Acquire { bundle, fence } => Scope::Acquire {
+            bundle: bundle.clone(),
+            fence: *fence,
+            attachments: Vec::new(),
+        },
+        Hook::Release { .. } => Scope::Release,
+        Hook::Split { .. } => Scope::OtherHook,
+    };
+    call_catching_panic(scope, done, |done| match hook {
         Hook::Acquire { bundle, fence } => handler.acquire(bundle, *fence, done),
         Hook::Release {
             bundle,
@@ -155,10 +167,10 @@ thread_local! {
 }
 
 /// Calls a hook of the embedder. A panic counts as a failure.
-fn call_catching_panic(done: Completion, hook: impl FnOnce(Completion)) {
+fn call_catching_panic(mut scope: Scope, done: Completion, hook: impl FnOnce(Completion)) {
     let run = Arc::clone(&done.0);
     let outer = CALLING.with(|calling| calling.replace(run.address()));
-    let called = catch_unwind(AssertUnwindSafe(|| hook(done)));
+    let called = scope.run(|| catch_unwind(AssertUnwindSafe(|| hook(done))));
     CALLING.with(|calling| calling.set(outer));
     if let Err(panic) = called {
         run.end(Err(&describe_panic(&*panic)));
@@ -202,12 +214,13 @@ pub(crate) trait HookReport: Send + Sync + 'static {
 /// The rest of a hook that has waited for something on another thread.
 pub(crate) struct Continuation {
     hook: Box<dyn FnOnce(Completion) + Send>,
+    scope: Scope,
     done: Completion,
 }
 
 impl Continuation {
     pub(crate) fn call(self) {
-        call_catching_panic(self.done, self.hook);
+        call_catching_panic(self.scope, self.done, self.hook);
     }
 }
 
@@ -285,10 +298,14 @@ impl Completion {
     }
 
     /// Continues the hook on the thread that calls hooks, unless the broker has stopped.
-    pub(crate) fn resume(self, hook: impl FnOnce(Self) + Send + 'static) {
+    pub(crate) fn resume(self, scope: Scope, hook: impl FnOnce(Self) + Send + 'static) {
         let run = Arc::clone(&self.0);
         let hook = Box::new(hook);
-        run.report.resume(Continuation { hook, done: self });
+        run.report.resume(Continuation {
+            hook,
+            scope,
+            done: self,
+        });
     }
 
     /// Reports success.

@@ -8,4 +8,5 @@ pub(super) mod failed_hooks;
 pub(super) mod handler;
 pub(super) mod hook_run;
 pub(super) mod releases;
+pub(crate) mod scope;
 pub(super) mod tasks;

@@ -2,6 +2,7 @@
 
 use super::async_handler::{AsyncHandler, HookError, Spawn};
 use super::handler::{Completion, OwnershipHandler, describe_panic};
+use super::scope::Scope;
 use crate::channel::routing::open_bundles::OpenBundles;
 use crate::ids::{BrokerId, BundleId, Fence, IdMap};
 use crate::pending::{self, Completer, Pending};
@@ -61,11 +62,12 @@ pub(crate) fn spawn_hook(
     done: Completion,
 ) {
     let mut hook = Box::pin(hook);
+    let mut scope = Scope::take();
     let overdue = done.overdue();
     runtime.spawn(Box::pin(async move {
         let completion = &done;
         let hook = poll_fn(move |context| {
-            let polled = poll_catching_panic(hook.as_mut(), context);
+            let polled = scope.run(|| poll_catching_panic(hook.as_mut(), context));
             if polled.is_pending() {
                 completion.woken();
             }
@@ -104,6 +106,7 @@ impl<H: AsyncHandler, S: Spawn> OwnershipHandler for Tasks<H, S> {
         let Some(served) = self.open.close(bundle) else {
             return done.done();
         };
+        served.0.opened.set_released();
         let handler = Arc::clone(&self.handler);
         let to = to.cloned();
         let hook = async move { handler.release(served, to).await };

@@ -7,4 +7,4 @@ pub(super) mod outages;
 pub(super) mod owner_waits;
 pub(super) mod pending_route;
 pub(super) mod router;
-pub(super) mod served;
+pub(crate) mod served;

@@ -1,6 +1,7 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
 use super::counters::{TrafficCounter, TrafficCounters};
+use crate::channel::hooks::scope::{Attachment, take_attachments};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
@@ -31,6 +32,10 @@ pub enum Loss {
     Ended,
 }
 
+/// What a store needs to know about the ownership behind a [`Served`].
+#[derive(Debug)]
+pub struct Ownership<'a, T>(pub &'a Served<T>);
+
 /// What the clones of a [`Served`] share.
 pub(crate) struct Handle<T> {
     pub(crate) opened: Arc<Opened<T>>,
@@ -47,6 +52,8 @@ pub(crate) struct Opened<T> {
     /// `None` unless the broker measures traffic.
     traffic: Option<Arc<TrafficCounter>>,
     has_ended: AtomicBool,
+    /// Whether it was passed to an async `release`.
+    is_released: AtomicBool,
     /// Whether the application has called [`Served::lost`].
     is_watched: AtomicBool,
     /// Guards the waiters for a change of the ownership. They are completed outside the lock.
@@ -64,6 +71,8 @@ struct Waiters {
     /// Whether the last `split` hook is no longer needed.
     is_split_cancelled: bool,
     split_cancelled: WaitList<()>,
+    /// They wait for the ownership to be dropped.
+    attachments: Vec<Attachment>,
 }
 
 /// Passes a rejected fence on to the protocol.
@@ -163,10 +172,51 @@ impl<T> Served<T> {
     }
 }
 
+impl<T> Ownership<'_, T> {
+    fn opened(&self) -> &Opened<T> {
+        &self.0.0.opened
+    }
+
+    /// Whether the broker has stopped serving it for good.
+    #[must_use]
+    pub fn has_ended(&self) -> bool {
+        self.opened().has_ended()
+    }
+
+    /// Whether an async `release` has been called for it.
+    #[must_use]
+    pub fn is_released(&self) -> bool {
+        self.opened().is_released.load(Ordering::SeqCst)
+    }
+
+    /// Waits for its end. Unlike [`Served::lost`], it does not affect how a job's task is stopped.
+    pub async fn ended(&self) {
+        while self.opened().lost().await == Ok(Loss::InDoubt) {
+            let _ = self.0.regained().await;
+        }
+    }
+
+    /// Keeps a value until the last `Served` of this ownership is dropped.
+    pub fn attach(&self, value: impl Send + Sync + 'static) {
+        let mut waiters = self.opened().waiters.lock();
+        waiters
+            .get_or_insert_default()
+            .attachments
+            .push(Box::new(value));
+    }
+}
+
 impl<T> Opened<T> {
     pub(crate) fn new(bundle: BundleId, fence: Fence, value: T, broker: Arc<BrokerLink>) -> Self {
         let counters = broker.traffic.get();
         let traffic = counters.map(|counters| counters.add(bundle.clone(), fence));
+        let attachments = take_attachments();
+        let waiters = (!attachments.is_empty()).then(|| {
+            Box::new(Waiters {
+                attachments,
+                ..Waiters::default()
+            })
+        });
         Self {
             bundle,
             fence,
@@ -174,8 +224,9 @@ impl<T> Opened<T> {
             broker,
             traffic,
             has_ended: AtomicBool::new(false),
+            is_released: AtomicBool::new(false),
             is_watched: AtomicBool::new(false),
-            waiters: Mutex::default(),
+            waiters: Mutex::new(waiters),
         }
     }
 
@@ -203,6 +254,10 @@ impl<T> Opened<T> {
         let had_ended = self.has_ended.swap(true, Ordering::SeqCst);
         self.notify();
         !had_ended
+    }
+
+    pub(crate) fn set_released(&self) {
+        self.is_released.store(true, Ordering::SeqCst);
     }
 
     /// Completes the waits for the current state of the ownership.

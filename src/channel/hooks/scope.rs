@@ -1,0 +1,102 @@
+//! Tells a store which hook is calling it, without the application having to pass that on.
+//!
+//! A scope is current while a hook is called, and whenever its future is polled. It does not extend
+//! to the tasks and threads that the hook starts.
+
+use crate::ids::{BundleId, Fence};
+use crate::sync::thread_local;
+use std::cell::RefCell;
+use std::mem;
+
+/// A value of a store that is dropped together with an ownership.
+pub(crate) type Attachment = Box<dyn Send + Sync>;
+
+/// The hook that a thread is running.
+#[derive(Default)]
+pub(crate) enum Scope {
+    #[default]
+    Outside,
+    /// An `acquire` whose bundle is not open yet.
+    Acquire {
+        bundle: BundleId,
+        fence: Fence,
+        attachments: Vec<Attachment>,
+    },
+    Release,
+    OtherHook,
+}
+
+thread_local! {
+    static CURRENT: RefCell<Scope> = const { RefCell::new(Scope::Outside) };
+}
+
+impl Scope {
+    /// Takes the current scope, for a hook that continues in a task.
+    pub(crate) fn take() -> Self {
+        CURRENT.with(RefCell::take)
+    }
+
+    /// Makes this the current scope while `work` runs.
+    pub(crate) fn run<R>(&mut self, work: impl FnOnce() -> R) -> R {
+        self.swap_with_current();
+        let _restore = Restore(self);
+        work()
+    }
+
+    fn swap_with_current(&mut self) {
+        CURRENT.with(|current| mem::swap(self, &mut *current.borrow_mut()));
+    }
+}
+
+/// Restores the outer scope, also after a panic.
+struct Restore<'a>(&'a mut Scope);
+
+impl Drop for Restore<'_> {
+    fn drop(&mut self) {
+        self.0.swap_with_current();
+    }
+}
+
+/// Whether the caller is a hook.
+#[must_use]
+pub fn is_in_hook() -> bool {
+    CURRENT.with(|current| !matches!(*current.borrow(), Scope::Outside))
+}
+
+/// Whether the caller is a `release` hook.
+#[must_use]
+pub fn is_in_release() -> bool {
+    CURRENT.with(|current| matches!(*current.borrow(), Scope::Release))
+}
+
+/// If the caller is about to open this ownership, keeps the result of `create` until its `acquire`
+/// fails or its last `Served` is dropped. Otherwise `create` is not called.
+pub fn attach_in_acquire<A: Send + Sync + 'static>(
+    ownership: (&BundleId, Fence),
+    create: impl FnOnce() -> A,
+) {
+    CURRENT.with(|current| {
+        if let Scope::Acquire {
+            bundle,
+            fence,
+            attachments,
+        } = &mut *current.borrow_mut()
+            && (&*bundle, *fence) == ownership
+        {
+            attachments.push(Box::new(create()));
+        }
+    });
+}
+
+/// Takes the attachments for the bundle that the current hook is opening. It accepts no more.
+pub(crate) fn take_attachments() -> Vec<Attachment> {
+    CURRENT.with(|current| {
+        let mut current = current.borrow_mut();
+        let Scope::Acquire { attachments, .. } = &mut *current else {
+            return Vec::new();
+        };
+        let attachments = mem::take(attachments);
+        *current = Scope::OtherHook;
+        attachments
+    })
+}
