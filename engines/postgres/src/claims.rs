@@ -2,14 +2,25 @@
 //!
 //! A claim holds the lock of its namespace until its commit is durable. One at a time, the claims
 //! of a takeover would each wait for the disk.
+//!
+//! Claims and their connections run on a thread of their own. A blocking program drives its runtime
+//! only inside its hooks, and the broker claims before it calls those.
 
-use crate::error::Error;
-use crate::pool::Pool;
-use crate::sql;
+use crate::address::Address;
+use crate::connector::Connector;
+use crate::error::{Error, code};
+use crate::link::Thread;
+use crate::options::Options;
+use crate::pool::{Connection, Pool};
+use crate::recovery::without_server_timeouts;
+use crate::supply::Purpose;
+use crate::{schema, sql};
+use deedbook::ids::LogId;
 use deedbook::{BundleId, Fence};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -20,13 +31,19 @@ const BATCH_MAX: usize = 128;
 /// The most batches in flight: other namespaces proceed while one waits for a paused owner.
 const IN_FLIGHT_MAX: usize = 2;
 
+/// The most connections for claims and for settling commits.
+const CONNECTIONS_MAX: usize = 4;
+
 /// The queue of a store's claims.
 #[derive(Debug)]
 pub(crate) struct Claims {
-    pub(crate) pool: Arc<Pool>,
+    pool: Arc<Pool>,
+    pub(crate) thread: Thread,
     /// Guards the claims that are in no batch yet.
     queue: Mutex<VecDeque<Queued>>,
     turns: Semaphore,
+    /// Set when a call gets no answer in time, as a claim does that starts a long recovery.
+    may_need_recovery: AtomicBool,
 }
 
 #[derive(Clone, Debug)]
@@ -43,12 +60,36 @@ struct Queued {
 }
 
 impl Claims {
-    pub(crate) fn new(pool: Arc<Pool>) -> Arc<Self> {
-        Arc::new(Self {
+    /// Opens the first connection, before any key waits for it. Also returns the ID of the log.
+    pub(crate) async fn connect(
+        address: Address,
+        options: Options,
+    ) -> Result<(Arc<Self>, LogId), Error> {
+        let thread = Thread::start()?;
+        let connect = async move {
+            let connector = Connector::new(address, &options);
+            let pool = Pool::new(&connector, Purpose::Store, CONNECTIONS_MAX);
+            let log = schema::open(&pool, &options.existing()).await?;
+            Ok((pool, log))
+        };
+        let (pool, log) = thread.call(connect).await?;
+        let claims = Self {
             pool,
+            thread,
             queue: Mutex::default(),
             turns: Semaphore::new(IN_FLIGHT_MAX),
-        })
+            may_need_recovery: AtomicBool::new(false),
+        };
+        Ok((Arc::new(claims), log))
+    }
+
+    pub(crate) fn schema(&self) -> &str {
+        &self.pool.address().schema
+    }
+
+    /// The start time of the server that was reached last.
+    pub(crate) fn server(&self) -> u64 {
+        *self.pool.connector.primary.identity.borrow()
     }
 
     /// How long to wait for open transactions, as SQL. The call must not time out before.
@@ -68,12 +109,45 @@ impl Claims {
             claim: claim.clone(),
             reply,
         });
+        // Lets the other tasks that are ready add their claims to the batch.
+        tokio::task::yield_now().await;
         // A task of its own, so that a caller that gives up does not cancel the claims of others.
-        tokio::spawn(Arc::clone(self).send_batch());
+        self.thread.handle.spawn(Arc::clone(self).send_batch());
         match answer.await {
             Ok(result) => result,
-            Err(_) => self.pool.run_or_cancel(&self.statement(vec![&claim])).await,
+            Err(_) => self.run(self.statement(vec![&claim])).await,
         }
+    }
+
+    /// Runs a statement outside any batch. See [`Connection::run_or_cancel`].
+    pub(crate) async fn run(self: &Arc<Self>, statement: String) -> Result<(), Error> {
+        let claims = Arc::clone(self);
+        let call = async move { claims.send(claims.connection().await?, &statement).await };
+        self.thread.call(call).await
+    }
+
+    /// Beside a cluster on another engine, the first claim after a crash starts the recovery. If
+    /// that is too slow for a claim's timeout, it has to be started by a call of its own.
+    async fn connection(&self) -> Result<Connection, Error> {
+        let mut connection = self.pool.acquire().await?;
+        if self.may_need_recovery.load(Ordering::Relaxed) {
+            let resume = without_server_timeouts(self.schema(), "resume_for_claim()");
+            match connection.run(&resume).await {
+                // Schemas before version 4 lack the function, and a role may lack the right to use it.
+                Err(error) if matches!(error.code(), Some(code::NO_FUNCTION | code::DENIED)) => {}
+                resumed => drop(resumed?),
+            }
+            self.may_need_recovery.store(false, Ordering::Relaxed);
+        }
+        Ok(connection)
+    }
+
+    async fn send(&self, connection: Connection, statement: &str) -> Result<(), Error> {
+        let result = connection.run_or_cancel(statement).await;
+        if matches!(result, Err(Error::Unknown { .. })) {
+            self.may_need_recovery.store(true, Ordering::Relaxed);
+        }
+        result
     }
 
     async fn send_batch(self: Arc<Self>) {
@@ -83,7 +157,7 @@ impl Claims {
         }
         // The batch is taken after every wait. A claim that was dropped meanwhile must not be sent:
         // its retry may have been acknowledged and then lost, and this one would revive it.
-        let connection = self.pool.acquire().await;
+        let connection = self.connection().await;
         let batch = self.take_batch();
         if batch.is_empty() {
             return;
@@ -91,7 +165,7 @@ impl Claims {
         let result = match connection {
             Ok(connection) => {
                 let claims = batch.iter().map(|queued| &queued.claim).collect();
-                let result = connection.run_or_cancel(&self.statement(claims)).await;
+                let result = self.send(connection, &self.statement(claims)).await;
                 if result.is_err() && batch.len() > 1 {
                     // One stale or slow claim fails the transaction, so each is repeated alone.
                     return;
@@ -121,7 +195,7 @@ impl Claims {
         let first_keys = sql::array(bundles().map(|bundle| bundle.range().lower()));
         let last_keys = sql::array(bundles().map(|bundle| bundle.range().last()));
         let fences = sql::array(claims.iter().map(|claim| claim.fence));
-        let schema = &self.pool.address().schema;
+        let schema = self.schema();
         let patience = self.patience();
         format!(
             "select {schema}.claim(namespace, first_key, last_key, fence, \

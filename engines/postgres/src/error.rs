@@ -62,14 +62,18 @@ pub enum Error {
         message: String,
     },
     /// A later owner has claimed keys of the bundle, the server may have lost commits since this
-    /// owner claimed it, or this owner never claimed it.
-    #[error("fence {fence} of {bundle} is stale or was never claimed")]
+    /// owner claimed it, or this owner never claimed it. The message names a recovery that has
+    /// revoked the claim.
+    #[error("fence {fence} of {bundle} is stale or was never claimed{hint}")]
     #[non_exhaustive]
     Fenced {
         /// The bundle.
         bundle: BundleId,
         /// The rejected fence.
         fence: Fence,
+        /// The end of the message.
+        #[doc(hidden)]
+        hint: &'static str,
     },
     /// The schema does not exist, and the options do not allow creating it.
     #[error("{address} holds no log; check the database and the `schema` parameter")]

@@ -12,6 +12,7 @@
 #![deny(missing_docs)]
 
 mod address;
+mod caller;
 mod cancel;
 mod claims;
 mod cluster;
@@ -32,6 +33,8 @@ mod ownerships;
 mod passfile;
 mod pool;
 mod primary;
+mod queue;
+mod recovery;
 mod registry;
 mod schema;
 mod snapshot;

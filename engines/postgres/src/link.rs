@@ -6,6 +6,7 @@ use crate::error::{Error, code};
 use crate::hints::Hints;
 use crate::options::Options;
 use crate::pool::Pool;
+use crate::recovery::without_server_timeouts;
 use crate::schema;
 use crate::sql::{self, Row};
 use crate::supply::Purpose;
@@ -22,6 +23,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
 
 /// The most writes in flight: an append, a change of membership, a snapshot and its cleanup.
 const WRITES_MAX: usize = 4;
@@ -128,7 +130,8 @@ impl Database {
         let entered = format!("select {schema}.enter('{log:032x}', {seen}); {statements}");
         match pool.run(&entered).await {
             Err(error) if error.has_code(code::INTERRUPTED) => {
-                pool.run(&format!("select {schema}.resume({seen})")).await?;
+                let resume = without_server_timeouts(schema, &format!("resume({seen})"));
+                pool.run(&resume).await?;
                 pool.run(&entered).await
             }
             answer => answer,
@@ -167,8 +170,8 @@ async fn send_notifications(hints: Arc<Hints>, heartbeats: Arc<Pool>) {
     }
 }
 
-/// A runtime with one thread, so that heartbeats do not depend on the application's runtime. It
-/// can be dropped anywhere, even on its own thread.
+/// A runtime with one thread, so that heartbeats and claims do not depend on the application's
+/// runtime. It can be dropped anywhere, even on its own thread.
 #[derive(Debug)]
 pub(crate) struct Thread {
     pub(crate) handle: Handle,
@@ -196,6 +199,17 @@ impl Thread {
         let (completer, pending) = pending::channel();
         self.handle.spawn(async { completer.complete(work.await) });
         pending
+    }
+
+    /// Like [`run`](Self::run), but the work is cancelled if this future is dropped.
+    pub(crate) async fn call<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = Result<T, Error>> + Send + 'static,
+    ) -> Result<T, Error> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, &self.handle);
+        let ended = task.join_next().await;
+        ended.and_then(Result::ok).ok_or(Abandoned)?
     }
 }
 

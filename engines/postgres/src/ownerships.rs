@@ -1,5 +1,8 @@
 //! What this process knows about its ownerships and the server may not: which claims were
 //! acknowledged, and which commits have an unknown outcome.
+//!
+//! A bundle is forgotten when the last `Served` of its ownerships is dropped. Any earlier, a
+//! repeated claim could revive an owner that can still write.
 
 use crate::error::Error;
 use deedbook::{BundleId, Fence};
@@ -18,11 +21,23 @@ pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, Ownership>>);
 #[derive(Debug)]
 struct Ownership {
     fence: Fence,
+    /// The start time of the server that acknowledged the claim.
+    claimed_on: Option<u64>,
+    /// Whether it has had a [`Hold`]. Otherwise its end cannot be noticed.
+    is_tracked: bool,
+    /// The holds on it and on the older ownerships of its bundle.
+    holds: usize,
     /// Alive while the `acquire` hook runs for which the broker has claimed.
     acquiring: Weak<()>,
     doubt: Option<Doubt>,
     /// Whether each commit that continues in the background has ended.
     detached: Vec<watch::Receiver<bool>>,
+}
+
+/// Keeps a bundle from being forgotten. It is attached to the bundle's `Served`.
+pub(crate) struct Hold {
+    ownerships: Arc<Ownerships>,
+    bundle: BundleId,
 }
 
 /// What keeps a transaction from beginning.
@@ -38,8 +53,34 @@ impl Ownerships {
         newest >= Some(fence)
     }
 
-    pub(crate) fn note_claim(&self, bundle: &BundleId, fence: Fence) {
-        self.update(bundle, fence, |_| {});
+    pub(crate) fn claimed_on(&self, bundle: &BundleId, fence: Fence) -> Option<u64> {
+        let all = self.0.lock();
+        all.get(bundle)
+            .filter(|known| known.fence == fence)?
+            .claimed_on
+    }
+
+    pub(crate) fn note_claim(&self, bundle: &BundleId, fence: Fence, server: u64) {
+        self.update(bundle, fence, |own| own.claimed_on = Some(server));
+    }
+
+    /// Whether the ownership is known, but was claimed where no hold could be attached to it.
+    pub(crate) fn is_untracked(&self, bundle: &BundleId, fence: Fence) -> bool {
+        let all = self.0.lock();
+        all.get(bundle)
+            .is_some_and(|known| known.fence == fence && !known.is_tracked)
+    }
+
+    /// `None` if nothing is known of the bundle.
+    pub(crate) fn hold(self: &Arc<Self>, bundle: &BundleId, fence: Fence) -> Option<Hold> {
+        let mut all = self.0.lock();
+        let known = all.get_mut(bundle)?;
+        known.is_tracked |= known.fence == fence;
+        known.holds += 1;
+        Some(Hold {
+            ownerships: Arc::clone(self),
+            bundle: bundle.clone(),
+        })
     }
 
     /// Marks a claimed ownership as being acquired, until the result is dropped.
@@ -104,19 +145,34 @@ impl Ownerships {
 
     /// Records an ownership and changes it, unless a newer one is known.
     fn update(&self, bundle: &BundleId, fence: Fence, change: impl FnOnce(&mut Ownership)) {
-        let new = || Ownership {
+        let new = |holds| Ownership {
             fence,
+            claimed_on: None,
+            is_tracked: false,
+            holds,
             acquiring: Weak::new(),
             doubt: None,
             detached: Vec::new(),
         };
         let mut all = self.0.lock();
-        let known = all.entry(bundle.clone()).or_insert_with(new);
+        let known = all.entry(bundle.clone()).or_insert_with(|| new(0));
         if known.fence < fence {
-            *known = new();
+            *known = new(known.holds);
         }
         if known.fence == fence {
             change(known);
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        let mut all = self.ownerships.0.lock();
+        if let Some(known) = all.get_mut(&self.bundle) {
+            known.holds -= 1;
+            if known.holds == 0 && known.is_tracked {
+                all.remove(&self.bundle);
+            }
         }
     }
 }

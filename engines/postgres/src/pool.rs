@@ -1,8 +1,10 @@
 //! A small pool of connections.
 
 use crate::address::Address;
+use crate::caller::Caller;
 use crate::connector::{Connector, Open};
 use crate::error::{Error, code};
+use crate::queue::{Priority, Queue, Ticket};
 use crate::sql::{self, Row};
 use crate::supply::{Checkout, IDLE_MAX, Purpose, Supply};
 use deedbook::clock::{BootClock, Clock, Tick};
@@ -14,7 +16,7 @@ use std::pin::pin;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{AcquireError, Mutex, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::error::Severity;
@@ -31,25 +33,17 @@ const CANCEL_FOR: Duration = Duration::from_secs(30);
 /// transaction BEGIN fails, and a plain ROLLBACK follows.
 const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
 
-/// What the application borrows a connection for. The two kinds take turns, so that a backlog of
-/// reads cannot keep a flush waiting past its deadline. Each kind is served in order, so that
-/// `release` does not overtake an earlier write of its bundle.
-#[derive(Clone, Copy)]
-pub(crate) enum Access {
-    Guarded,
-    Unguarded,
-}
+const OVERLOADED: &str = "overloaded: all connections are in use, and earlier calls have waited for \
+    longer than the timeout";
+const OVERTAKEN: &str = "the bundle was released while all connections were in use";
 
 /// Connections to one address, opened on demand on the runtime of the caller. The last one stays
 /// open, so that a handover needs no new connection.
 pub(crate) struct Pool {
     pub(crate) connector: Arc<Connector>,
-    permits: Arc<Semaphore>,
-    /// Held by the one caller of each [`Access`] that waits for a permit.
-    guarded_queue: Mutex<()>,
-    unguarded_queue: Mutex<()>,
-    /// Serves the holders of permits in order, when there are fewer connections than permits.
-    queue: Mutex<()>,
+    queue: Arc<Queue>,
+    /// Serves the admitted callers in order, when fewer connections are open than the pool allows.
+    checkout: Mutex<()>,
     supply: Arc<Supply>,
 }
 
@@ -63,17 +57,15 @@ pub struct Connection {
     is_reusable: bool,
     /// Where and how to roll back, if a transaction may be open.
     pub(crate) cleanup: Option<(Handle, &'static str)>,
-    permit: Arc<OwnedSemaphorePermit>,
+    ticket: Arc<Ticket>,
 }
 
 impl Pool {
     pub(crate) fn new(connector: &Arc<Connector>, purpose: Purpose, size: usize) -> Arc<Self> {
         let pool = Arc::new(Self {
             connector: Arc::clone(connector),
-            permits: Arc::new(Semaphore::new(size)),
-            guarded_queue: Mutex::default(),
-            unguarded_queue: Mutex::default(),
-            queue: Mutex::default(),
+            queue: Queue::new(size),
+            checkout: Mutex::default(),
             supply: Supply::new(connector, purpose, size),
         });
         if purpose != Purpose::Heartbeats {
@@ -86,23 +78,39 @@ impl Pool {
         &self.connector.address
     }
 
+    /// When a connection was last returned.
+    pub(crate) fn returned_at(&self) -> Tick {
+        self.supply.returned_at()
+    }
+
     /// A connection for the application, which may keep the others for any time. A queue that moves
-    /// is no failure: the wait ends only when no connection has been returned for `patience`.
-    pub(crate) async fn lend(
+    /// is no failure, so a burst is worked off. But one that is too old accepts no more requests.
+    pub(crate) async fn lend<T>(
         self: &Arc<Self>,
-        access: Access,
-        patience: Duration,
+        caller: &Caller<'_, T>,
     ) -> Result<Connection, Error> {
+        if caller.priority == Priority::Request
+            && self.queue.longest_wait() > self.connector.timeout
+        {
+            // A caller that retries in a loop must not keep the queued ones from running.
+            tokio::task::yield_now().await;
+            return Err(self.connector.refused(ErrorKind::TimedOut, OVERLOADED));
+        }
         let began = BootClock.now();
-        let (queue, rollback) = match access {
-            Access::Guarded => (&self.guarded_queue, "rollback"),
-            Access::Unguarded => (&self.unguarded_queue, ROLL_BACK_IF_OPEN),
+        let guard = caller.guard();
+        let rollback = match guard {
+            Some(_) => "rollback",
+            None => ROLL_BACK_IF_OPEN,
         };
-        let permit = async {
-            let _first = queue.lock().await;
-            Arc::clone(&self.permits).acquire_owned().await
-        };
-        let mut acquire = pin!(self.acquire_with(permit));
+        let mut acquire = pin!(async {
+            let (ticket, admission) = self.queue.join(caller.priority, guard);
+            if !self.connector.watch(caller.wait(&ticket, admission)).await {
+                // This kind is not transient, so the call is not repeated behind the flush.
+                return Err(self.connector.refused(ErrorKind::Other, OVERTAKEN));
+            }
+            self.acquire_with(ticket).await
+        });
+        let patience = caller.patience(self);
         let mut left = patience;
         while !left.is_zero() {
             if let Ok(connection) = timeout(left, &mut acquire).await {
@@ -110,7 +118,7 @@ impl Pool {
                 connection.cleanup = Some((Handle::current(), rollback));
                 return Ok(connection);
             }
-            left = patience.saturating_sub(BootClock.now().since(self.supply.returned_at()));
+            left = patience.saturating_sub(BootClock.now().since(self.returned_at()));
         }
         Err(self.why_unavailable(began))
     }
@@ -131,32 +139,26 @@ impl Pool {
     /// server ends a statement just before the client gives up. Unlike a cancel request, that also
     /// works for a client that is cut off, and never releases a commit that waits for a standby.
     pub(crate) async fn run(self: &Arc<Self>, statements: &str) -> Result<Vec<Row>, Error> {
-        let mut connection = self.acquire().await?;
-        connection.send(&self.transaction(statements)).await
-    }
-
-    /// See [`Connection::run_or_cancel`].
-    pub(crate) async fn run_or_cancel(self: &Arc<Self>, statements: &str) -> Result<(), Error> {
-        self.acquire().await?.run_or_cancel(statements).await
+        self.acquire().await?.run(statements).await
     }
 
     /// A connection for one call. Each call ahead has a timeout, so a long queue is no failure.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<Connection, Error> {
-        let permit = Arc::clone(&self.permits).acquire_owned();
-        self.acquire_with(permit).await
+        let (ticket, admission) = self.queue.join(Priority::Request, None);
+        self.connector
+            .watch(admission)
+            .await
+            .map_err(|_| Abandoned)?;
+        self.acquire_with(ticket).await
     }
 
-    async fn acquire_with(
-        self: &Arc<Self>,
-        permit: impl Future<Output = Result<OwnedSemaphorePermit, AcquireError>>,
-    ) -> Result<Connection, Error> {
-        let permit = self.connector.watch(permit).await.map_err(|_| Abandoned)?;
+    async fn acquire_with(self: &Arc<Self>, ticket: Ticket) -> Result<Connection, Error> {
         Ok(Connection {
             open: self.check_out().await?,
             pool: Arc::clone(self),
             is_reusable: true,
             cleanup: None,
-            permit: Arc::new(permit),
+            ticket: Arc::new(ticket),
         })
     }
 
@@ -172,10 +174,9 @@ impl Pool {
         let began = BootClock.now();
         // The first caller in the queue opens connections for those behind it.
         self.supply.changed.notify_one();
-        let _first = self.queue.lock().await;
+        let _first = self.checkout.lock().await;
         loop {
-            let demand = self.supply.size - self.permits.available_permits();
-            match self.supply.check_out(began, demand) {
+            match self.supply.check_out(began, self.queue.admitted()) {
                 Checkout::Ready(open) => return Ok(open),
                 Checkout::Failed(error) => return Err(error),
                 Checkout::Wait(time) => _ = timeout(time, self.supply.changed.notified()).await,
@@ -207,11 +208,16 @@ async fn maintain(pool: Weak<Pool>, purpose: Purpose) {
 }
 
 impl Connection {
+    /// See [`Pool::run`].
+    pub(crate) async fn run(&mut self, statements: &str) -> Result<Vec<Row>, Error> {
+        self.send(&self.pool.transaction(statements)).await
+    }
+
     /// As [`Pool::run`], but a call that times out or is dropped is also cancelled, and holds its
     /// place in the pool until it ends. The server's timeout does not cover the commit.
     pub(crate) async fn run_or_cancel(mut self, statements: &str) -> Result<(), Error> {
         self.cleanup = Some((Handle::current(), ROLL_BACK_IF_OPEN));
-        let answer = self.send(&self.pool.transaction(statements)).await;
+        let answer = self.run(statements).await;
         if !matches!(answer, Err(Error::Unknown { .. })) {
             self.cleanup = None;
         }
@@ -307,7 +313,7 @@ impl Drop for Connection {
                 pool: Arc::clone(&self.pool),
                 is_reusable: false,
                 cleanup: None,
-                permit: Arc::clone(&self.permit),
+                ticket: Arc::clone(&self.ticket),
             };
             runtime.spawn(connection.roll_back(rollback));
         } else {

@@ -19,11 +19,6 @@ use std::time::Duration;
 /// How often brokers look at the heartbeats within one TTL. A takeover is later by one such step.
 const LOOKS_PER_TTL: u32 = 10;
 
-/// The pause before a failed heartbeat is sent again, and for how long at most. The broker would
-/// try again only after a third of the TTL.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
-const RETRY_FOR: Duration = Duration::from_millis(3_500);
-
 const EXPIRE: &str = "end the sessions of dead brokers";
 const RECOVER: &str = "recover from a failover or restore of the database";
 
@@ -239,17 +234,7 @@ impl Registry for PostgresRegistry {
     fn renew(&self, session: SessionToken) -> Result<(), registry::Error> {
         let (schema, token) = (self.link().database.schema(), sql::number(session.get()));
         let renew = format!("select {schema}.renew({token});");
-        let deadline = BootClock.now().after(RETRY_FOR.min(self.ttl / 3));
-        let listing = loop {
-            match self.list(Lane::Heartbeat, &renew) {
-                Err(error)
-                    if error.is_transient() && BootClock.now().after(RETRY_PAUSE) < deadline =>
-                {
-                    self.link().pause(RETRY_PAUSE);
-                }
-                listing => break listing?,
-            }
-        };
+        let listing = self.list(Lane::Heartbeat, &renew)?;
         let is_alive = listing.members.is_alive(session);
         is_alive
             .then_some(())

@@ -1,30 +1,23 @@
 //! Transactions that only the owner of a bundle can commit.
 
 use crate::address::Address;
+use crate::caller::Caller;
 use crate::claims::Claims;
 use crate::cluster::PostgresCluster;
 use crate::connector::Connector;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::ownerships::Ownerships;
-use crate::pool::{Access, Connection, Pool};
+use crate::pool::{Connection, Pool};
 use crate::supply::Purpose;
 use crate::transaction::Transaction;
-use crate::{guard, schema, sql};
+use crate::{guard, recovery, schema, sql};
 use deedbook::channel::{Builder, Spawn};
-use deedbook::internal::claim_before_acquire;
+use deedbook::internal::{Ownership, attach_in_acquire, claim_before_acquire};
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
 use std::marker::PhantomData;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::runtime::Handle;
-
-/// The most connections for claims and for settling commits.
-const CLAIM_CONNECTIONS_MAX: usize = 4;
-
-/// How long a flush waits for a pool in which no connection is returned: the default timeout of a
-/// hook. Without a limit, flushes that each need two connections could block the pool forever.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(60);
 
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
@@ -71,27 +64,23 @@ impl<T: Default + Send + Sync + 'static> AsyncHandler for DefaultValues<T> {
 
 impl FencedStore {
     /// Connects to the database at an [`Address`], and creates the schema on first use. The
-    /// connections run on the tokio runtime of the caller.
+    /// connections for your statements run on the tokio runtime of the caller. Claims have a thread
+    /// of their own.
     ///
     /// # Errors
     ///
     /// [`Error`] if the address is invalid or the server cannot be used.
     pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
         let address: Address = url.parse()?;
-        let engine = options.engine_address.as_ref().unwrap_or(&address);
-        let claims = Pool::new(
-            &Connector::new(engine.clone(), &options),
-            Purpose::Store,
-            CLAIM_CONNECTIONS_MAX,
-        );
+        let engine = options.engine_address.as_ref().unwrap_or(&address).clone();
         let pool = Pool::new(
             &Connector::new(address, &options),
             Purpose::Store,
             options.connections,
         );
         let log = schema::open(&pool, &options).await?;
-        // This also opens the connection for claims, before any key waits for it.
-        if schema::open(&claims, &options.clone().existing()).await? != log {
+        let (claims, engine_log) = Claims::connect(engine, options.clone()).await?;
+        if engine_log != log {
             return Err(Error::address(
                 "the engine's address must lead to the same database and schema",
             ));
@@ -99,7 +88,7 @@ impl FencedStore {
         Ok(Self {
             ownerships: pool.connector.primary.ownerships(log),
             pool,
-            claims: Claims::new(claims),
+            claims,
             options,
         })
     }
@@ -132,7 +121,7 @@ impl FencedStore {
         let builder = Channel::join(cluster, name).claim_with(claim_partition);
         Ok(claim_before_acquire(
             builder,
-            current_runtime(),
+            spawn_on(self.claims.thread.handle.clone()),
             claim_bundle,
         ))
     }
@@ -148,7 +137,7 @@ impl FencedStore {
         T: Default + Send + Sync + 'static,
     {
         let builder = self.broker(broker).await?;
-        Ok(builder.async_handler(DefaultValues(PhantomData), current_runtime()))
+        Ok(builder.async_handler(DefaultValues(PhantomData), spawn_on(Handle::current())))
     }
 
     /// Makes `fence` the owner of the bundle's keys. When it returns, no earlier owner can commit
@@ -171,14 +160,21 @@ impl FencedStore {
         // If the server has lost the first claim, a second one would revive the ownership.
         let claimed = if self.ownerships.has_claimed(bundle, fence) {
             self.settle(bundle, fence).await?;
-            let schema = &self.claims.pool.address().schema;
+            let schema = self.claims.schema();
             let guard = format!("select {schema}.guard({})", arguments(bundle, fence));
-            self.claims.pool.run_or_cancel(&guard).await
+            self.claims.run(guard).await
         } else {
             self.claims.claim(bundle.clone(), fence).await
         };
-        claimed.map_err(fenced(bundle, fence))?;
-        self.ownerships.note_claim(bundle, fence);
+        if let Err(error) = &claimed
+            && error.has_code(code::FENCED)
+        {
+            return Err(fenced(bundle, fence, recovery::hint_from(error)));
+        }
+        claimed?;
+        self.ownerships
+            .note_claim(bundle, fence, self.claims.server());
+        attach_in_acquire((bundle, fence), || self.ownerships.hold(bundle, fence));
         Ok(())
     }
 
@@ -189,8 +185,12 @@ impl FencedStore {
     /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
     /// them.
     ///
-    /// If the pool is busy, it waits for its turn. It gives up if no connection is returned for
-    /// [`Options::timeout`], or for a minute when it is called from `release`.
+    /// If the pool is busy, hooks go ahead of requests. A request is refused while the oldest caller
+    /// in the queue has waited for longer than [`Options::timeout`]. Once queued, it gives up if no
+    /// connection is returned for that long, or if the `release` of its bundle overtakes it.
+    ///
+    /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
+    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat.
     ///
     /// # Errors
     ///
@@ -200,70 +200,87 @@ impl FencedStore {
     /// the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
         let (bundle, fence) = (served.bundle(), served.fence());
-        let schema = &self.pool.address().schema;
-        let arguments = arguments(bundle, fence);
-        let settle = || self.settle(bundle, fence);
-        // The commit in doubt may hold the last connection, and another may arise during the wait.
-        self.ownerships.resolve(bundle, fence, settle).await?;
-        let patience = self.patience(served);
-        let mut connection = self.pool.lend(Access::Guarded, patience).await?;
-        self.ownerships.resolve(bundle, fence, settle).await?;
-        let begun = guard::begin(&mut connection, schema, &arguments).await;
-        let begun = begun.map_err(fenced(bundle, fence));
-        if let Err(Error::Fenced { .. }) = begun {
-            served.fence_rejected();
+        if self.ownerships.is_untracked(bundle, fence) {
+            Ownership(served).attach(self.ownerships.hold(bundle, fence));
         }
-        begun?;
+        let caller = Caller::identify(Some(served));
+        let attempt = || self.try_begin(served, &caller);
         Ok(Transaction {
-            connection,
+            connection: caller.retry(&self.pool, attempt).await?,
             ownerships: Arc::clone(&self.ownerships),
             bundle: bundle.clone(),
             fence,
         })
     }
 
-    /// Once an ownership has ended, its transaction is the last chance to save cached writes.
-    fn patience<T>(&self, served: &Served<T>) -> Duration {
-        let has_ended = served.regained().get() == Some(Ok(false));
-        if has_ended {
-            self.options.timeout.max(FLUSH_PATIENCE)
-        } else {
-            self.options.timeout
+    async fn try_begin<T>(
+        &self,
+        served: &Served<T>,
+        caller: &Caller<'_, T>,
+    ) -> Result<Connection, Error> {
+        let (bundle, fence) = (served.bundle(), served.fence());
+        let schema = &self.pool.address().schema;
+        let arguments = arguments(bundle, fence);
+        let settle = || self.settle(bundle, fence);
+        // The commit in doubt may hold the last connection, and another may arise during the wait.
+        self.ownerships.resolve(bundle, fence, settle).await?;
+        let mut connection = self.pool.lend(caller).await?;
+        self.ownerships.resolve(bundle, fence, settle).await?;
+        let rejection = match guard::begin(&mut connection, schema, &arguments).await {
+            Err(error) if error.has_code(code::FENCED) => error,
+            begun => return begun.map(|()| connection),
+        };
+
+        let mut hint = recovery::hint_from(&rejection);
+        if hint.is_none() {
+            let claimed_on = self.ownerships.claimed_on(bundle, fence);
+            let has_changed = claimed_on.is_some_and(|server| server != self.claims.server());
+            hint = recovery::find_hint(&mut connection, schema, (bundle, fence), has_changed).await;
         }
+        // This cancels a job's task at its next `.await`, so none may follow.
+        served.fence_rejected();
+        Err(fenced(bundle, fence, hint))
     }
 
     async fn settle(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        let schema = &self.claims.pool.address().schema;
+        let schema = self.claims.schema();
         let arguments = arguments(bundle, fence);
         let patience = self.claims.patience();
         let settle = format!("select {schema}.settle({arguments}, {patience})");
-        match self.claims.pool.run_or_cancel(&settle).await {
+        match self.claims.run(settle).await {
             // Schemas before version 3 have only the part that waits.
             Err(error) if error.has_code(code::NO_FUNCTION) => {
                 let namespace = sql::text(bundle.namespace().as_str());
                 let gate = format!("gate({namespace}, {}, {fence})", bundle.range().lower());
                 let close =
                     format!("select {schema}.close_gate({schema}.{gate}, now() + {patience})");
-                self.claims.pool.run_or_cancel(&close).await
+                self.claims.run(close).await
             }
             settled => settled,
         }
     }
 
-    /// A connection without a guard, for migrations and for reading.
+    /// A connection without a guard, for migrations and for reading. It waits for the pool, and in
+    /// `release` for the server, as [`begin`](Self::begin) does.
     ///
     /// # Errors
     ///
     /// [`Error::Refused`] if no connection can be made, or none becomes free in time.
     pub async fn connection(&self) -> Result<Connection, Error> {
-        self.pool
-            .lend(Access::Unguarded, self.options.timeout)
-            .await
+        let caller = Caller::<()>::identify(None);
+        let attempt = || async {
+            let mut connection = self.pool.lend(&caller).await?;
+            if caller.is_flush {
+                // An idle connection may be broken, and the caller's statement cannot be repeated.
+                connection.send("select").await?;
+            }
+            Ok(connection)
+        };
+        caller.retry(&self.pool, attempt).await
     }
 }
 
-fn current_runtime() -> impl Spawn {
-    let runtime = Handle::current();
+fn spawn_on(runtime: Handle) -> impl Spawn {
     move |hook| drop(runtime.spawn(hook))
 }
 
@@ -274,12 +291,10 @@ fn arguments(bundle: &BundleId, fence: Fence) -> String {
     format!("{namespace}, '{first}', '{last}', '{fence}'")
 }
 
-fn fenced(bundle: &BundleId, fence: Fence) -> impl FnOnce(Error) -> Error {
-    move |error| {
-        if !error.has_code(code::FENCED) {
-            return error;
-        }
-        let bundle = bundle.clone();
-        Error::Fenced { bundle, fence }
+fn fenced(bundle: &BundleId, fence: Fence, hint: Option<&'static str>) -> Error {
+    Error::Fenced {
+        bundle: bundle.clone(),
+        fence,
+        hint: hint.unwrap_or_default(),
     }
 }

@@ -39,7 +39,7 @@ pub(crate) enum Purpose {
 pub(crate) struct Supply {
     connector: Arc<Connector>,
     purpose: Purpose,
-    pub(crate) size: usize,
+    size: usize,
     /// Guards the connections and their counts. Never held during a call.
     state: Mutex<State>,
     /// Wakes the first waiting caller.

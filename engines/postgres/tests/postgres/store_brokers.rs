@@ -130,6 +130,40 @@ fn claim_by_hand_costs_nothing_in_acquire_and_is_checked_afterwards() {
     assert!(matches!(stale, Err(Error::Fenced { .. })), "{stale:?}");
 }
 
+/// A program without async code. Its runtime runs only during these calls.
+struct Blocking(FencedStore, Runtime);
+
+impl OwnershipHandler for Blocking {
+    fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
+        self.1.block_on(async {
+            self.0.claim(bundle, fence).await.unwrap();
+            let connection = self.0.connection().await.unwrap();
+            connection.batch_execute("select").await.unwrap();
+        });
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+#[test]
+fn blocking_program_on_a_single_threaded_runtime_serves_its_bundles() {
+    let server = Postgres::start();
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    let store = runtime
+        .block_on(FencedStore::connect(&server.url(), options()))
+        .unwrap();
+    let builder = runtime.block_on(store.broker(broker(1))).unwrap();
+    let channel = start(builder.handler(Blocking(store, runtime)));
+    let fence = served_by(&channel).fence().to_string();
+    assert_eq!(server.admin("select fence from deedbook.fences"), fence);
+}
+
 struct ReportsCalls(Sender<&'static str>);
 
 impl OwnershipHandler for ReportsCalls {

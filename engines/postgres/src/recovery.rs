@@ -1,0 +1,59 @@
+//! Starts a recovery, and explains the fences that one has revoked.
+
+use crate::error::Error;
+use crate::pool::Connection;
+use crate::sql;
+use deedbook::{BundleId, Fence};
+
+const REVOKED: &str = ": the recovery from a crash, failover or restore of the database has revoked \
+    it. If your crashes and failovers lose no commit, call the SQL function `declare_lossless` to \
+    keep cached writes through them (docs/postgres.md)";
+
+const POSSIBLY_REVOKED: &str = ": the database has restarted or failed over since the claim, so a \
+    recovery may have revoked it. If your crashes and failovers lose no commit, call the SQL \
+    function `declare_lossless` to keep cached writes through them (docs/postgres.md)";
+
+/// The statements for a call that may start a recovery.
+///
+/// A recovery revokes every claim that was ever made, which can take any time. The client still
+/// gives up after its timeout, but the server finishes and commits. Such calls do not pile up,
+/// because the others time out on the lock of `head`. Older servers lack two of these settings.
+pub(crate) fn without_server_timeouts(schema: &str, function: &str) -> String {
+    format!(
+        "select set_config(name, '0', true) from unnest(array['statement_timeout', \
+         'transaction_timeout', 'client_connection_check_interval']) name \
+         where current_setting(name, true) is not null; select {schema}.{function}"
+    )
+}
+
+/// The hint for a rejected fence, if the server's message names a recovery.
+pub(crate) fn hint_from(rejection: &Error) -> Option<&'static str> {
+    let is_named = matches!(rejection, Error::Refused { message, .. }
+        if message.ends_with("from before a failover or restore"));
+    is_named.then_some(REVOKED)
+}
+
+/// Looks for signs of a recovery, on the connection whose guard has just failed.
+///
+/// A revoked claim is stored as the complement of its fence, until a later owner replaces it. After
+/// that, the only sign is that the claim was made on another server, or before a restart.
+pub(crate) async fn find_hint(
+    connection: &mut Connection,
+    schema: &str,
+    (bundle, fence): (&BundleId, Fence),
+    has_server_changed: bool,
+) -> Option<&'static str> {
+    let namespace = sql::text(bundle.namespace().as_str());
+    let first_key = bundle.range().lower();
+    let query = format!(
+        "rollback; begin; set local jit = off; select exists (select from {schema}.fences \
+         where namespace = {namespace} and first_key = {first_key} and ~fence = {fence}), \
+         exists (select from {schema}.lossless)"
+    );
+    let row = connection.send(&query).await.ok()?.pop()?;
+    let (is_revoked, is_lossless) = (row.is_true(0), row.is_true(1));
+    if is_revoked {
+        return Some(REVOKED);
+    }
+    (has_server_changed && !is_lossless).then_some(POSSIBLY_REVOKED)
+}

@@ -1,0 +1,303 @@
+//! A flush gets through an overloaded pool and waits for an absent server. A request does neither.
+
+use crate::data::Owner;
+use deedbook::protocol::Config;
+use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Cluster, Fence, HookError, Served};
+use deedbook_postgres::FencedStore;
+use deedbook_test_support::postgres::{Postgres, options, url};
+use deedbook_test_support::{Proxy, TIMEOUT, eventually, until};
+use futures_util::future::{join_all, poll_immediate};
+use parking_lot::Mutex;
+use std::ops::ControlFlow;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+
+/// How `release` uses the store.
+#[derive(Clone, Copy, Debug)]
+enum Flush {
+    Begin,
+    BeginInTask,
+    Connection,
+}
+
+const FLUSHES: [Flush; 3] = [Flush::Begin, Flush::BeginInTask, Flush::Connection];
+
+/// Records the order in which hooks and requests get the only connection of a store.
+#[derive(Clone)]
+struct Recorder {
+    store: FencedStore,
+    flush: Flush,
+    waiting: Arc<AtomicUsize>,
+    order: Arc<Mutex<Vec<&'static str>>>,
+}
+
+impl Recorder {
+    async fn call(self, name: &'static str, served: Option<Served>) -> Result<(), HookError> {
+        let mut call = pin!(async {
+            let _held = match &served {
+                Some(served) => (Some(self.store.begin(served).await?), None),
+                None => (None, Some(self.store.connection().await?)),
+            };
+            self.order.lock().push(name);
+            Ok(())
+        });
+        if let Some(result) = poll_immediate(&mut call).await {
+            return result;
+        }
+        self.waiting.fetch_add(1, SeqCst);
+        call.await
+    }
+
+    /// Runs `start`, and waits until that has made one more call wait.
+    fn queue<T>(&self, start: impl FnOnce() -> T) -> T {
+        let before = self.waiting.load(SeqCst);
+        let started = start();
+        until("the call waits", || self.waiting.load(SeqCst) > before);
+        started
+    }
+}
+
+impl AsyncHandler for Recorder {
+    type Value = ();
+
+    async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<(), HookError> {
+        self.store.claim(bundle, fence).await?;
+        self.clone().call("acquire", None).await
+    }
+
+    async fn release(&self, served: Served, _: Option<BrokerId>) -> Result<(), HookError> {
+        let call = |served| self.clone().call("release", served);
+        match self.flush {
+            Flush::Begin => call(Some(served)).await,
+            Flush::BeginInTask => tokio::spawn(call(Some(served))).await?,
+            Flush::Connection => call(None).await,
+        }
+    }
+}
+
+/// Its cluster is in memory, so that faults of the database affect only the store.
+struct Service {
+    channel: Channel,
+    recorder: Recorder,
+    runtime: Runtime,
+}
+
+impl Service {
+    fn start(url: &str, flush: Flush, request_grace: Duration) -> Self {
+        let runtime = Runtime::new().unwrap();
+        let store = runtime.block_on(FencedStore::connect(url, options().connections(1)));
+        let recorder = Recorder {
+            store: store.unwrap(),
+            flush,
+            waiting: Arc::default(),
+            order: Arc::default(),
+        };
+        let mut config = Config::default();
+        config.request_grace = request_grace;
+        let builder = Channel::join(Cluster::memory(), "a".parse().unwrap()).config(config);
+        let builder = builder.async_handler(recorder.clone(), runtime.handle().clone());
+        let channel = builder.start().unwrap();
+        assert!(channel.wait_ready(TIMEOUT));
+        Self {
+            channel,
+            recorder,
+            runtime,
+        }
+    }
+
+    /// Creates a namespace of one bundle, and starts to acquire it.
+    fn create(&self, name: &str) {
+        let namespace = name.parse().unwrap();
+        self.channel
+            .ensure_namespace(&namespace, None)
+            .wait_result()
+            .unwrap();
+        drop(self.channel.place_namespace(&namespace));
+    }
+
+    fn serve(&self, name: &str) -> Served {
+        self.create(name);
+        let served = eventually("it serves the bundle", || {
+            let mut all = self.channel.served().into_iter();
+            all.find(|served| served.bundle().namespace().as_str() == name)
+        });
+        self.recorder.order.lock().clear();
+        served
+    }
+
+    fn delete(&self, name: &str) {
+        drop(self.channel.delete_namespace(&name.parse().unwrap()));
+    }
+
+    fn request(&self, name: &'static str, served: &Served) -> JoinHandle<Result<(), HookError>> {
+        let call = self.recorder.clone().call(name, Some(served.clone()));
+        self.recorder.queue(|| self.runtime.spawn(call))
+    }
+
+    fn occupy_pool(&self) -> impl Sized {
+        self.runtime
+            .block_on(self.recorder.store.connection())
+            .unwrap()
+    }
+
+    #[track_caller]
+    fn assert_order(&self, expected: &[&str]) {
+        let order = &self.recorder.order;
+        until("all calls have had their turn", || {
+            order.lock().len() >= expected.len()
+        });
+        assert_eq!(*order.lock(), expected, "{:?}", self.recorder.flush);
+    }
+}
+
+#[test]
+fn release_goes_first_then_other_hooks_then_requests() {
+    for flush in FLUSHES {
+        let server = Postgres::start();
+        let service = Service::start(&server.url(), flush, TIMEOUT);
+        let staying = service.serve("shop/staying");
+        service.serve("shop/leaving");
+        let busy = service.occupy_pool();
+        service.request("first", &staying);
+        service.request("second", &staying);
+        service.recorder.queue(|| service.create("shop/arriving"));
+        service.recorder.queue(|| service.delete("shop/leaving"));
+        drop(busy);
+        service.assert_order(&["release", "acquire", "first", "second"]);
+    }
+}
+
+#[test]
+fn request_that_a_release_waits_for_moves_up() {
+    let server = Postgres::start();
+    let service = Service::start(&server.url(), Flush::Begin, TIMEOUT);
+    let [staying, leaving] = ["shop/staying", "shop/leaving"].map(|name| service.serve(name));
+    let busy = service.occupy_pool();
+    service.request("staying", &staying);
+    service.runtime.block_on(async {
+        let mut request = pin!(
+            service
+                .recorder
+                .clone()
+                .call("leaving", Some(leaving.clone()))
+        );
+        assert!(poll_immediate(&mut request).await.is_none());
+        // Unlike a command, this has ended the ownership when it returns.
+        leaving.fence_rejected();
+        assert!(poll_immediate(&mut request).await.is_none());
+        drop(busy);
+        request.await.unwrap();
+    });
+    service.assert_order(&["leaving", "staying"]);
+}
+
+#[test]
+fn queued_transaction_never_begins_after_the_flush_of_its_bundle() {
+    let server = Postgres::start();
+    let service = Service::start(&server.url(), Flush::Begin, Duration::ZERO);
+    let [staying, leaving] = ["shop/staying", "shop/leaving"].map(|name| service.serve(name));
+    let busy = service.occupy_pool();
+    service.request("staying", &staying);
+    service.request("oldest", &leaving);
+    let backlog = service.request("backlog", &leaving);
+    service.recorder.queue(|| service.delete("shop/leaving"));
+    drop(busy);
+    service.assert_order(&["oldest", "release", "staying"]);
+    let refused = service.runtime.block_on(backlog).unwrap().unwrap_err();
+    assert!(refused.to_string().contains("was released"), "{refused}");
+}
+
+#[test]
+fn old_queue_refuses_new_requests_and_is_still_worked_off() {
+    let server = Postgres::start();
+    let options = options().connections(1).timeout(Duration::from_secs(3));
+    let Owner {
+        runtime,
+        store,
+        served,
+        ..
+    } = &Owner::start(&server.url(), options);
+    let is_slow = AtomicBool::new(true);
+    let write = async || {
+        let transaction = store.begin(served).await.unwrap();
+        if is_slow.load(SeqCst) {
+            transaction
+                .batch_execute("select pg_sleep(0.1)")
+                .await
+                .unwrap();
+        }
+    };
+    let probe = async {
+        // Reads take turns with the burst, until it is too old.
+        for _ in 0..100 {
+            if let Err(refused) = store.connection().await {
+                assert!(refused.to_string().contains("overloaded"), "{refused}");
+                assert_eq!(store.begin(served).await.unwrap_err(), refused);
+                return is_slow.store(false, SeqCst);
+            }
+        }
+        panic!("no request was refused");
+    };
+    runtime.block_on(async {
+        tokio::join!(biased; join_all((0..100).map(|_| write())), probe);
+        write().await;
+    });
+}
+
+#[test]
+fn flush_waits_for_a_stopped_server_while_a_request_fails() {
+    for flush in FLUSHES {
+        let server = Postgres::start();
+        let service = Service::start(&server.url(), flush, TIMEOUT);
+        let staying = service.serve("shop/staying");
+        service.serve("shop/leaving");
+        server.stop();
+        service.recorder.queue(|| service.delete("shop/leaving"));
+        // It queues behind the first attempt of the flush.
+        let request = service.recorder.store.begin(&staying);
+        service.runtime.block_on(request).unwrap_err();
+        server.run();
+        service.assert_order(&["release"]);
+    }
+}
+
+#[test]
+fn flush_does_not_wait_for_a_server_that_rejects_its_password() {
+    let server = Postgres::start();
+    let service = Service::start(&server.url(), Flush::Begin, TIMEOUT);
+    service.serve("shop/carts");
+    server.admin("alter role app password 'changed'");
+    server.restart_with("");
+    let report = service.channel.close(TIMEOUT / 2).wait().unwrap();
+    assert!(report.into_result().is_err());
+    let failed = format!("{:?}", service.channel.status().failed_hooks);
+    assert!(failed.contains("password"), "{failed}");
+}
+
+#[test]
+fn begin_replaces_a_connection_that_turns_out_to_be_closed() {
+    let server = Postgres::start();
+    let proxy = Proxy::start(server.port);
+    let service = Service::start(&url(&[proxy.port()]), Flush::Begin, TIMEOUT);
+    let close_at_next_guard = || {
+        let is_armed = AtomicBool::new(true);
+        proxy.filter_requests(move |request| {
+            let is_guard = request.windows(5).any(|word| word == b"guard");
+            if is_guard && is_armed.swap(false, SeqCst) {
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        });
+    };
+    let served = service.serve("shop/carts");
+    close_at_next_guard();
+    let request = service.recorder.clone().call("request", Some(served));
+    service.runtime.block_on(request).unwrap();
+    close_at_next_guard();
+    service.delete("shop/carts");
+    service.assert_order(&["request", "release"]);
+}
