@@ -8,13 +8,29 @@ use std::{collections::HashMap, env, time::Duration};
 use tokio::{runtime::Handle, sync::Mutex};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
+const FLUSH_RETRIES: u32 = 2;
 
-const CREATE: &str = "create table if not exists visits (page text primary key, count bigint)";
-const ADD: &str = "insert into visits values ($1, $2)
-    on conflict (page) do update set count = visits.count + $2";
+/// The lock lets several processes start at once.
+const CREATE: &str = "select pg_advisory_xact_lock(1);
+    create table if not exists visits (page text primary key, count bigint)";
+const LOAD: &str = "select page, count from visits";
+const SAVE: &str = "insert into visits values ($1, $2) on conflict (page) do update set count = $2";
 
-/// The visits of each page that have not been stored yet.
+/// The total of each page of a bundle. Unlike an increment, it can safely be saved twice.
 type Visits = Mutex<HashMap<Topic, i64>>;
+
+/// After a crash or failover of the database, this is rejected and the cached visits are lost,
+/// unless you have run `select deedbook.declare_lossless()` once. Do that only if commits are
+/// durable and you never fail over to an asynchronous standby. From then on, run
+/// `select deedbook.declare_loss()` after restoring a backup, before any broker connects.
+async fn flush(store: &FencedStore, visits: &Served<Visits>) -> Result<(), HookError> {
+    let transaction = store.begin(visits).await?;
+    let totals = visits.lock().await;
+    for (page, total) in totals.iter() {
+        transaction.execute(SAVE, &[&page.name(), total]).await?;
+    }
+    Ok(transaction.commit().await?)
+}
 
 struct Hooks {
     store: FencedStore,
@@ -23,18 +39,26 @@ struct Hooks {
 impl AsyncHandler for Hooks {
     type Value = Visits;
 
-    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<Visits, HookError> {
-        // The bundle is already claimed, so this is the place to load its data.
-        Ok(Visits::default())
+    async fn acquire(&self, bundle: &BundleId, _: Fence) -> Result<Visits, HookError> {
+        // The bundle is already claimed. A large table would store each key, and select the range.
+        let mut totals = HashMap::new();
+        for row in self.store.connection().await?.query(LOAD, &[]).await? {
+            let page = Topic::in_namespace(bundle.namespace(), row.get(0))?;
+            if bundle.range().contains(page.key()) {
+                totals.insert(page, row.get(1));
+            }
+        }
+        Ok(Mutex::new(totals))
     }
 
     async fn release(&self, visits: Served<Visits>, _: Option<BrokerId>) -> Result<(), HookError> {
-        let transaction = self.store.begin(&visits).await?;
-        for (page, count) in visits.lock().await.iter() {
-            transaction.execute(ADD, &[&page.name(), count]).await?;
+        // `begin` waits for an absent server, but a connection can still break after that.
+        for _ in 0..FLUSH_RETRIES {
+            if flush(&self.store, &visits).await.is_ok() {
+                return Ok(());
+            }
         }
-        transaction.commit().await?;
-        Ok(())
+        flush(&self.store, &visits).await
     }
 }
 
