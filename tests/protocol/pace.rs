@@ -177,3 +177,15 @@ fn log_decides_between_a_waiting_unload_and_a_later_command() {
     outcomes.sort_unstable();
     assert_eq!(outcomes, ["conflict", "done"]);
 }
+
+/// The manual promises each `release` 18 of 30 seconds.
+#[test]
+fn release_gets_two_thirds_of_the_timeout_wherever_it_is_in_the_order() {
+    for index in [0, 31, 63] {
+        let mut emptying =
+            Emptying::begin(Way::Close, slow(HookKind::Release, seconds(2)), seconds(30));
+        let fault = slow(HookKind::Release, seconds(18)).for_keys_of(bundle(index, BUNDLES));
+        emptying.cluster.break_hooks(fault);
+        emptying.assert_succeeds_within(seconds(30));
+    }
+}

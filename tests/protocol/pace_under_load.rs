@@ -336,3 +336,53 @@ fn writes_lost_behind_a_hung_hook_are_reported() {
         assert_eq!(lost, BTreeSet::from([whole]), "{kind:?}");
     }
 }
+
+/// The deadline starts all flushes within 100 s, but they take 208 s. So the last ones queue for
+/// much longer than `hook_limit`.
+#[test]
+fn flushes_in_a_moving_queue_are_not_overdue() {
+    let pool = HookPool {
+        patience: seconds(300),
+        release: Span::millis(8_000, 8_000),
+        ..POOL
+    };
+    let mut loaded = Loaded::with_pool(&["a", "b"], pool);
+    loaded.drain("a", seconds(300));
+    loaded.cluster.advance(seconds(100)).unwrap();
+    loaded.assert_no_loss();
+}
+
+#[test]
+fn hung_flush_is_overdue_although_later_ones_keep_ending() {
+    let pool = HookPool {
+        patience: seconds(300),
+        release: Span::millis(8_000, 8_000),
+        ..POOL
+    };
+    let mut loaded = Loaded::with_pool(&["a", "b"], pool);
+    let hung = loaded.bundles[0].clone();
+    let fault = HookFault::hangs().in_hook(HookKind::Release);
+    loaded.cluster.break_hooks(fault.for_keys_of(hung.clone()));
+    ask(&mut loaded.cluster, "a", &hung, transfer("b"));
+    loaded.cluster.advance(seconds(1)).unwrap();
+    loaded.cluster.close(&broker("a"), seconds(300));
+    until_owned(
+        &mut loaded.cluster,
+        config().hook_limit + seconds(1),
+        &hung,
+        "b",
+    );
+}
+
+#[test]
+fn one_slow_flush_does_not_start_all_others() {
+    let mut loaded = Loaded::new(&["a", "b"]);
+    let fault = HookFault::takes(seconds(2)).in_hook(HookKind::Release);
+    loaded
+        .cluster
+        .break_hooks(fault.for_keys_of(loaded.bundles[3].clone()));
+    let pause = loaded.close(seconds(30));
+    loaded.assert_no_loss();
+    // Starting all would make a queue of more than 6 s.
+    assert!(pause < PAUSE_MAX * 2, "a bundle paused for {pause:?}");
+}

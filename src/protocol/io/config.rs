@@ -38,7 +38,8 @@ pub struct Config {
     pub tombstone_delay: Duration,
     /// The timeout of `acquire`, `release` and `split`, from the call or from the last
     /// [heartbeat](crate::Completion::progress). After it the hook is overdue, and its bundle goes
-    /// to another broker. Default: 60 s.
+    /// to another broker. The timeout of a `release` also restarts when an earlier one ends, because
+    /// it may be queued behind that one. Default: 60 s.
     #[doc(alias = "hook_timeout")]
     pub hook_limit: Duration,
     /// How long a transfer, split or merge may be prepared before the owner cancels it. Also the

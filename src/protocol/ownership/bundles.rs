@@ -501,7 +501,7 @@ impl Bundles {
         id: HookId,
         end: HookEnd,
     ) {
-        let Some((run, was_overdue)) = self.runs.end(id) else {
+        let Some((run, was_overdue)) = self.runs.end(view, id) else {
             return;
         };
         if run.is_release() {

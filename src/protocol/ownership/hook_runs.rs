@@ -7,6 +7,7 @@ use crate::protocol::io::hook::{Hook, HookId, OverdueHook};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::io::touched::WaitList;
+use crate::protocol::ownership::release_queue::ReleaseQueue;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeMap;
 
@@ -21,6 +22,7 @@ pub(crate) struct HookRuns {
     called: ReportedCall,
     /// The hooks that the driver has queued again, by their new position.
     requeued: IdMap<HookId, HookId>,
+    releases: ReleaseQueue,
     /// The bundles whose next hook waits for [`Config::hooks_max`].
     pub(crate) waiting: WaitList,
 }
@@ -96,11 +98,16 @@ impl HookRuns {
     }
 
     /// Returns the hook that has ended, and whether it was overdue.
-    pub(crate) fn end(&mut self, id: HookId) -> Option<(Run, bool)> {
+    pub(crate) fn end(&mut self, view: &BrokerView, id: HookId) -> Option<(Run, bool)> {
         let run = self.running.remove(&id)?;
         let was_overdue = self.overdue.remove(&run.bundle).is_some();
         if run.position != id {
             self.requeued.remove(&run.position);
+        }
+        // An overdue hook may have been cancelled, which says nothing about the queue.
+        if run.is_release() && !was_overdue {
+            self.releases
+                .on_end(view.now, run.position, view.config.hook_limit);
         }
         Some((run, was_overdue))
     }
@@ -186,9 +193,14 @@ impl HookRuns {
 
     /// Checks a hook's timeout. Returns whether it has just become overdue.
     pub(crate) fn check(&mut self, view: &BrokerView, output: &mut Output, id: HookId) -> bool {
-        let Some(run) = self.running.get(&id) else {
+        let Some(run) = self.running.get_mut(&id) else {
             return false;
         };
+        if run.is_release()
+            && let Some(end) = self.releases.last_end_before(run.position)
+        {
+            run.alive_at = run.alive_at.max(end);
+        }
         // A queued hook times out only if the driver's queue has stalled.
         let alive_at = if run.position.0 >= self.called.position {
             run.alive_at.max(self.called.at)

@@ -17,6 +17,7 @@ mod offers;
 pub(super) mod pace;
 pub(super) mod preparations;
 pub(super) mod publishing;
+mod release_queue;
 mod retrying;
 mod splitting;
 pub(super) mod unserved;

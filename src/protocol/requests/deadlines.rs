@@ -4,9 +4,10 @@
 //! in the table, and names those that can wait no longer:
 //!
 //! - Moves start at least at the even rate that starts them all in a third of the timeout.
-//! - Once one `release` or `acquire` has lasted a twentieth of the timeout, all start, because each
-//!   may need the rest of the time. Only its time among the oldest few counts: before that it may be
-//!   waiting for a connection, and starting more would lengthen that queue.
+//! - That third is shortened by twice the longest time for which a `release` or `acquire` has run,
+//!   because each remaining move may need as long for both hooks. Only a hook's time among the oldest
+//!   few counts: before that it may be waiting for a connection, and starting more would lengthen
+//!   that queue.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position};
@@ -23,8 +24,8 @@ use std::time::Duration;
 /// All moves start within this part of the timeout.
 const START_DIVISOR: u32 = 3;
 
-/// A hook is slow if it lasts for this part of the timeout.
-const SLOW_DIVISOR: u32 = 20;
+/// `release` and `acquire`.
+const HOOKS_PER_MOVE: u32 = 2;
 
 /// This many of the oldest hooks are assumed to run, and not to wait in a queue. Connection pools
 /// commonly have ten connections.
@@ -50,7 +51,8 @@ struct Batch {
     interval: Duration,
     /// Whether each move has a command of its own, and ends if that fails.
     has_commands: bool,
-    has_slow_hook: bool,
+    /// The longest time that a hook has been among the [`RUNNING_HOOKS`].
+    longest_hook: Duration,
     total: usize,
     /// Those that had not ended at the last check.
     moves: Vec<WatchedMove>,
@@ -161,7 +163,7 @@ impl Deadlines {
             timeout,
             interval,
             has_commands: false,
-            has_slow_hook: false,
+            longest_hook: Duration::ZERO,
             total: 0,
             moves: Vec::new(),
         })
@@ -177,9 +179,10 @@ impl Batch {
 
     /// How many moves may still be waiting.
     fn waiting_max(&self, now: Tick) -> usize {
-        let period = self.timeout / START_DIVISOR;
+        let period =
+            (self.timeout / START_DIVISOR).saturating_sub(self.longest_hook * HOOKS_PER_MOVE);
         let left = period.saturating_sub(now.since(self.began));
-        if self.has_slow_hook || left.is_zero() {
+        if left.is_zero() {
             return 0;
         }
         (self.total as f64 * left.div_duration_f64(period)) as usize
@@ -196,7 +199,7 @@ impl Batch {
         });
     }
 
-    /// Drops the moves that have ended, and looks for a slow hook. Returns how many are waiting.
+    /// Drops the moves that have ended, and times the running hooks. Returns how many are waiting.
     fn update(&mut self, view: &BrokerView) -> usize {
         // The version of each paused bundle, and its index among the moves that remain.
         let mut paused = Vec::new();
@@ -216,13 +219,11 @@ impl Batch {
             true
         });
 
-        // A hook may have started up to one interval before a check found it.
-        let slow = (self.timeout / SLOW_DIVISOR).saturating_sub(self.interval);
         paused.sort_unstable();
         for (_, index) in paused.into_iter().take(RUNNING_HOOKS) {
             if let Some(watched) = self.moves.get_mut(index) {
                 let since = *watched.running_since.get_or_insert(view.now);
-                self.has_slow_hook |= view.now.since(since) >= slow;
+                self.longest_hook = self.longest_hook.max(view.now.since(since));
             }
         }
         waiting
