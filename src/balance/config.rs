@@ -14,7 +14,8 @@ pub struct Config {
     /// The maximum number of these that leave or reach one broker. Default: no limit.
     pub moves_per_broker_hour_max: usize,
     /// The maximum number of moves in flight at once. Every move in the table counts, whoever began
-    /// it. Stalled offers are withdrawn when other moves need their slots. Default: 10.
+    /// it, and a move of the balancer counts until its bundle is served. Stalled offers are withdrawn
+    /// when other moves need their slots. Default: 10.
     pub moves_at_once_max: usize,
     /// The maximum number of moves in flight at once that leave or reach one broker. Default: no
     /// limit.

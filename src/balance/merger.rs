@@ -1,6 +1,7 @@
 //! Finds adjacent bundles that have been small for long enough to be merged.
 
 use super::counted_load::has_numbers;
+use super::interruptions::Interruptions;
 use super::owned;
 use super::transfer::Transfer;
 use crate::clock::Tick;
@@ -42,7 +43,8 @@ pub struct MergeConfig {
     pub small_for: Duration,
     /// The minimum number of bundles that merges leave in a namespace. Default: 16.
     pub namespace_bundles_min: usize,
-    /// The maximum number of merges per round. Default: 10.
+    /// The maximum number of merges per round. Earlier merges count too while their bundles are not
+    /// served. Default: 10.
     pub merges_per_round_max: usize,
 }
 
@@ -86,6 +88,7 @@ pub(super) struct Merger {
     small: IdMap<BundleId, Small>,
     estimator: Estimator,
     due: Vec<MergeStep>,
+    interruptions: Interruptions,
 }
 
 /// The reports of one round.
@@ -174,6 +177,7 @@ impl Merger {
             small: IdMap::default(),
             estimator: Estimator::default(),
             due: Vec::new(),
+            interruptions: Interruptions::default(),
         }
     }
 
@@ -198,8 +202,13 @@ impl Merger {
     pub(super) fn due(&mut self, mut admit: impl FnMut(&Transfer) -> bool) -> Vec<MergeStep> {
         let mut due = std::mem::take(&mut self.due);
         due.retain(|step| {
-            let MergeStep::Move(transfer) = step else {
-                return true;
+            let transfer = match step {
+                MergeStep::Move(transfer) => transfer,
+                MergeStep::Merge(merge) => {
+                    let before = merge.expected.unwrap_or_default();
+                    self.interruptions.begin(&merge.bundle, before, ());
+                    return true;
+                }
             };
             let Some(small) = self.small.get_mut(&transfer.bundle) else {
                 return false;
@@ -219,6 +228,7 @@ impl Merger {
         avoided: &BTreeMap<BrokerId, Avoided>,
     ) {
         self.due.clear();
+        self.interruptions.read_table(protocol.table());
         // A bundle must be small even at its peak, while the balance is that of the lasting load.
         self.track_small_bundles(now, protocol, &reports, avoided);
         reports.switch_to_lasting_load(&mut self.estimator);
@@ -304,8 +314,9 @@ impl Merger {
             .count()
             .saturating_sub(self.config.namespace_bundles_min);
         let mut bundles = bundles.into_iter().peekable();
+        let unserved = self.interruptions.unserved().count();
         while room > 0
-            && self.due.len() < self.config.merges_per_round_max
+            && self.due.len() + unserved < self.config.merges_per_round_max
             && let Some(left) = bundles.next()
             && let Some(right) = bundles.peek()
         {

@@ -25,6 +25,7 @@ mod config;
 mod counted_load;
 mod hourly_budget;
 mod in_flight;
+mod interruptions;
 mod leader;
 mod load_store;
 mod merger;

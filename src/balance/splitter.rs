@@ -1,6 +1,7 @@
 //! Splits bundles that stay too big: turns load and table into requests, and tracks how they ended.
 
 use super::config::Switch;
+use super::interruptions::Interruptions;
 use super::owned;
 use crate::ids::{BundleId, Cuts, Namespace, Position};
 use crate::planner::split::{
@@ -35,7 +36,8 @@ pub struct SplitReport {
 ///
 /// Reports may be older than the table: bundles that a broker does not own any more are ignored,
 /// and bundles that are being split wait. After a failed split, the rounds in which the bundle is
-/// too big are counted again from zero.
+/// too big are counted again from zero. A split whose children are not served counts against the
+/// limit of each further round.
 ///
 /// # Examples
 ///
@@ -58,6 +60,8 @@ pub struct Splitter {
     switch: Switch,
     planned: Vec<SplitOrder>,
     in_flight: BTreeMap<BundleId, SplitOrder>,
+    interruptions: Interruptions,
+    splits_max: usize,
 }
 
 impl SplitOrder {
@@ -81,6 +85,7 @@ impl Splitter {
     ///
     /// [`Error::OutOfRange`] if a setting is out of range.
     pub fn new(config: Config) -> Result<Self, Error> {
+        let splits_max = config.splits_per_round_max;
         let mut strategy = SplitStrategy::new(config)?;
         strategy.considers_usage = true;
         Ok(Self {
@@ -89,6 +94,8 @@ impl Splitter {
             switch: Switch::On,
             planned: Vec::new(),
             in_flight: BTreeMap::new(),
+            interruptions: Interruptions::default(),
+            splits_max,
         })
     }
 
@@ -137,7 +144,13 @@ impl Splitter {
             splitting: splitting.chain(self.in_flight.keys().cloned()).collect(),
             bundles: bundle_counts(&load, table),
         };
-        let plan = self.strategy.plan_with(&load, profiles, &context);
+        let mut plan = self.strategy.plan_with(&load, profiles, &context);
+        self.interruptions.read_table(table);
+        let unserved = self.interruptions.unserved().count();
+        if unserved > 0 {
+            plan.splits
+                .truncate(self.splits_max.saturating_sub(unserved));
+        }
         let order = |split: &Split| {
             let expected = table.get(&split.bundle)?.version;
             let split = split.clone();
@@ -154,6 +167,8 @@ impl Splitter {
         }
         let due = std::mem::take(&mut self.planned);
         for order in &due {
+            self.interruptions
+                .begin(&order.split.bundle, order.expected, ());
             self.in_flight
                 .insert(order.split.bundle.clone(), order.clone());
         }
@@ -163,6 +178,9 @@ impl Splitter {
     /// Records how a split ended.
     pub fn on_answer(&mut self, bundle: &BundleId, answer: Answer) -> Option<SplitReport> {
         let order = self.in_flight.remove(bundle)?;
+        if matches!(answer, Answer::Refused(_)) {
+            self.interruptions.forget(bundle);
+        }
         Some(SplitReport { order, answer })
     }
 

@@ -297,3 +297,38 @@ fn every_strategy_returns_bundles_from_a_secondary_once_a_primary_is_back() {
         assert_eq!(scene.count("primary"), 4, "{strategy}");
     }
 }
+
+/// Four brokers serve 32 bundles. Then storage fails to open any, and four more brokers join.
+fn storage_outage(fault: HookFault, by_count: ByCount) -> Scene {
+    let owners = ["a", "b", "c", "d"].repeat(8);
+    let mut scene = Scene::new(&["b", "c", "d"], &owners, by_count);
+    scene.cluster.break_hooks(fault.in_hook(HookKind::Acquire));
+    for name in ["e", "f", "g", "h"] {
+        scene.cluster.add_broker(&broker(name));
+    }
+    scene
+}
+
+fn unserved(cluster: &SimulatedCluster) -> usize {
+    let is_served = |bundle: &BundleId| {
+        let mut brokers = cluster.running_brokers();
+        brokers.any(|name| cluster.is_mine(name, bundle).is_some())
+    };
+    (0..32)
+        .filter(|index| !is_served(&bundle(*index, 32)))
+        .count()
+}
+
+#[test]
+fn storage_outage_costs_only_the_moves_in_flight() {
+    for fault in [HookFault::fails(), HookFault::retries()] {
+        let mut scene = storage_outage(fault, ByCount::default());
+        scene.run(300);
+        assert_eq!(unserved(&scene.cluster), 10);
+
+        scene.cluster.end_faults();
+        scene.run(200);
+        assert_eq!(unserved(&scene.cluster), 0);
+        assert!(scene.count("a") < 6, "balancing has resumed");
+    }
+}

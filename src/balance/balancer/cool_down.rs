@@ -42,6 +42,11 @@ impl CoolDown {
         self.moved.keys()
     }
 
+    /// The broker that a bundle in its cool-down has left.
+    pub(super) fn source_of(&self, bundle: &BundleId) -> Option<&BrokerId> {
+        Some(&self.moved.get(bundle)?.from)
+    }
+
     /// Adds to each report how long before it a bundle last left that broker.
     pub(super) fn add_unload_times(&self, now: Tick, speedup: u32, load: &mut ClusterLoad) {
         let mut last_gave: BTreeMap<&BrokerId, Tick> = BTreeMap::new();

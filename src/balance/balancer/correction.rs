@@ -4,7 +4,7 @@ use super::Balancer;
 use crate::balance::in_flight::holder;
 use crate::balance::owned;
 use crate::clock::Tick;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, Position};
 use crate::planner::{Budget, ClusterLoad};
 use crate::protocol::MemberHistory;
 use crate::table::Table;
@@ -25,6 +25,9 @@ impl Balancer {
         self.cool_down.expire(now);
         self.cool_down
             .add_unload_times(now, self.speedup, &mut load);
+        if self.planning.first_round.is_none() {
+            self.adopt_unserved_moves(table);
+        }
         self.read_moves(table);
         if self.shedder().is_reference() {
             self.queue.is_kept = false;
@@ -47,6 +50,18 @@ impl Balancer {
         load.recently_moved
             .extend(self.cool_down.bundles().cloned());
         load
+    }
+
+    /// Takes over the slots of an earlier leader's failed moves. Otherwise each election during an
+    /// outage of the storage would cost as many bundles again.
+    fn adopt_unserved_moves(&mut self, table: &Table) {
+        for bundle in table.attempts().bundles.keys() {
+            if let Some(source) = self.cool_down.source_of(bundle) {
+                self.moves
+                    .interruptions
+                    .begin(bundle, Position::ZERO, source.clone());
+            }
+        }
     }
 
     /// Brings the context up to date for a round.

@@ -169,9 +169,15 @@ impl Balancer {
         self.rollout.paused_until(now, history, shedder, settled)
     }
 
-    /// Whether planned moves wait for moves whose end shows only in the table.
+    /// Whether it waits for moves whose end shows only in the table.
     pub(super) fn waits_for_table(&self) -> bool {
         !self.queue.transfers.is_empty() && !self.moves.in_table.is_empty()
+            || self.moves.stranded().next().is_some()
+    }
+
+    /// Describes the unserved bundles that keep further moves from starting, if they do.
+    pub(super) fn blockage(&self) -> Option<String> {
+        self.moves.blockage(&self.config)
     }
 
     /// Records the time, at which the moves that are [due](Self::due) next begin.
@@ -241,11 +247,15 @@ impl Balancer {
     }
 
     /// Returns a function that admits moves from outside the plan while slots are free.
-    pub(super) fn admission(&self) -> impl FnMut(&Transfer) -> bool {
+    pub(super) fn admission(&mut self) -> impl FnMut(&Transfer) -> bool {
         let mut slots = None;
         move |transfer| {
             let slots = slots.get_or_insert_with(|| self.moves.slots());
-            slots.admit(transfer, &self.config)
+            let is_admitted = slots.admit(transfer, &self.config);
+            if is_admitted {
+                self.moves.follow(transfer);
+            }
+            is_admitted
         }
     }
 
@@ -333,6 +343,12 @@ impl Balancer {
             self.moves.in_table.remove(bundle);
         }
         let answer = answer.ignoring_releases();
+        match answer {
+            // The next lookup may still fail to open an unloaded bundle.
+            Answer::Done { .. } if transfer.to.is_none() => self.moves.follow(&transfer),
+            Answer::Done { .. } | Answer::Refused(_) => self.moves.interruptions.forget(bundle),
+            _ => {}
+        }
         if matches!(answer, Answer::Done { .. }) {
             self.context
                 .hand_overs

@@ -3,6 +3,7 @@
 use super::slots::Slots;
 use crate::balance::cluster_view::Failures;
 use crate::balance::in_flight::{self, InFlight};
+use crate::balance::interruptions::Interruptions;
 use crate::balance::{Config, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position};
@@ -16,6 +17,8 @@ pub(super) struct Moves {
     pub(super) requested: BTreeMap<BundleId, Requested>,
     /// The moves in the table when it was last read.
     pub(super) in_table: BTreeMap<BundleId, InFlight>,
+    /// The balancer's moves until their bundles are served, each with its source.
+    pub(super) interruptions: Interruptions<BrokerId>,
     /// The stalled offers whose withdrawal has no answer yet.
     withdrawing: BTreeSet<BundleId>,
     /// The bundles that were being assigned in the last round, and for how many rounds.
@@ -40,6 +43,36 @@ struct StalledOffer<'a> {
 impl Moves {
     pub(super) fn read_table(&mut self, table: &Table, failures: &Failures) {
         self.in_table = in_flight::in_table(table, &failures.avoided, &failures.retried);
+        self.interruptions.read_table(table);
+    }
+
+    /// Makes a move keep its slot until the bundle is served.
+    pub(super) fn follow(&mut self, transfer: &Transfer) {
+        let source = transfer.from.clone();
+        self.interruptions
+            .begin(&transfer.bundle, transfer.expected, source);
+    }
+
+    /// The bundles that are still unserved after the end of their move's command, with their sources.
+    pub(super) fn stranded(&self) -> impl Iterator<Item = (&BundleId, &BrokerId)> {
+        self.interruptions
+            .unserved()
+            .filter(|(bundle, _)| !self.requested.contains_key(*bundle))
+    }
+
+    /// Describes the stranded bundles, if they alone use up a limit.
+    pub(super) fn blockage(&self, limits: &Config) -> Option<String> {
+        let (first, _) = self.stranded().next()?;
+        let mut slots = Slots::default();
+        for (_, source) in self.stranded() {
+            slots.take([source].into_iter());
+        }
+        let limit = slots.exhausted_limit(limits)?;
+        let count = self.stranded().count();
+        Some(format!(
+            "`{limit}` is used up by moved bundles that are not served yet ({count}, including \
+             {first}); balancing resumes when they are served or suspended"
+        ))
     }
 
     pub(super) fn transfers(&self) -> impl Iterator<Item = &Transfer> {
@@ -79,6 +112,7 @@ impl Moves {
                 waiting.push_back(transfer);
             } else if admit(&transfer) {
                 slots.take(transfer.ends());
+                self.follow(&transfer);
                 started.push(transfer.clone());
                 let bundle = transfer.bundle.clone();
                 self.requested
@@ -116,16 +150,28 @@ impl Moves {
             && asked.all(|bundle| self.in_table.contains_key(bundle))
     }
 
-    /// Counts the selected moves of the table, and the requests that it does not show yet.
+    /// Whether a move of the table takes slots, whoever has started it.
+    fn is_counted(&self, bundle: &BundleId) -> bool {
+        self.in_table.get(bundle).is_some_and(|moving| {
+            // A broker that keeps failing to open a bundle retries it without changing the table.
+            let is_stuck = moving.from.is_none()
+                && self.assigning.get(bundle).is_some_and(|rounds| *rounds > 1);
+            !is_stuck || self.requested.contains_key(bundle)
+        })
+    }
+
+    /// Counts the selected moves of the table, the requests that it does not show yet, and the
+    /// stranded bundles.
     fn taken_slots(&self, select: impl Fn(&&InFlight) -> bool) -> Slots {
         let mut slots = Slots::default();
         for (bundle, moving) in &self.in_table {
-            // A broker that keeps failing to open a bundle retries it without changing the table.
-            let is_stuck = moving.from.is_none()
-                && self.assigning.get(bundle).is_some_and(|rounds| *rounds > 1)
-                && !self.requested.contains_key(bundle);
-            if select(&moving) && !is_stuck {
+            if select(&moving) && self.is_counted(bundle) {
                 slots.take(moving.from.iter().chain([&moving.to]));
+            }
+        }
+        for (bundle, source) in self.stranded() {
+            if !self.is_counted(bundle) {
+                slots.take([source].into_iter());
             }
         }
         for (bundle, Requested { transfer, .. }) in &self.requested {

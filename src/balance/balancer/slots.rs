@@ -27,6 +27,15 @@ impl Slots {
         self.total >= limits.moves_at_once_max
     }
 
+    /// The name of a limit that is reached, in the cluster or at any broker.
+    pub(super) fn exhausted_limit(&self, limits: &Config) -> Option<&'static str> {
+        if self.is_full(limits) {
+            return Some("moves_at_once_max");
+        }
+        let busiest = self.brokers.values().max()?;
+        (*busiest >= limits.moves_per_broker_max).then_some("moves_per_broker_max")
+    }
+
     pub(super) fn is_free(&self, transfer: &Transfer, limits: &Config) -> bool {
         !self.is_full(limits) && self.busy_end(transfer, limits).is_none()
     }

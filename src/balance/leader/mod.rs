@@ -404,6 +404,11 @@ impl LeaderBalancer {
         }
     }
 
+    /// Describes the unserved bundles that keep further moves from starting, if they do.
+    pub(crate) fn blockage(&self) -> Option<String> {
+        self.balancer.blockage().filter(|_| self.is_active())
+    }
+
     /// Returns the last planned round.
     #[must_use]
     pub const fn last(&self) -> Option<&Round> {

@@ -288,6 +288,7 @@ impl BalancerHandle {
             core.failures.set(Source::Reports, None);
             core.failures.set(Source::Imbalance, None);
         }
+        self.report_blockage(core, &balancer);
         let due = balancer.due();
         let merges = balancer.due_merges();
         self.publish_state(&balancer);
@@ -304,6 +305,17 @@ impl BalancerHandle {
             trace::planned(epoch, move_count);
         }
         Ok(due)
+    }
+
+    /// Bundles that bounce off one broken broker block the balancer only for a moment, so this is
+    /// listed like work that keeps failing.
+    fn report_blockage(&self, core: &Core, balancer: &LeaderBalancer) {
+        let work = match self.role {
+            Role::Cluster => "balance the load",
+            Role::Jobs => "spread the jobs",
+        };
+        let result = balancer.blockage().map_or(Ok(()), Err);
+        core.failures.record_attempt(work, &result);
     }
 
     fn is_due(&self, core: &Core, now: Tick) -> bool {
