@@ -46,6 +46,8 @@ fn wrap(
     chosen: Option<PathBuf>,
     core: &Arc<Core>,
 ) -> io::Result<Arc<dyn Registry>> {
+    use super::runtime::queue::Message;
+    use crate::protocol::Event;
     use crate::registry::WitnessRegistry;
     use crate::storage::WitnessDir;
 
@@ -53,9 +55,13 @@ fn wrap(
     let Some(path) = chosen.clone().or_else(WitnessDir::default_path) else {
         return Ok(registry);
     };
+    let on_exit = {
+        let core = Arc::clone(core);
+        move |session| core.queue.push(Message::Step(Event::Exited(session)))
+    };
     let core = Arc::clone(core);
     let report = move |error: Option<&io::Error>| report(&core, chosen.as_deref(), error);
-    let registry = WitnessRegistry::start(registry, cluster.log.id(), path, report)?;
+    let registry = WitnessRegistry::start(registry, cluster.log.id(), path, report, on_exit)?;
     Ok(Arc::new(registry))
 }
 

@@ -72,6 +72,7 @@ mod leader;
 mod lookups;
 mod merge;
 mod namespaces;
+mod outages;
 mod overlapping_faults;
 mod pace;
 mod pace_under_load;

@@ -11,6 +11,7 @@ use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::{self, Completer, Pending};
 use crate::state::{BundleAttempts, Scope};
 use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,6 +38,8 @@ pub(crate) struct Runner {
     /// Guards the longest time that a task of each job has taken to fail, below [`PROOF_MAX`]. It
     /// may be locked inside `owned`.
     failed_after: Mutex<BTreeMap<Scope, Duration>>,
+    /// Whether the broker cannot reach the registry.
+    is_in_outage: AtomicBool,
 }
 
 /// One ownership of a partition.
@@ -82,6 +85,7 @@ impl Runner {
             claims,
             owned: Arc::default(),
             failed_after: Mutex::default(),
+            is_in_outage: AtomicBool::new(false),
         }
     }
 
@@ -127,6 +131,10 @@ impl Runner {
         owned
             .running_since
             .is_some_and(|since| now.since(since) >= enough)
+    }
+
+    pub(crate) fn set_in_outage(&self, is_in_outage: bool) {
+        self.is_in_outage.store(is_in_outage, Ordering::Relaxed);
     }
 
     /// Starts the tasks that are due. Returns when the next backoff ends.
@@ -197,19 +205,28 @@ impl Runner {
         if was_working {
             owned.failures = 0;
         }
-        if error.is_some() {
-            if !was_working {
-                let job = Scope::of(bundle.namespace());
-                let mut failed_after = self.failed_after.lock();
-                let longest = failed_after.entry(job).or_default();
-                *longest = ran_for.max(*longest);
-            }
-            owned.failures = owned.failures.saturating_add(1);
-            let intervals = 2_u32.saturating_pow(owned.doublings).min(BACKOFF_MAX);
-            owned.doublings = owned.doublings.saturating_add(1);
-            owned.backoff = Some(now.after(self.retry_interval.saturating_mul(intervals)));
-            owned.error = error;
+        if error.is_none() {
+            return;
         }
+        owned.error = error;
+        if self.is_in_outage.load(Ordering::Relaxed) {
+            // Tasks often use the engine's database, and would fail on any worker. That also excuses
+            // their failures before the broker noticed the outage.
+            owned.failures = 0;
+            owned.doublings = 0;
+            owned.backoff = Some(now.after(self.retry_interval));
+            return;
+        }
+        if !was_working {
+            let job = Scope::of(bundle.namespace());
+            let mut failed_after = self.failed_after.lock();
+            let longest = failed_after.entry(job).or_default();
+            *longest = ran_for.max(*longest);
+        }
+        owned.failures = owned.failures.saturating_add(1);
+        let intervals = 2_u32.saturating_pow(owned.doublings).min(BACKOFF_MAX);
+        owned.doublings = owned.doublings.saturating_add(1);
+        owned.backoff = Some(now.after(self.retry_interval.saturating_mul(intervals)));
     }
 }
 

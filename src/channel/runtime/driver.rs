@@ -229,6 +229,7 @@ impl Stepper {
         protocol.machine.step_into(now, event, &mut self.commands);
         if is_from_registry {
             core.outages.watch(now, &protocol);
+            core.jobs.set_in_outage(protocol.is_in_outage());
         }
         if let Some((balancer, (position, entry))) = self.balancer.as_ref().zip(entry) {
             balancer
@@ -258,7 +259,7 @@ impl Stepper {
     fn report_state(&mut self, core: &Arc<Core>, now: Tick, updates_health: bool) {
         let protocol = core.protocol.read();
         let is_ready = protocol.is_ready(now);
-        let lease_until = protocol.lease_deadline().filter(|until| now < *until);
+        let lease_until = protocol.serving_deadline().filter(|until| now < *until);
         let acting_epoch = protocol.acting_epoch();
         drop(protocol);
 

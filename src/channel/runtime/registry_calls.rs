@@ -5,6 +5,7 @@ use super::core::Core;
 use super::health_check::HealthCheck;
 use super::queue::Message;
 use crate::channel::observe::failures::Source;
+use crate::clock::Tick;
 use crate::ids::SessionToken;
 use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall};
 use crate::registry::{Error, Registry};
@@ -30,17 +31,27 @@ pub(crate) fn run(
     calls: &Receiver<RegistryCall>,
 ) {
     let mut registered = None;
+    let mut is_retry = false;
+    let mut check_due = Tick::ZERO;
     for call in calls {
         if let (Some(check), RegistryCall::Register(_)) = (health_check, call) {
             check_health(core, &mut check.lock());
         }
+        // Failed renewals are repeated early. If each ran the health check, an outage would shorten
+        // the time for which that may fail.
+        let now = core.clock.now();
+        let skips_check = is_retry && now < check_due;
         if let Some(answer) = call_registry(core, registry, &call) {
+            is_retry = matches!(answer, RegistryAnswer::Renewed { result: Err(_), .. });
             record_answer(core, &answer, &mut registered);
             core.queue
                 .push(Message::Step(Event::Registry(Box::new(answer))));
         }
         // An unhealthy broker needs its lease to release its bundles, so the renewal comes first.
-        if let (Some(check), RegistryCall::Renew(_)) = (health_check, call) {
+        if let (Some(check), RegistryCall::Renew(_)) = (health_check, call)
+            && !skips_check
+        {
+            check_due = now.after(registry.ttl() / 3);
             check_health(core, &mut check.lock());
         }
     }

@@ -31,7 +31,8 @@ pub struct Config {
     pub monitor_interval: Duration,
     /// How long a bundle may stay assigned to a broker that does not confirm it, before the leader
     /// reassigns it. Also how long a broker may fail to use the log before it resigns and is no
-    /// longer ready. Default: 30 s.
+    /// longer ready, and how long the leader waits for late owners after an outage of the registry.
+    /// Default: 30 s.
     #[doc(alias = "assignment_timeout")]
     pub in_flight_limit: Duration,
     /// How long a bundle stays in the table after it was split or merged. Default: 3600 s.
@@ -78,6 +79,19 @@ pub struct Config {
     pub close_reserve: Duration,
     /// The time to live of a session's lease. A channel takes it from the registry. Default: 10 s.
     pub session_ttl: Duration,
+    /// How long a broker keeps serving its open bundles after its lease has run out without an answer
+    /// from the registry. Default: 0.
+    ///
+    /// **Any other value gives up exclusive ownership.** A broker cannot tell an outage of the engine
+    /// from being cut off alone, so another one may serve the same keys meanwhile, and only
+    /// [fencing](crate::Fence) protects the data. Leave it at 0 if you acknowledge writes before they
+    /// are stored, must never answer from a stale cache, or have side effects that are not fenced.
+    ///
+    /// The broker stops earlier if it learns that its session has ended or that a bundle has moved,
+    /// or if storage [rejects a fencing token](crate::Served::fence_rejected). Until it stops, routes
+    /// name it, its jobs run, and [`lost`](crate::Served::lost) does not complete. But it is not
+    /// [ready](crate::Channel::is_ready), and accepts no commands. Brokers may use different values.
+    pub serve_in_doubt: Duration,
     /// If set, a lookup in a missing namespace creates it with this many equal bundles. Otherwise
     /// the lookup is refused. Default: `None`.
     pub bundles_on_demand: Option<u32>,
@@ -115,6 +129,7 @@ impl Default for Config {
             waiting_max: 100_000,
             close_reserve: Duration::from_secs(2),
             session_ttl: Duration::from_secs(10),
+            serve_in_doubt: Duration::ZERO,
             bundles_on_demand: None,
             system_namespaces: constraints.excluded_namespaces.clone(),
             constraints,

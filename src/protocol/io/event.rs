@@ -54,6 +54,9 @@ pub(crate) enum Event {
     Constrain(Box<Constraints>),
     /// The application's health check has run.
     Checkup(Checkup),
+    /// A witness proves that the process of this session has exited.
+    #[cfg_attr(not(any(target_os = "linux", feature = "sim")), expect(dead_code))]
+    Exited(SessionToken),
     /// Ends a drain of this broker.
     EndDrain,
     /// Hand over all bundles, and close by the deadline.

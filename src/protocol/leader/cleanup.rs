@@ -99,6 +99,10 @@ impl<'a> Cleanup<'a> {
         let mut due = Vec::new();
         for (holder, since) in &self.leadership.dead_since.clone() {
             let delay = view.takeover_delay(holder);
+            // A late owner may have writes to flush whatever the state of the bundle.
+            let awaited_until = view
+                .awaits_late_owner_until(holder, *since)
+                .unwrap_or_default();
             let has_only_system_bundles = !view.holds_ordinary(holder);
             for (bundle, row) in view.table.held_by(holder) {
                 if due.len() == room {
@@ -118,8 +122,9 @@ impl<'a> Cleanup<'a> {
                     Duration::ZERO
                 };
                 let wait = delay.saturating_add(grace);
-                if view.now.since(*since) < wait {
-                    self.output.set(since.after(wait), Timer::Cleanup);
+                let due_at = since.after(wait).max(awaited_until);
+                if view.now < due_at {
+                    self.output.set(due_at, Timer::Cleanup);
                 } else if !self.appends.overrides(bundle) && !self.awaits_restart(bundle, row) {
                     due.push((bundle, row));
                 }

@@ -83,7 +83,9 @@ impl Machine {
             return;
         }
         // A request for a move names the version of its row, and one for an assignment does not.
-        if change.expected != Position::ZERO {
+        if let Some(session) = self.exit_reported_by(change) {
+            self.on_exit_reported(session);
+        } else if change.expected != Position::ZERO {
             self.on_move_requested(change);
         } else if let Some(leadership) = &mut self.leadership
             && leadership.requested.insert(bundle.clone())

@@ -43,6 +43,7 @@ use std::vec::Drain;
 
 mod closing;
 mod draining;
+mod exits;
 mod health;
 mod log;
 mod readers;
@@ -193,8 +194,8 @@ impl Machine {
             }
         }
         let session = self.view.session.token().unwrap_or_default();
-        let lease_deadline = self.view.lease_deadline().unwrap_or_default();
-        self.publisher.end_step(session, lease_deadline);
+        let serving_deadline = self.view.serving_deadline().unwrap_or_default();
+        self.publisher.end_step(session, serving_deadline);
     }
 
     /// Reconciles what was touched, until nothing is left: hooks and appends first, then the
@@ -352,6 +353,7 @@ impl Machine {
             Event::Constrain(constraints) => self.destinations.constrain(*constraints),
             Event::Close { deadline } => self.on_close(deadline),
             Event::Checkup(checkup) => self.on_checkup(checkup),
+            Event::Exited(session) => _ = self.view.outage.witnessed_exits.insert(session),
             Event::EndDrain => self.end_drain(),
             Event::FenceRejected { bundle, fence } => {
                 self.bundles.on_fence_rejected(&self.view, &bundle, fence)

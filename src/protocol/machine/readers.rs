@@ -136,16 +136,23 @@ impl Protocol {
             .leadership
             .iter()
             .flat_map(|leader| &leader.dead_since);
-        let wait = |(holder, since): (&Holder, &Tick)| Wait {
-            holder: holder.clone(),
-            bundles: self.machine.view.table.held_by(holder).count(),
-            since: *since,
-            until: since.after(self.takeover_wait(holder)),
+        let view = &self.machine.view;
+        let wait = |(holder, since): (&Holder, &Tick)| {
+            let awaited_until = view
+                .awaits_late_owner_until(holder, *since)
+                .unwrap_or_default();
+            Wait {
+                holder: holder.clone(),
+                bundles: view.table.held_by(holder).count(),
+                since: *since,
+                until: since.after(self.takeover_wait(holder)).max(awaited_until),
+            }
         };
         dead.map(wait).collect()
     }
 
-    /// How long the leader delays the takeover of a session after seeing it dead.
+    /// How long the leader delays the takeover of a session after seeing it dead. After an outage of
+    /// the registry it may wait longer, which [`waits`](Self::waits) shows.
     #[must_use]
     pub fn takeover_wait(&self, dead: &Holder) -> Duration {
         let view = &self.machine.view;
@@ -221,6 +228,11 @@ impl Protocol {
         self.machine.bundles.runs.to_cancel().cloned().collect()
     }
 
+    /// Whether the registry was unavailable for the last call.
+    pub(crate) const fn is_in_outage(&self) -> bool {
+        self.machine.view.outage.is_ongoing
+    }
+
     /// Why this broker cannot use the log, if it cannot.
     pub(crate) fn log_problem(&self) -> Option<String> {
         self.machine.view.log.problem()
@@ -290,9 +302,9 @@ impl Protocol {
         candidates.size_hint().0 > 0 || candidates.next().is_some()
     }
 
-    /// When the lease runs out unless it is renewed, if the broker may act at all.
-    pub(crate) fn lease_deadline(&self) -> Option<Tick> {
-        self.machine.view.lease_deadline()
+    /// When the broker stops serving unless its lease is renewed, if it may serve at all.
+    pub(crate) fn serving_deadline(&self) -> Option<Tick> {
+        self.machine.view.serving_deadline()
     }
 
     /// The bundles that this broker is opening, is releasing or knows to have failed, the longest
@@ -325,7 +337,7 @@ impl Protocol {
     }
 
     /// Whether this broker owns the bundle at `now`. Never "yes" without a valid lease (invariant
-    /// I3).
+    /// I3), unless [`Config::serve_in_doubt`] is set.
     #[must_use]
     pub fn is_mine(&self, now: Tick, bundle: &BundleId) -> Mine {
         self.machine.publisher.holdings.is_mine(bundle, || now)

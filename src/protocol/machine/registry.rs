@@ -18,6 +18,7 @@ use std::time::Duration;
 
 impl Machine {
     pub(super) fn on_registry(&mut self, answer: RegistryAnswer) {
+        self.view.outage.is_ongoing = is_unavailable(&answer);
         match answer {
             RegistryAnswer::Registered { sent_at, result } => self.on_registered(sent_at, result),
             RegistryAnswer::Renewed {
@@ -29,7 +30,7 @@ impl Machine {
                     match result {
                         Ok(()) => self.on_renewed(sent_at),
                         Err(Error::SessionLost { .. }) => self.on_session_lost(),
-                        Err(_) => {}
+                        Err(_) => self.membership().retry_renewal(),
                     }
                 }
             }
@@ -79,6 +80,9 @@ impl Machine {
 
     /// Handles a member list. Lists arrive with every heartbeat, so they also drive periodic checks.
     fn on_members(&mut self, request: u64, result: Result<Members, Error>) {
+        if result.is_err() {
+            self.membership().retry_list(request);
+        }
         let members = &mut self.view.members;
         let output = &mut self.output;
         let read_to = self.view.table.next();
@@ -88,6 +92,7 @@ impl Machine {
         };
         self.publish_peers();
         if update.ends_outage {
+            self.view.outage.ended_at = Some(self.view.now);
             self.destinations.on_reconnected(&self.view);
         }
         self.destinations.on_members(&self.view);
@@ -112,6 +117,7 @@ impl Machine {
         self.read_own_membership(request);
         self.check_drain_after_list(request);
         self.announce_drains();
+        self.report_exits();
         if update.changed {
             self.lookups.touch_all();
             // What was assigned to a broker that is gone need not wait for the next periodic round.
@@ -288,4 +294,14 @@ impl Machine {
             self.touch_own();
         }
     }
+}
+
+fn is_unavailable(answer: &RegistryAnswer) -> bool {
+    let error = match answer {
+        RegistryAnswer::Registered { result, .. } => result.as_ref().err(),
+        RegistryAnswer::Renewed { result, .. } => result.as_ref().err(),
+        RegistryAnswer::Members { result, .. } => result.as_ref().err(),
+        RegistryAnswer::Campaigned { result, .. } => result.as_ref().err(),
+    };
+    matches!(error, Some(Error::Unavailable(_)))
 }

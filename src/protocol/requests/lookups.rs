@@ -205,7 +205,7 @@ fn server_of(
     let serves = if server.broker == view.me {
         // What an earlier session of this broker held may be another broker's by now.
         let is_held = view.holder() == Some(server) && holdings.serves(bundle, server.session);
-        is_held && view.has_valid_lease(clock())
+        is_held && Some(clock()) < view.serving_deadline()
     } else {
         view.members.list()?.is_alive(server.session)
     };

@@ -103,6 +103,16 @@ impl Membership<'_> {
         }
     }
 
+    /// A renewal has failed. At the regular interval, the lease could run out while the registry is
+    /// already back.
+    pub(crate) fn retry_renewal(&mut self) {
+        let at = self.now.after(self.config.retry_interval);
+        if let Some(alive) = self.session.alive_mut().filter(|alive| at < alive.renew_at) {
+            alive.renew_at = at;
+            self.output.set(at, Timer::Renew);
+        }
+    }
+
     /// A renewal sent at `sent_at` was accepted.
     pub(crate) fn on_renewed(&mut self, sent_at: Tick) {
         let valid_until = sent_at.after(self.config.certain_for());
@@ -135,9 +145,19 @@ impl Membership<'_> {
         let Some(left) = self.members.list().and_then(Members::next_expiry) else {
             return;
         };
-        let at = self
-            .now
-            .after(left.mul_f64(1.0 + self.config.drift.max(0.0)));
+        self.list_members_within(left.mul_f64(1.0 + self.config.drift.max(0.0)));
+    }
+
+    /// Repeats a failed request for the members, unless a later one is in flight. That also tells a
+    /// short outage from a single broken connection.
+    pub(crate) fn retry_list(&mut self, failed: u64) {
+        if failed + 1 == self.members.next_request() {
+            self.list_members_within(self.config.retry_interval);
+        }
+    }
+
+    fn list_members_within(&mut self, wait: Duration) {
+        let at = self.now.after(wait);
         if at < self.members.ask_at {
             self.members.ask_at = at;
             self.output.set(at, Timer::Members);

@@ -4,6 +4,7 @@ pub(super) mod leaving;
 pub(super) mod log_health;
 pub(super) mod members;
 pub(super) mod membership;
+pub(super) mod outage;
 pub(super) mod view;
 
 use crate::clock::Tick;

@@ -9,6 +9,7 @@ use crate::protocol::io::startup::Startup;
 use crate::protocol::session::leaving::Leaving;
 use crate::protocol::session::log_health::LogHealth;
 use crate::protocol::session::members::MemberList;
+use crate::protocol::session::outage::Outage;
 use crate::protocol::session::{LiveSession, Session};
 use crate::protocol::signals::SessionSignal;
 use crate::state::{AttemptState, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Row, StopOrder, View};
@@ -38,6 +39,7 @@ pub(crate) struct BrokerView {
     pub(crate) members: MemberList,
     pub(crate) leaving: Leaving,
     pub(crate) log: LogHealth,
+    pub(crate) outage: Outage,
 }
 
 impl BrokerView {
@@ -61,6 +63,7 @@ impl BrokerView {
             members: MemberList::default(),
             leaving: Leaving::default(),
             log: LogHealth::default(),
+            outage: Outage::default(),
         }
     }
 
@@ -85,6 +88,11 @@ impl BrokerView {
         let knows = self.caught_up && self.reads() && self.members.list().is_some();
         let until = self.session.lease_deadline();
         until.filter(|_| knows && !self.leaving.is_closed())
+    }
+
+    /// Until when this broker may serve its open bundles, if it may at all.
+    pub(crate) fn serving_deadline(&self) -> Option<Tick> {
+        Some(self.lease_deadline()?.after(self.config.serve_in_doubt))
     }
 
     /// Whether this broker may act at `now`.

@@ -1,6 +1,6 @@
 //! Compares the witnesses on this host with the sessions in the registry.
 
-use crate::ids::LogId;
+use crate::ids::{LogId, SessionToken};
 use crate::registry::{Error, Registry};
 use crate::storage::{Witness, WitnessDir};
 use crate::sync::Mutex;
@@ -17,12 +17,13 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3600);
 static OWN_WITNESSES: LazyLock<Mutex<Vec<String>>> = LazyLock::new(Mutex::default);
 
 /// The processes of one cluster that share a witness directory.
-#[derive(Debug)]
 pub(super) struct Host {
     pub(super) registry: Arc<dyn Registry>,
     pub(super) log: LogId,
     /// It is opened for each use, because it may have been deleted and created again.
     pub(super) path: PathBuf,
+    /// Called with each session before it is ended early.
+    pub(super) on_exit: Box<dyn Fn(SessionToken) + Send + Sync>,
 }
 
 impl Host {
@@ -91,7 +92,10 @@ impl Host {
             if is_brake_on && sessions.next().is_some() {
                 continue;
             }
-            sessions.try_for_each(|(session, _)| self.registry.expire(session))?;
+            for (session, _) in sessions {
+                (self.on_exit)(session);
+                self.registry.expire(session)?;
+            }
             directory.remove(&witness);
         }
         Ok(())

@@ -32,12 +32,14 @@ impl WitnessRegistry {
         log: LogId,
         path: PathBuf,
         report: impl Fn(Option<&io::Error>) + Send + Sync + 'static,
+        on_exit: impl Fn(SessionToken) + Send + Sync + 'static,
     ) -> io::Result<Self> {
         let host = Arc::new(Host {
             registry,
             log,
             // The application may change its working directory.
             path: std::path::absolute(&path).unwrap_or(path),
+            on_exit: Box::new(on_exit),
         });
         Ok(Self {
             watcher: Watcher::start(Arc::clone(&host))?,
@@ -61,7 +63,8 @@ impl WitnessRegistry {
 impl fmt::Debug for WitnessRegistry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("WitnessRegistry")
-            .field("host", &self.host)
+            .field("registry", &self.host.registry)
+            .field("path", &self.host.path)
             .finish_non_exhaustive()
     }
 }

@@ -38,9 +38,8 @@ mod slot;
 pub struct Holdings {
     /// The broker's session; 0 without one.
     session: AtomicU64,
-    /// When the lease of that session ends, in nanoseconds of the broker's clock; 0 while the
-    /// broker may not act.
-    lease_deadline: AtomicU64,
+    /// Until when that session may serve, in nanoseconds of the broker's clock; 0 while it may not.
+    serving_deadline: AtomicU64,
     layouts: SharedIdMap<Namespace, RangeList<Slot>>,
     /// The live sessions of other brokers.
     peers: SharedIdMap<SessionToken, BrokerId>,
@@ -75,6 +74,7 @@ impl Holdings {
     /// Returns whether the broker owns the bundle now. The answer is never "yes" without a
     /// confirmed session (invariant I3). `clock` returns the broker's time, and is called last, to
     /// prove that the lease was still valid during the other reads.
+    /// [`serve_in_doubt`](crate::protocol::Config::serve_in_doubt) extends the lease for this check.
     #[must_use]
     pub fn is_mine(&self, bundle: &BundleId, clock: impl FnOnce() -> Tick) -> Mine {
         self.check_lease(self.get(bundle), clock)
@@ -119,9 +119,9 @@ impl Holdings {
     fn check_lease(&self, holding: Holding, clock: impl FnOnce() -> Tick) -> Mine {
         // A new session is stored before its lease. So a thread that reads the new lease here also
         // reads the new session, and does not count what the old one held.
-        let lease_deadline = self.lease_deadline.load(Ordering::Acquire);
+        let serving_deadline = self.serving_deadline.load(Ordering::Acquire);
         let session = self.session.load(Ordering::Acquire);
-        if clock().nanos() >= lease_deadline {
+        if clock().nanos() >= serving_deadline {
             return Mine::Unknown;
         }
         match holding.hold.filter(|_| holding.session.get() == session) {
@@ -172,19 +172,19 @@ impl Publisher {
 
     /// Publishes the added and removed bundles, the broker's session and the end of its lease.
     #[inline]
-    pub(crate) fn end_step(&mut self, session: SessionToken, lease_deadline: Tick) {
+    pub(crate) fn end_step(&mut self, session: SessionToken, serving_deadline: Tick) {
         if !self.reshaped.is_empty() {
             self.replace_layouts();
         }
         let holdings = &*self.holdings;
         if holdings.session.load(Ordering::Relaxed) != session.get() {
-            holdings.lease_deadline.store(0, Ordering::Release);
+            holdings.serving_deadline.store(0, Ordering::Release);
             holdings.session.store(session.get(), Ordering::Release);
         }
         // Even a store of the same value would take the cache line away from all readers.
-        let until = lease_deadline.nanos();
-        if holdings.lease_deadline.load(Ordering::Relaxed) != until {
-            holdings.lease_deadline.store(until, Ordering::Release);
+        let until = serving_deadline.nanos();
+        if holdings.serving_deadline.load(Ordering::Relaxed) != until {
+            holdings.serving_deadline.store(until, Ordering::Release);
         }
     }
 

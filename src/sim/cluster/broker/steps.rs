@@ -119,7 +119,7 @@ impl SimulatedCluster {
         let now = node.clock.local(true_time);
         let before = ServingState {
             session: node.protocol.session().map(|holder| holder.session),
-            has_lease: node.protocol.lease_deadline() > Some(now),
+            has_lease: node.protocol.serving_deadline() > Some(now),
         };
         let machine = &mut node.protocol.machine;
         let mut effects: Vec<_> = machine.step(now, event).collect();
@@ -136,7 +136,7 @@ impl SimulatedCluster {
             .any(|effect| matches!(effect, protocol::Command::Jumped { .. }));
         self.run_effects(id, effects);
         if cfg!(debug_assertions) {
-            let has_lease = self.world.node(id).protocol.lease_deadline() > Some(now);
+            let has_lease = self.world.node(id).protocol.serving_deadline() > Some(now);
             let all = jumped || changes_members || has_lease != before.has_lease;
             check_routes(self.world.node(id), now, (!all).then_some(&touched));
         }
@@ -159,7 +159,7 @@ impl SimulatedCluster {
         let now = node.clock.local(true_time);
         let session = node.protocol.session().map(|holder| holder.session);
         let ready = node.protocol.is_ready(now);
-        let has_lease = node.protocol.lease_deadline() > Some(now);
+        let has_lease = node.protocol.serving_deadline() > Some(now);
         let is_first_ready = ready && !node.was_ready;
         node.was_ready |= ready;
         let added: Vec<_> = if jumped || session != before.session || has_lease != before.has_lease

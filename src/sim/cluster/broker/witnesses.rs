@@ -7,9 +7,11 @@ use super::node::ProcessState;
 use super::node_id::NodeId;
 use crate::ids::{BrokerId, Holder, SessionToken};
 use crate::log::SessionEnd;
+use crate::protocol;
 use crate::sim::cluster::runtime::event::Event;
 use crate::sim::cluster::world::World;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// How often brokers look for dead neighbours in one session TTL: every 100 ms by default.
 const SCANS_PER_TTL: u32 = 100;
@@ -85,6 +87,10 @@ impl Witnesses {
         for holder in dead {
             if world.registry.expire(holder.session).is_ok() {
                 world.trace_node(id, format_args!("proves the death of {holder}"));
+                let exited = protocol::Event::Exited(holder.session);
+                world
+                    .queue
+                    .schedule(Duration::ZERO, Event::Deliver(id, exited));
             }
         }
     }

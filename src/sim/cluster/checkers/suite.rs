@@ -75,6 +75,11 @@ impl Checkers {
         world.now() < self.clocks_unreliable_until
     }
 
+    /// Whether two processes may serve a key, so that only fencing protects its data.
+    pub(in crate::sim) fn may_have_two_owners(&self, world: &World) -> bool {
+        self.clocks_are_unreliable(world) || !world.config.serve_in_doubt.is_zero()
+    }
+
     /// A process has ended. Returns its unanswered requests.
     pub(in crate::sim) fn on_exit(&mut self, id: NodeId) -> Vec<Ticket> {
         self.hooks.on_exit(id);
@@ -291,7 +296,7 @@ impl Checkers {
         let node = world.node(id);
         if node.state != ProcessState::Running
             || added.is_empty()
-            || self.clocks_are_unreliable(world)
+            || self.may_have_two_owners(world)
         {
             return;
         }

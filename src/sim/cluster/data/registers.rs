@@ -261,9 +261,8 @@ pub(in crate::sim) fn on_written(
 /// Sends a reply to a client. Some replies get lost: the client then does not know whether its
 /// request was done.
 fn send_reply(world: &mut World, checkers: &mut Checkers, request: ClientRequest, reply: Reply) {
-    // After a clock jump, two brokers may briefly both be the owner. Fencing protects storage,
-    // but not reads from memory.
-    let in_doubt = request.operation == Operation::Read && checkers.clocks_are_unreliable(world);
+    // Fencing protects storage from a second owner, but not reads from memory.
+    let in_doubt = request.operation == Operation::Read && checkers.may_have_two_owners(world);
     if in_doubt || world.rng.per_mille(20) {
         let namespace = &request.namespace;
         let key = request.key;

@@ -132,11 +132,12 @@ impl Application {
         now: Tick,
     ) -> (Vec<Ask>, Option<Tick>) {
         self.host.clock.set(now);
-        let lease = protocol.lease_deadline().filter(|until| now < *until);
+        let lease = protocol.serving_deadline().filter(|until| now < *until);
         if self.hooks.set_in_doubt(lease.is_none()) {
             self.hooks.notify_all();
         }
         let jobs = &self.hooks.jobs;
+        jobs.set_in_outage(protocol.is_in_outage());
         let mut requests = Vec::new();
         let mut next_check = None;
         if protocol.is_ready(now) {

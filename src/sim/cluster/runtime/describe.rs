@@ -91,6 +91,7 @@ impl fmt::Display for EventText<'_> {
             Event::Constrain(_) => write!(f, "< constraints"),
             Event::Close { .. } => write!(f, "< close"),
             Event::Checkup(checkup) => write!(f, "< health check {checkup:?}"),
+            Event::Exited(session) => write!(f, "< exit of session {session}"),
             Event::EndDrain => write!(f, "< end drain"),
             Event::TimeOfDay(_) | Event::Wake | Event::Flush => write!(f, "< wake"),
         }

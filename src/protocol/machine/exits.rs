@@ -1,0 +1,49 @@
+//! Tells the leader not to [wait](crate::protocol::session::outage) for an owner that has exited.
+//!
+//! The registry lists a proved exit like any other expiry, and the witness may be on another host than
+//! the leader. So it requests a bundle of the dead session in the log. The request names the session's
+//! token where others name the version of the row; no position of the log is both.
+
+use super::Machine;
+use crate::ids::{Position, SessionToken};
+use crate::state::Change;
+use crate::table::Notice;
+use std::time::Duration;
+
+impl Machine {
+    /// Reports the exits for which the leader may be waiting. Each member list repeats that until the
+    /// report is in the log.
+    pub(super) fn report_exits(&mut self) {
+        let table = &self.view.table;
+        let is_holder =
+            |session: &SessionToken| table.holders().any(|holder| holder.session == *session);
+        self.view.outage.witnessed_exits.retain(is_holder);
+        self.view.outage.reported_exits.retain(is_holder);
+
+        let view = &self.view;
+        if view.outage.witnessed_exits.is_empty() || !view.is_ready() {
+            return;
+        }
+        for holder in view.table.holders() {
+            if view.outage.witnessed_exits.contains(&holder.session)
+                && view.awaits_late_owner_until(holder, view.now) > Some(view.now)
+                && let Some(bundle) = view.table.held_by(holder).map(|(bundle, _)| bundle).min()
+            {
+                let session = Position::new(holder.session.get());
+                let notice = Notice::Requested.to_change(bundle, &view.me, session);
+                self.appends.append_notice(notice);
+            }
+        }
+    }
+
+    /// The session whose exit a request reports, if it is such a request.
+    pub(super) fn exit_reported_by(&self, request: &Change) -> Option<SessionToken> {
+        let holder = self.view.table.get(&request.bundle)?.record.holder()?;
+        (holder.session == SessionToken::at(request.expected)).then_some(holder.session)
+    }
+
+    pub(super) fn on_exit_reported(&mut self, session: SessionToken) {
+        self.view.outage.reported_exits.insert(session);
+        self.schedule_cleanup(Duration::ZERO);
+    }
+}
