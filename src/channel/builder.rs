@@ -118,7 +118,8 @@ impl<T> Builder<T> {
     }
 
     /// Sets the hooks that run when ownership changes. Default: [`Ignore`].
-    pub fn handler(self, handler: impl OwnershipHandler) -> Builder {
+    pub fn handler(mut self, handler: impl OwnershipHandler) -> Builder {
+        self.settings.startup.caches_writes = true;
         let open = Arc::default();
         let handler = TrackingHandler {
             handler,
@@ -156,10 +157,11 @@ impl<T> Builder<T> {
     /// }
     /// ```
     pub fn async_handler<H: AsyncHandler>(
-        self,
+        mut self,
         handler: H,
         runtime: impl Spawn,
     ) -> Builder<H::Value> {
+        self.settings.startup.caches_writes = H::CACHES_WRITES;
         let open = Arc::default();
         let tasks = Tasks::new(handler, runtime, Arc::clone(&open));
         self.with_hooks(Arc::new(tasks), open)

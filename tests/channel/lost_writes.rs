@@ -1,9 +1,11 @@
 //! A broker that may have lost cached writes says so.
 
 use crate::setup::*;
+use deedbook::channel::{Builder, Ignore};
 use deedbook::protocol::Config;
 use deedbook::{
-    BrokerId, BundleId, Channel, CommandError, Completion, Cuts, Fence, KeyRange, OwnershipHandler,
+    AsyncHandler, BrokerId, BundleId, Channel, CommandError, Completion, Cuts, Fence, HookError,
+    KeyRange, OwnershipHandler,
 };
 use parking_lot::Mutex;
 use std::time::Duration;
@@ -78,12 +80,58 @@ fn release_that_fails_in_an_ordinary_move_is_a_problem_for_ten_minutes() {
     assert_eq!(a.close(LIMIT).wait().unwrap().into_result(), Ok(()));
 }
 
+/// Its value may flush when it is dropped, so the missing `release` proves nothing.
+struct Undeclared;
+
+impl AsyncHandler for Undeclared {
+    type Value = ();
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+        Ok(())
+    }
+}
+
+struct WriteThrough;
+
+impl AsyncHandler for WriteThrough {
+    type Value = ();
+    const CACHES_WRITES: bool = false;
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+        Ok(())
+    }
+}
+
+fn with_short_grace() -> Builder {
+    let mut config = Config::default();
+    config.request_grace = Duration::from_millis(1);
+    Channel::join(manual_cluster().0, name("a")).config(config)
+}
+
 #[test]
-fn request_that_outlasts_its_grace_is_reported() {
-    let a = start(Channel::join(manual_cluster().0, name("a")));
-    let _request = here(&a, 7);
-    assert_eq!(a.close(LIMIT).wait().unwrap().left, [whole()]);
-    assert_lists_loss(&a, &whole(), "request_grace");
+fn slow_request_is_reported_if_the_handler_may_cache_writes() {
+    for builder in [
+        with_short_grace().handler(Ignore),
+        with_short_grace().async_handler(Undeclared, run_now),
+    ] {
+        let a = start(builder);
+        let _request = here(&a, 7);
+        assert_eq!(a.close(LIMIT).wait().unwrap().left, [whole()]);
+        assert_lists_loss(&a, &whole(), "request_grace");
+    }
+}
+
+#[test]
+fn slow_request_is_no_loss_without_cached_writes() {
+    for builder in [
+        with_short_grace(),
+        with_short_grace().async_handler(WriteThrough, run_now),
+    ] {
+        let a = start(builder);
+        let _request = here(&a, 7);
+        assert_eq!(a.close(LIMIT).wait().unwrap().left, []);
+        assert_eq!(a.status().problems, [""; 0]);
+    }
 }
 
 #[test]

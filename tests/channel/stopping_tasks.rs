@@ -124,6 +124,18 @@ fn last_worker_finishes_its_item_when_it_closes() {
 }
 
 #[test]
+fn failed_last_checkpoint_makes_the_close_unclean() {
+    let (workers, item) = Workers::start(Task::ChecksBetweenItems, YEAR);
+    let partition = item.served.bundle().clone();
+    let closed = workers.a.close(YEAR);
+    assert!(item.served.lost().wait_for(LIMIT).is_some());
+    drop(item.served);
+    drop(item.checkpoint);
+    item.finish.complete(());
+    assert_eq!(closed.wait().unwrap().left, [partition]);
+}
+
+#[test]
 fn item_is_cancelled_after_the_grace_period() {
     let (workers, item) = Workers::start(Task::ChecksBetweenItems, Duration::from_millis(10));
     let moved = workers.begin_move(&item);

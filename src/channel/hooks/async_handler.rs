@@ -60,6 +60,13 @@ pub trait AsyncHandler: Send + Sync + 'static {
     /// The application's state for a bundle.
     type Value: Send + Sync + 'static;
 
+    /// Whether a request may be acknowledged before its writes are stored. Default: `true`.
+    ///
+    /// If so, a request that outlasts [`request_grace`](crate::protocol::Config::request_grace) may
+    /// miss the flush, and the broker [reports](crate::protocol::CloseReport::left) that as a possible
+    /// loss. Set this to `false` if the service stores before it answers, or stores nothing.
+    const CACHES_WRITES: bool = true;
+
     /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
     /// this fails, the next broker tries.
     fn acquire(

@@ -53,6 +53,8 @@ struct Owned {
     failures: u32,
     /// The error of the last task that failed.
     error: Option<String>,
+    /// The error of a task that was asked to stop. It fails the `release`.
+    stop_error: Option<String>,
     /// When the next task starts.
     backoff: Option<Tick>,
     /// The `release` hook, while it waits for the task to be dropped.
@@ -156,6 +158,7 @@ impl Runner {
             {
                 owned.running_since = Some(now);
                 owned.backoff = None;
+                owned.stop_error = None;
                 owned.cancel = Some(cancel);
                 tasks.push((job, task));
             }
@@ -185,6 +188,12 @@ impl Runner {
         self.cancel_finishing(|_| true);
     }
 
+    pub(super) fn on_failed_stop(&self, bundle: &BundleId, error: String) {
+        if let Some(owned) = self.owned.lock().get_mut(bundle) {
+            owned.stop_error = Some(error);
+        }
+    }
+
     /// Handles the end of a task. `error` is `None` if it was cancelled.
     pub(super) fn on_task_end(&self, bundle: &BundleId, error: Option<String>, now: Tick) {
         let mut all = self.owned.lock();
@@ -192,9 +201,9 @@ impl Runner {
             return;
         };
         if let Some(release) = owned.release.take() {
-            all.remove(bundle);
+            let released = all.remove(bundle);
             drop(all);
-            return release.done();
+            return end_release(released, release);
         }
         if self.has_recovered(owned, now) {
             owned.doublings = 0;
@@ -262,9 +271,9 @@ impl OwnershipHandler for Runner {
                 drop(cancel);
             }
             _ => {
-                all.remove(bundle);
+                let released = all.remove(bundle);
                 drop(all);
-                done.done();
+                end_release(released, done);
             }
         }
     }
@@ -273,5 +282,13 @@ impl OwnershipHandler for Runner {
 impl fmt::Debug for Runner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Runner")
+    }
+}
+
+/// The last checkpoint of a task is the flush of its partition, so its failure is reported like one.
+fn end_release(released: Option<Owned>, done: Completion) {
+    match released.and_then(|owned| owned.stop_error) {
+        Some(error) => done.fail(error),
+        None => done.done(),
     }
 }

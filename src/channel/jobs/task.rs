@@ -22,9 +22,6 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     /// Schedules a call of [`Runner::start_tasks`].
     fn wake(&self);
-
-    /// Reports a task that failed after its ownership had ended. Default: ignores it.
-    fn report_failed_stop(&self, _problem: String) {}
 }
 
 /// Polls the application's future while the broker serves the partition, or waits for it to stop.
@@ -104,7 +101,7 @@ impl Task {
             let job = &job.name;
             let problem =
                 format!("partition {index} of job {job} failed while it was stopping: {error}");
-            self.host.report_failed_stop(problem);
+            self.runner.on_failed_stop(&self.bundle, problem);
         }
     }
 

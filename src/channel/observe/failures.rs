@@ -51,8 +51,6 @@ pub(crate) enum Source {
     Listener,
     /// A `cancel` hook has panicked.
     Cancel,
-    /// A task failed after it was asked to stop.
-    StoppingTask,
 }
 
 /// Where background work reports its failures, for [`Status::problems`](crate::Status::problems).

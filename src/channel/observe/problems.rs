@@ -46,10 +46,10 @@ impl Problems {
     }
 
     /// One sentence for each problem.
-    pub(crate) fn list(&self, protocol: &Protocol, own: &Failures) -> Vec<String> {
+    pub(crate) fn list(&self, protocol: &Protocol, own: &Failures, now: Tick) -> Vec<String> {
         let mut problems = Vec::from_iter(self.health().err().map(|error| error.to_string()));
         problems.extend(protocol.log_problem());
-        problems.extend(protocol.loss_problem());
+        problems.extend(protocol.loss_problem(now));
         let balances = protocol.epoch().is_some() && !is_balancing_off(protocol.table());
         for (source, problem) in [own.list(), self.engine.list()].concat() {
             let is_from_balancer = matches!(

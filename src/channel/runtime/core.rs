@@ -11,7 +11,7 @@ use crate::channel::hooks::cancellations::Cancellations;
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::jobs::runner::Runner;
 use crate::channel::jobs::task::Host;
-use crate::channel::observe::failures::{Failures, Source};
+use crate::channel::observe::failures::Failures;
 use crate::channel::observe::health::BalancerMemory;
 use crate::channel::observe::problems::Problems;
 use crate::channel::routing::outages::Outages;
@@ -238,8 +238,9 @@ impl Core {
 
     /// What is wrong with this broker's setup or its application, one sentence each.
     pub(crate) fn list_problems(&self, protocol: &Protocol) -> Vec<String> {
-        let mut problems = self.problems.list(protocol, &self.failures);
-        problems.extend(self.jobs.problems(self.clock.now()));
+        let now = self.clock.now();
+        let mut problems = self.problems.list(protocol, &self.failures, now);
+        problems.extend(self.jobs.problems(now));
         if let Some(error) = self.progress.error().as_ref().or(protocol.stopped()) {
             problems.push(format!("this broker has stopped reading the log: {error}"));
         }
@@ -287,10 +288,6 @@ impl Host for Core {
 
     fn now(&self) -> Tick {
         self.clock.now()
-    }
-
-    fn report_failed_stop(&self, problem: String) {
-        self.failures.record_event(Source::StoppingTask, problem);
     }
 
     fn wake(&self) {

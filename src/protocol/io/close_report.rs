@@ -10,8 +10,9 @@ pub struct CloseReport {
     /// - The broker still owned them when the timeout elapsed, or their next broker did not serve
     ///   them by then.
     /// - While the broker was drained, closing, or leaving after failed health checks, their
-    ///   `release` failed or was cut short, or a request outlasted
-    ///   [`request_grace`](crate::protocol::Config::request_grace).
+    ///   `release` failed or was cut short, or their job's task failed after it was asked to stop. A
+    ///   request that outlasted [`request_grace`](crate::protocol::Config::request_grace) counts too,
+    ///   if the broker has a handler that [may cache writes](crate::AsyncHandler::CACHES_WRITES).
     /// - At any time since the broker started, their `release` was cut short and did not succeed later.
     ///
     /// A next broker whose `acquire` is still running after half of

@@ -16,6 +16,8 @@ pub(crate) struct Startup {
     pub(crate) behavior: Behavior,
     /// Whether it owns nothing, and only sends requests.
     pub(crate) is_guest: bool,
+    /// Whether it has a handler that may flush the writes of requests in `release`.
+    pub(crate) caches_writes: bool,
 }
 
 /// The behaviors in which the ways to start a broker differ.
@@ -58,6 +60,7 @@ impl Default for Startup {
             replaces_predecessor: false,
             behavior: Behavior::CURRENT,
             is_guest: false,
+            caches_writes: false,
         }
     }
 }

@@ -239,8 +239,8 @@ impl Protocol {
     }
 
     /// Describes the writes that this broker may have lost recently, if there are any.
-    pub(crate) fn loss_problem(&self) -> Option<String> {
-        self.machine.bundles.losses.problem(self.machine.now())
+    pub(crate) fn loss_problem(&self, now: Tick) -> Option<String> {
+        self.machine.bundles.losses.problem(now)
     }
 
     /// The bundles behind [`loss_problem`](Self::loss_problem).

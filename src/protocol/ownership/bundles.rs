@@ -416,6 +416,9 @@ impl Bundles {
 
     /// A `release` no longer waits for the requests of its bundle.
     pub(crate) fn on_grace_expired(&mut self, view: &BrokerView, id: HookId) {
+        if !view.startup.caches_writes {
+            return;
+        }
         // The task of a job is cancelled at this point, and the next worker repeats its item.
         let is_request = |bundle: &&BundleId| bundle.namespace().job().is_none();
         if let Some(bundle) = self.runs.get(id).map(|run| &run.bundle).filter(is_request) {
