@@ -147,10 +147,8 @@ impl Splitter {
         let mut plan = self.strategy.plan_with(&load, profiles, &context);
         self.interruptions.read_table(table);
         let unserved = self.interruptions.unserved().count();
-        if unserved > 0 {
-            plan.splits
-                .truncate(self.splits_max.saturating_sub(unserved));
-        }
+        plan.splits
+            .truncate(self.splits_max.saturating_sub(unserved));
         let order = |split: &Split| {
             let expected = table.get(&split.bundle)?.version;
             let split = split.clone();

@@ -40,6 +40,7 @@ mod stepping_aside;
 mod stopped_cluster;
 mod stopping_order;
 mod stopping_tasks;
+mod storage_outage;
 mod stress;
 mod subscriptions;
 #[cfg(target_os = "linux")]

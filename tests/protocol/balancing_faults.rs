@@ -299,9 +299,9 @@ fn every_strategy_returns_bundles_from_a_secondary_once_a_primary_is_back() {
 }
 
 /// Four brokers serve 32 bundles. Then storage fails to open any, and four more brokers join.
-fn storage_outage(fault: HookFault, by_count: ByCount) -> Scene {
+fn storage_outage(fault: HookFault) -> Scene {
     let owners = ["a", "b", "c", "d"].repeat(8);
-    let mut scene = Scene::new(&["b", "c", "d"], &owners, by_count);
+    let mut scene = Scene::new(&["b", "c", "d"], &owners, ByCount::default());
     scene.cluster.break_hooks(fault.in_hook(HookKind::Acquire));
     for name in ["e", "f", "g", "h"] {
         scene.cluster.add_broker(&broker(name));
@@ -322,7 +322,7 @@ fn unserved(cluster: &SimulatedCluster) -> usize {
 #[test]
 fn storage_outage_costs_only_the_moves_in_flight() {
     for fault in [HookFault::fails(), HookFault::retries()] {
-        let mut scene = storage_outage(fault, ByCount::default());
+        let mut scene = storage_outage(fault);
         scene.run(300);
         assert_eq!(unserved(&scene.cluster), 10);
 

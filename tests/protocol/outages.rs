@@ -84,6 +84,26 @@ fn owner_that_died_in_an_outage_is_replaced_although_outages_recur() {
 }
 
 #[test]
+fn leader_does_not_wait_for_an_owner_whose_exit_any_broker_has_proved() {
+    for witness in ["b", "c"] {
+        let mut config = config();
+        config.in_flight_limit = seconds(300);
+        let mut cluster = write_back_cluster(seeded(1).config(config));
+        for name in ["a", witness] {
+            SimulatedService::new(&mut cluster).set_host(&broker(name), 0);
+        }
+        disconnect(&mut cluster, &BROKERS, 30);
+        // The expiries of the outage turn the proofs off for a minute.
+        cluster.advance(seconds(120)).unwrap();
+        cluster.crash(&broker("a"));
+        assert!(
+            unserved_during(&mut cluster, seconds(60)) < seconds(3),
+            "{witness}"
+        );
+    }
+}
+
+#[test]
 fn takeover_is_quick_again_once_the_wait_for_late_owners_is_over() {
     let mut cluster = write_back_cluster(seeded(1));
     disconnect(&mut cluster, &BROKERS, 30);

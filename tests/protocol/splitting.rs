@@ -13,7 +13,7 @@ use deedbook::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Constraints, Mode, Strategy, Traffic,
 };
 use deedbook::protocol::{Action, Answer, Refused, Request};
-use deedbook::sim::{Outcome, SimulatedCluster};
+use deedbook::sim::{HookFault, HookKind, Outcome, SimulatedCluster};
 use deedbook::state::State;
 use std::collections::BTreeMap;
 
@@ -332,4 +332,19 @@ fn leader_splits_in_its_rounds() {
     assert_eq!(rounds.split_reports().count(), 1);
     assert_eq!(rounds.reports().count(), due.len() - 1);
     assert_eq!(state(&cluster, &bundle(0, 3)), State::Deleted);
+}
+
+#[test]
+fn splitting_stops_while_storage_opens_no_children() {
+    let mut cluster = owned_by(&["a", "b"], &["a"; 16]);
+    cluster.break_hooks(HookFault::fails().in_hook(HookKind::Acquire));
+    let mut splitter = splitter(0);
+    assert_eq!(round(&mut splitter, &cluster, 50_000.0).splits.len(), 10);
+    execute(&mut splitter, &mut cluster);
+    cluster.advance(seconds(30)).unwrap();
+    assert_eq!(round(&mut splitter, &cluster, 50_000.0).splits.len(), 0);
+
+    cluster.end_faults();
+    cluster.advance(seconds(30)).unwrap();
+    assert_eq!(round(&mut splitter, &cluster, 50_000.0).splits.len(), 10);
 }

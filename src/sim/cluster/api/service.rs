@@ -45,6 +45,11 @@ impl<'a> SimulatedService<'a> {
         }
     }
 
+    /// Puts a broker on a host, whose other brokers can prove its exit.
+    pub fn set_host(&mut self, broker: &BrokerId, host: u64) {
+        self.cluster.witnesses.set_host(broker.clone(), host);
+    }
+
     /// Increments every counter that is served. A namespace has 16, of which 12 are write-back.
     pub fn write_to_all_keys(&mut self) {
         for id in self.cluster.world.node_ids() {

@@ -1,4 +1,4 @@
-//! The last phase of a chaos run: a planned stop or move, without faults and with enough time. It
+//! The fourth phase of a chaos run: a planned stop or move, without faults and with enough time. It
 //! must lose no write (I13).
 //!
 //! It runs in the processes that went through the faults, so it also stalls if those have leaked

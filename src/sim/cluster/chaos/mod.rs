@@ -3,5 +3,6 @@
 pub(super) mod deploy;
 pub(super) mod liveness;
 pub(super) mod maintenance;
+pub(super) mod outages;
 pub(super) mod recovery;
 pub(super) mod run;

@@ -7,6 +7,7 @@
 
 use super::deploy::Deploy;
 use super::liveness::Liveness;
+use super::outages::Outages;
 use super::recovery::Recovery;
 use crate::ids::BrokerId;
 use crate::protocol::Config;
@@ -82,7 +83,8 @@ pub struct ChaosReport {
 impl Chaos {
     /// Creates the run for a seed: faults are injected for `steps` events. Then some of them
     /// become permanent, and the healthy brokers must serve all that they may. Then all faults
-    /// end, and the cluster must recover. Finally, a planned stop must lose no cached write.
+    /// end, and the cluster must recover. Finally, no cached write may be lost in a planned stop,
+    /// nor in an outage of the engine or of the application's storage.
     #[must_use]
     pub const fn new(seed: u64, steps: u64) -> Self {
         Self {
@@ -161,9 +163,9 @@ impl Chaos {
             .and_then(|_| Liveness::new(&mut cluster, &mut emit_trace).check_liveness())
             .and_then(|()| Recovery::new(&mut cluster, &mut emit_trace).heal())
             .and_then(|rest| {
-                Deploy::new(&mut cluster, &mut emit_trace)
-                    .run()
-                    .map(|()| rest)
+                Deploy::new(&mut cluster, &mut emit_trace).run()?;
+                Outages::new(&mut cluster, &mut emit_trace).run()?;
+                Ok(rest)
             });
         emit_trace(&cluster);
         let rest = result?;
@@ -241,6 +243,10 @@ impl Chaos {
         let kinds = self.faults.clone().unwrap_or(kinds);
         let mut config = draw_config(&mut rng);
         let ttl = config.session_ttl;
+        // These runs cannot check I3, so they are few. Fencing must still protect all stored writes.
+        if self.seed % 16 == 8 {
+            config.serve_in_doubt = ttl * 4;
+        }
         let faults = Faults {
             kinds,
             every: span(ttl / 100, ttl / 2),
@@ -318,10 +324,10 @@ const fn span(min: Duration, max: Duration) -> Span {
 
 /// Draws half of the kinds, or all, or a single one.
 fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
-    // The faults of health checks come with those of hooks. Drawing them separately would give
-    // every recorded seed another cluster.
+    // The faults of health checks come with those of hooks, and outages of the engine with those of
+    // the log. Drawing them separately would give every recorded seed another cluster.
     let all: Vec<FaultKind> = FaultKind::all()
-        .filter(|kind| !kind.is_of_health_check())
+        .filter(|kind| !kind.is_of_health_check() && *kind != FaultKind::EngineOutage)
         .collect();
     let share = match rng.below(8) {
         0 => None,
@@ -332,6 +338,9 @@ fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
         None => rng.pick(&all).copied().into_iter().collect(),
         Some(share) => all.into_iter().filter(|_| rng.per_mille(share)).collect(),
     };
+    if kinds.contains(&FaultKind::LogOutage) {
+        kinds.push(FaultKind::EngineOutage);
+    }
     if kinds.contains(&FaultKind::PanickingHooks) {
         kinds.push(FaultKind::FailingHealthCheck);
     }

@@ -1,5 +1,5 @@
-//! I13: planned stops with enough time lose no acknowledged write, and a broker that loses one
-//! without crashing reports it.
+//! I13: planned stops with enough time and shared outages lose no acknowledged write, and a broker
+//! that loses one without crashing reports it.
 //!
 //! A loss is what happens to the application's data, whatever the protocol believes: a process
 //! drops increments that only its cache has.
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The bundles that have lost writes in a live process.
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Losses {
-    /// Whether all stops are planned and have enough time, so that any loss is a violation.
+    /// Whether no broker fails and all stops have enough time, so that any loss is a violation.
     pub(in crate::sim) are_forbidden: bool,
     /// The bundles that have lost writes so far.
     pub(in crate::sim) bundles: BTreeSet<BundleId>,

@@ -221,13 +221,25 @@ pub enum Violation {
         /// What happened to it.
         wrong: &'static str,
     },
-    /// Cached writes were lost, although there was no fault and enough time.
-    #[error("I13 no lost writes: {broker} lost writes of {bundle} in a planned stop or move")]
+    /// Cached writes were lost, although no broker failed and there was enough time.
+    #[error(
+        "I13 no lost writes: {broker} lost writes of {bundle} in a planned stop or move, or a shared outage"
+    )]
     LostInPlannedStop {
         /// The broker that had acknowledged them.
         broker: BrokerId,
         /// The bundle.
         bundle: BundleId,
+    },
+    /// The balancer kept moving served bundles while no broker could open them.
+    #[error(
+        "the balancer left {unserved} bundles unserved, but only {allowed} moves may be in flight"
+    )]
+    OutageSpread {
+        /// How many bundles were served before the outage, and are not now.
+        unserved: usize,
+        /// The limit on moves in flight.
+        allowed: usize,
     },
     /// A broker lost cached writes, and did not report it.
     #[error("I13 no silent loss: {broker} lost writes of {bundle}, which is not in {report}")]

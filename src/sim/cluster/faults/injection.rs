@@ -62,6 +62,7 @@ impl<'a> Injector<'a> {
                     .iter()
                     .for_each(|broker| self.cluster.cut_log(broker, time));
             }
+            FaultKind::EngineOutage => self.stop_engine(time, broker),
             FaultKind::CutRegistry => self.cluster.cut_registry(broker, time),
             FaultKind::EndedSession => self.cluster.end_session(broker),
             FaultKind::TwoLeaders => self.make_two_leaders(time),
@@ -105,6 +106,17 @@ impl<'a> Injector<'a> {
                 let takes = self.cluster.world.rng.between(Span { min, max });
                 self.inject_hook_fault(HookFault::takes(takes), broker, time);
             }
+        }
+    }
+
+    /// Cuts all brokers off from the engine. The `late` one reconnects one session TTL after the
+    /// others, so its session has expired by then.
+    pub(in crate::sim) fn stop_engine(&mut self, time: Duration, late: &BrokerId) {
+        let delay = self.cluster.world.config.session_ttl;
+        for broker in Vec::from_iter(self.cluster.running_brokers().cloned()) {
+            let time = if broker == *late { time + delay } else { time };
+            self.cluster.cut_log(&broker, time);
+            self.cluster.cut_registry(&broker, time);
         }
     }
 

@@ -11,6 +11,7 @@
 //! | the tail repeats entries, at once or much later | a position below the next one to read is already applied, and is skipped |
 //! | one broker or all lose the log, while sessions are renewed | membership depends only on the session; appends wait, and a broker acts only on entries that it has read |
 //! | the registry is unreachable, perhaps for longer than a session | without renewal a broker stops serving; an expired session never comes back, although its broker still reaches the log |
+//! | all brokers lose the log and the registry, and one reconnects late | they stop serving; the leader then waits for the late owner, which flushes and reclaims its bundles |
 //! | a session ends early, and its broker notices late | no broker takes over before the lease would have ended by the slowest clock |
 //! | the leader's session ends while its appends still arrive: two brokers believe that they lead | entries of the older epoch are rejected once the newer one has written |
 //! | a clock jumps by more than clocks may drift apart | guarantees that depend on clocks are suspended until all earlier leases have expired; those that depend on the log and on fences always hold |
@@ -95,10 +96,13 @@ pub enum FaultKind {
     FailingHealthCheck,
     /// A broker's health check does not return.
     HangingHealthCheck,
+    /// No broker can reach the log or the registry, and one reconnects after the others.
+    EngineOutage,
 }
 
 impl FaultKind {
-    /// The kinds that are not faults of the application. [`all`](Self::all) has those too.
+    /// The basic kinds. [`all`](Self::all) also has the faults of the application, and the outage of
+    /// the whole engine.
     pub const ALL: [Self; 23] = [
         Self::Crash,
         Self::Death,
@@ -136,6 +140,7 @@ impl FaultKind {
             Self::SlowHooks,
             Self::FailingHealthCheck,
             Self::HangingHealthCheck,
+            Self::EngineOutage,
         ])
     }
 
@@ -187,6 +192,7 @@ impl FaultKind {
             Self::SlowHooks => "slow-hooks",
             Self::FailingHealthCheck => "failing-health-check",
             Self::HangingHealthCheck => "hanging-health-check",
+            Self::EngineOutage => "engine-outage",
         }
     }
 }
