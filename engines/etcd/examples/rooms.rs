@@ -54,6 +54,7 @@ struct Open;
 
 impl AsyncHandler for Open {
     type Value = Rooms;
+    const CACHES_WRITES: bool = false;
 
     // Runs while the current owner still serves.
     async fn prepare(&self, _: &BundleId, _: &Origin) -> Result<Option<Rooms>, HookError> {

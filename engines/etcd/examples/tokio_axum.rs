@@ -16,6 +16,7 @@ struct Counters;
 
 impl AsyncHandler for Counters {
     type Value = AtomicU64;
+    const CACHES_WRITES: bool = false;
     async fn acquire(&self, _: &BundleId, _: Fence) -> Result<AtomicU64, HookError> {
         Ok(AtomicU64::new(0)) // a real service opens its store with the fence
     }

@@ -27,7 +27,7 @@ pub(crate) struct Caller<'a, T> {
     served: Option<&'a Served<T>>,
     pub(crate) priority: Priority,
     /// Whether this may be the last chance to save cached writes.
-    pub(crate) is_flush: bool,
+    is_flush: bool,
 }
 
 impl<'a, T> Caller<'a, T> {
@@ -53,6 +53,12 @@ impl<'a, T> Caller<'a, T> {
     pub(crate) fn guard(&self) -> Option<(Fence, BundleId)> {
         self.served
             .map(|served| (served.fence(), served.bundle().clone()))
+    }
+
+    /// A job's task is cancelled after `request_grace`, so waiting would only hide its failure.
+    pub(crate) fn waits_for_server(&self) -> bool {
+        let is_job = |served: &Served<T>| served.bundle().namespace().job().is_some();
+        self.is_flush && !self.served.is_some_and(is_job)
     }
 
     /// How long it waits without any progress.
@@ -90,7 +96,7 @@ impl<'a, T> Caller<'a, T> {
         let began = BootClock.now();
         let patience = self.patience(pool);
         let mut result = attempt().await;
-        if self.is_flush {
+        if self.waits_for_server() {
             // Time in a queue that was moving does not count.
             let deadline = began.max(pool.returned_at()).after(patience);
             let mut backoff = BACKOFF_MIN;

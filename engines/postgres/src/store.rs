@@ -57,6 +57,8 @@ struct DefaultValues<T>(PhantomData<T>);
 impl<T: Default + Send + Sync + 'static> AsyncHandler for DefaultValues<T> {
     type Value = T;
 
+    const CACHES_WRITES: bool = false;
+
     async fn acquire(&self, _: &BundleId, _: Fence) -> Result<T, HookError> {
         Ok(T::default())
     }
@@ -127,7 +129,8 @@ impl FencedStore {
     }
 
     /// Like [`broker`](Self::broker), with a handler that keeps a `T::default()` with each bundle,
-    /// such as an empty cache.
+    /// such as an empty cache. Nothing flushes that value, so store each write before you answer. A
+    /// slow request is not [reported as a loss](AsyncHandler::CACHES_WRITES).
     ///
     /// # Errors
     ///
@@ -190,7 +193,8 @@ impl FencedStore {
     /// connection is returned for that long, or if the `release` of its bundle overtakes it.
     ///
     /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
-    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat.
+    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat. A
+    /// job's task does not wait for the server, so that its error is reported before it is cancelled.
     ///
     /// # Errors
     ///
@@ -270,7 +274,7 @@ impl FencedStore {
         let caller = Caller::<()>::identify(None);
         let attempt = || async {
             let mut connection = self.pool.lend(&caller).await?;
-            if caller.is_flush {
+            if caller.waits_for_server() {
                 // An idle connection may be broken, and the caller's statement cannot be repeated.
                 connection.send("select").await?;
             }

@@ -4,7 +4,9 @@
 mod service;
 
 use deedbook::ids::{BundleId, Cuts, key_of};
-use deedbook_test_support::cluster::{BROKERS, Counter, CounterService, Operator, ProcessCluster};
+use deedbook_test_support::cluster::{
+    BROKERS, Connection, Counter, CounterService, Operator, ProcessCluster, Response,
+};
 use deedbook_test_support::postgres::Postgres;
 use deedbook_test_support::{TIMEOUT, child_test, eventually, required_env, until};
 use std::process::Command;
@@ -28,14 +30,17 @@ pub(crate) enum Program {
 }
 
 impl Program {
-    pub(crate) fn start(self, service: &mut CounterService<Postgres>, index: usize) {
-        let command = || match self {
+    pub(crate) fn command(self) -> Command {
+        match self {
             Self::Current => child_test("counter::service_process"),
             Self::Released => Command::new(required_env("RELEASED_COUNTER")),
-        };
+        }
+    }
+
+    pub(crate) fn start(self, service: &mut CounterService<Postgres>, index: usize) {
         // It exits if it loses its session while it starts, as can happen on a busy machine.
         until("the service listens", || {
-            service.try_start(index, command())
+            service.try_start(index, self.command())
         });
     }
 }
@@ -199,4 +204,28 @@ fn unguarded_increments_are_lost_or_duplicated() {
         !counters.violations().is_empty()
     });
     assert!(is_caught);
+}
+
+#[test]
+fn slow_request_does_not_fail_the_shutdown() {
+    let mut service = CounterService::new(ProcessCluster::new(Postgres::start(), TIMEOUT));
+    Program::Current.start(&mut service, 0);
+    let server = &service.cluster.server;
+    let mut client = Connection::open(&service.names[0]).unwrap();
+    until("it serves", || {
+        client.post(NAMES[0]).unwrap() == Response::Value(1)
+    });
+
+    let lock = server.hold("lock counters");
+    let request = std::thread::spawn(move || client.post(NAMES[0]).unwrap());
+    until("the request waits", || {
+        server.connections("wait_event = 'relation'") == 1
+    });
+    service.process(0).signal("TERM");
+    until("the broker has closed", || {
+        server.admin("select count(*) from deedbook.sessions") == "0"
+    });
+    drop(lock);
+    assert_eq!(request.join().unwrap(), Response::Value(2));
+    assert!(service.end(0, "TERM").success());
 }

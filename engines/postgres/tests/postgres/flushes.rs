@@ -301,3 +301,31 @@ fn begin_replaces_a_connection_that_turns_out_to_be_closed() {
     service.delete("shop/carts");
     service.assert_order(&["request", "release"]);
 }
+
+#[test]
+fn last_checkpoint_without_a_server_is_reported() {
+    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let store = runtime
+        .block_on(FencedStore::connect(&server.url(), options()))
+        .unwrap();
+    let (sender, started) = std::sync::mpsc::channel();
+    let task = move |_, served: Served| {
+        let (store, sender) = (store.clone(), sender.clone());
+        async move {
+            let lost = served.lost();
+            sender.send(())?;
+            lost.await?;
+            Ok(store.begin(&served).await?.commit().await?)
+        }
+    };
+    let mut config = Config::default();
+    config.request_grace = TIMEOUT / 4;
+    let builder = Channel::join(Cluster::memory(), "a".parse().unwrap()).config(config);
+    let worker = builder
+        .run("shop/ticks", 1, runtime.handle().clone(), task)
+        .start()
+        .unwrap();
+    started.recv_timeout(TIMEOUT).unwrap();
+    server.stop();
+    assert!(worker.close(TIMEOUT).wait().unwrap().into_result().is_err());
+}
