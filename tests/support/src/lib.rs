@@ -17,6 +17,8 @@ pub mod failover;
 pub mod fixtures;
 pub mod fuzz;
 pub mod members;
+#[cfg(all(feature = "postgres", unix))]
+pub mod outage;
 mod ports;
 #[cfg(all(feature = "postgres", unix))]
 pub mod postgres;

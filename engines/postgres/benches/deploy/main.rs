@@ -1,5 +1,8 @@
 //! Replaces three processes of a write-back service by the Kubernetes recipe, under load and with
 //! default settings. Prints the lost writes and the pauses (docs/performance.md).
+//!
+//! With `--overload`, each process gets half again as many slow requests as its pool can serve.
+//! With `--restart`, the database is stopped for 10 seconds in the middle of each drain.
 
 mod service;
 
@@ -14,7 +17,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use std::{env, io};
+use std::{env, io, thread};
 
 const BROKERS: [&str; 3] = ["broker-2", "broker-1", "broker-0"];
 const BUNDLES: u32 = 1_000;
@@ -23,13 +26,23 @@ const ROUND_TRIP: Duration = Duration::from_millis(20);
 /// The recipe's `minReadySeconds`.
 const MIN_READY: Duration = Duration::from_secs(30);
 
+/// How long the database is stopped, and after how many releases of a drain.
+const DOWNTIME: Duration = Duration::from_secs(10);
+const RELEASES_BEFORE_RESTART: usize = 150;
+
 fn main() -> Result<(), HookError> {
     match Vec::from_iter(env::args().skip(1)).as_slice() {
-        [role, url, name] if role == "service" => service::run(url, name),
-        [.., flag] if flag == "--bench" => measure(),
+        [role, url, name, ..] if role == "service" => {
+            service::run(url, name, has_flag("--overload"))
+        }
+        _ if has_flag("--bench") => measure(),
         // `cargo test --all-targets` only builds it.
         _ => Ok(()),
     }
+}
+
+fn has_flag(flag: &str) -> bool {
+    env::args().any(|argument| argument == flag)
 }
 
 fn measure() -> Result<(), HookError> {
@@ -49,13 +62,12 @@ fn measure() -> Result<(), HookError> {
     let started_at = BootClock.now();
 
     let mut new = Vec::new();
-    let mut is_clean = true;
+    let mut failed_drains = 0;
+    let mut unclean_closes = 0;
     for (name, process) in old {
         let began = BootClock.now();
-        let drain = ["deedbook", "cluster", &url, "drain", name, "--within", "5m"];
-        let status = deedbook_cli::run(drain, &mut io::sink(), &mut io::stderr());
-        is_clean &= status == deedbook_cli::Status::Good;
-        is_clean &= process.end("TERM").success();
+        failed_drains += u32::from(!drain(&server, &url, name, &journal));
+        unclean_closes += u32::from(!process.end("TERM").success());
         println!("{name} stopped in {:.1?}", BootClock.now().since(began));
         new.push(start(&url, name, &journal)?);
         sleep(MIN_READY);
@@ -64,7 +76,7 @@ fn measure() -> Result<(), HookError> {
 
     // Stopping all brokers flushes the remaining writes.
     for process in new {
-        is_clean &= process.end("TERM").success();
+        unclean_closes += u32::from(!process.end("TERM").success());
     }
     let journal = Journal::parse(&fs::read_to_string(journal)?)?;
     let stored: i64 = server.admin("select sum(value) from counters").parse()?;
@@ -79,21 +91,48 @@ fn measure() -> Result<(), HookError> {
         let pause = pauses.get(rank - 1).ok_or("some bundles did not move")?;
         println!("{percent} % of the bundles paused for at most {pause:.2?}");
     }
-    if lost != 0 || !is_clean {
+    println!("{failed_drains} drains failed, and {unclean_closes} closes were unclean");
+    // Under overload some requests outlast `request_grace`, which `close` has to report.
+    if lost != 0 || failed_drains > 0 || (unclean_closes > 0 && !has_flag("--overload")) {
         return Err("writes were lost, or a drain or close failed".into());
     }
     Ok(())
 }
 
+/// Runs the recipe's `preStop` command. Returns whether it succeeded.
+fn drain(server: &Postgres, url: &str, name: &str, journal: &Path) -> bool {
+    let restart_at = count(journal, "served") + RELEASES_BEFORE_RESTART;
+    let command = ["deedbook", "cluster", url, "drain", name, "--within", "5m"];
+    thread::scope(|scope| {
+        let drain = scope.spawn(|| deedbook_cli::run(command, &mut io::sink(), &mut io::stderr()));
+        if has_flag("--restart") {
+            until("the drain is under way", || {
+                count(journal, "served") >= restart_at
+            });
+            let stopped_at = BootClock.now();
+            server.stop();
+            sleep(DOWNTIME);
+            server.run();
+            println!("the restart took {:.1?}", BootClock.now().since(stopped_at));
+        }
+        matches!(drain.join(), Ok(deedbook_cli::Status::Good))
+    })
+}
+
+fn count(journal: &Path, event: &str) -> usize {
+    fs::read_to_string(journal).map_or(0, |text| text.matches(event).count())
+}
+
 /// Starts a broker that appends its output to `journal`, and waits until it is ready.
 fn start(url: &str, name: &str, journal: &Path) -> io::Result<Process> {
     let output = File::options().append(true).create(true).open(journal)?;
-    let count_ready =
-        || fs::read_to_string(journal).map_or(0, |text| text.matches("ready").count());
-    let before = count_ready();
+    let before = count(journal, "ready");
     let mut command = Command::new(env::current_exe()?);
-    let process = Process::spawn(command.args(["service", url, name]).stdout(output));
-    until("the broker is ready", || count_ready() > before);
+    command
+        .args(["service", url, name])
+        .args(env::args().skip(1));
+    let process = Process::spawn(command.stdout(output));
+    until("the broker is ready", || count(journal, "ready") > before);
     Ok(process)
 }
 

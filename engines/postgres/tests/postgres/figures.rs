@@ -1,9 +1,11 @@
-//! The cost of fencing claims in a takeover. docs/performance.md has the command and its results.
+//! How long takeovers take. docs/performance.md has the commands and their results.
 
+use crate::counter::Program;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::testing::conformance::broker;
 use deedbook::{Channel, Cuts, KeyRange};
 use deedbook_postgres::FencedStore;
+use deedbook_test_support::cluster::{BROKERS, Counter, CounterService, ProcessCluster};
 use deedbook_test_support::postgres::{Postgres, connect, options};
 use deedbook_test_support::{TIMEOUT, until};
 use std::time::Duration;
@@ -69,4 +71,49 @@ fn takeover_of_1000_bundles_with_and_without_claims() {
         median(without),
         median(with)
     );
+}
+
+/// How long a client of the example `counter` waits after its broker is killed. A broker on a host
+/// of its own has no neighbour to notice that, so this is the same as losing the host.
+fn pause_after_kill(program: Program, has_own_host: bool) -> Duration {
+    let cluster = ProcessCluster::new(Postgres::start(), Duration::from_secs(10));
+    let mut service = CounterService::new(cluster);
+    for index in 0..BROKERS {
+        let mut command = program.command();
+        if has_own_host {
+            command.env("TMPDIR", service.cluster.temp_dir(&index.to_string()));
+        }
+        assert!(service.try_start(index, command));
+    }
+    let counter = Counter::new("/apples");
+    counter.add_client(&service.names, Duration::from_millis(10));
+    service.counters.push(counter);
+    service.wait_for_increments(100);
+
+    // The kill follows a heartbeat, so that each run has a whole lease to wait for.
+    let owner = service.owner(0);
+    let name = &service.names[owner];
+    let query = format!("select number from deedbook.members where broker = '{name}'");
+    let heartbeats = || service.cluster.server.admin(&query);
+    let before = heartbeats();
+    until("the owner renews its lease", || heartbeats() != before);
+    service.counters[0].take_longest_pause();
+    service.end(owner, "KILL");
+    service.wait_for_increments(1);
+    service.counters[0].take_longest_pause()
+}
+
+#[test]
+#[ignore = "a measurement; RELEASED_COUNTER must be the example `counter` of an earlier release"]
+fn takeover_compared_with_a_release() {
+    for (event, has_own_host) in [("kill", false), ("lost host", true)] {
+        let pause = |program| pause_after_kill(program, has_own_host);
+        let both = |_| (pause(Program::Current), pause(Program::Released));
+        let (current, released) = (0..5).map(both).unzip();
+        println!(
+            "\n| {event} | {:.2?} | {:.2?} in the release |",
+            median(current),
+            median(released)
+        );
+    }
 }
