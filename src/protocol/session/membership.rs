@@ -106,7 +106,7 @@ impl Membership<'_> {
     /// A renewal has failed. At the regular interval, the lease could run out while the registry is
     /// already back.
     pub(crate) fn retry_renewal(&mut self) {
-        let at = self.now.after(self.config.retry_interval);
+        let at = self.now.after(self.retry_delay());
         if let Some(alive) = self.session.alive_mut().filter(|alive| at < alive.renew_at) {
             alive.renew_at = at;
             self.output.set(at, Timer::Renew);
@@ -152,8 +152,13 @@ impl Membership<'_> {
     /// short outage from a single broken connection.
     pub(crate) fn retry_list(&mut self, failed: u64) {
         if failed + 1 == self.members.next_request() {
-            self.list_members_within(self.config.retry_interval);
+            self.list_members_within(self.retry_delay());
         }
+    }
+
+    /// A short lease gets as many attempts as the default one.
+    fn retry_delay(&self) -> Duration {
+        self.config.retry_interval.min(self.config.session_ttl / 10)
     }
 
     fn list_members_within(&mut self, wait: Duration) {
