@@ -177,11 +177,11 @@ impl Batch {
             && deadline.since(now).abs_diff(self.timeout) < self.interval
     }
 
-    /// How many moves may still be waiting.
+    /// How many moves may wait for the next check.
     fn waiting_max(&self, now: Tick) -> usize {
         let period =
             (self.timeout / START_DIVISOR).saturating_sub(self.longest_hook * HOOKS_PER_MOVE);
-        let left = period.saturating_sub(now.since(self.began));
+        let left = period.saturating_sub(now.since(self.began) + self.interval);
         if left.is_zero() {
             return 0;
         }
@@ -223,7 +223,9 @@ impl Batch {
         for (_, index) in paused.into_iter().take(RUNNING_HOOKS) {
             if let Some(watched) = self.moves.get_mut(index) {
                 let since = *watched.running_since.get_or_insert(view.now);
-                self.longest_hook = self.longest_hook.max(view.now.since(since));
+                // It may have started up to one interval before a check found it.
+                let running_for = view.now.since(since) + self.interval;
+                self.longest_hook = self.longest_hook.max(running_for);
             }
         }
         waiting
