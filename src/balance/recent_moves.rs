@@ -8,6 +8,9 @@ use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// Some strategies have no cool-down.
+const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
 /// The bundles that leaders have moved recently. Every broker that may lead keeps this, so that a
 /// new leader respects the cool-downs of its predecessor's moves.
 ///
@@ -80,8 +83,13 @@ impl RecentMoves {
         // This runs for every entry of the leader, so it must not scan all moves each time.
         if now >= self.sweep_at {
             let kept = self.kept;
-            self.moved.retain(|_, moved| now.since(moved.at) < kept);
-            self.sweep_at = now.after(kept);
+            // The next leader also takes over the slots of the moves that have not succeeded.
+            let is_unfinished = |bundle: &BundleId| {
+                table.destination(bundle).is_some() || table.attempts().of(bundle).is_some()
+            };
+            self.moved
+                .retain(|bundle, moved| now.since(moved.at) < kept || is_unfinished(bundle));
+            self.sweep_at = now.after(kept.max(SWEEP_INTERVAL_MIN));
         }
     }
 

@@ -42,7 +42,7 @@ impl CoolDown {
         self.moved.keys()
     }
 
-    /// The broker that a bundle in its cool-down has left.
+    /// The broker that a bundle left in its last known move.
     pub(super) fn source_of(&self, bundle: &BundleId) -> Option<&BrokerId> {
         Some(&self.moved.get(bundle)?.from)
     }

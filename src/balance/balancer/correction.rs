@@ -22,12 +22,12 @@ impl Balancer {
         mut load: ClusterLoad,
     ) -> ClusterLoad {
         self.update_context(now, table, &load);
-        self.cool_down.expire(now);
-        self.cool_down
-            .add_unload_times(now, self.speedup, &mut load);
         if self.planning.first_round.is_none() {
             self.adopt_unserved_moves(table);
         }
+        self.cool_down.expire(now);
+        self.cool_down
+            .add_unload_times(now, self.speedup, &mut load);
         self.read_moves(table);
         if self.shedder().is_reference() {
             self.queue.is_kept = false;
