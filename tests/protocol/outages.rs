@@ -40,11 +40,12 @@ fn servers(cluster: &SimulatedCluster, index: usize) -> Vec<&'static str> {
 
 #[test]
 fn late_owner_flushes_and_keeps_its_bundle() {
-    for seed in 0..5 {
+    // Only some sessions expire during the shorter outages.
+    for (seed, outage) in (0..).zip([7, 8, 9, 30, 60]) {
         let mut cluster = write_back_cluster(seeded(seed));
         SimulatedService::new(&mut cluster).forbid_losses();
-        disconnect(&mut cluster, &["a", "b"], 60);
-        disconnect(&mut cluster, &["c"], 80);
+        disconnect(&mut cluster, &["a", "b"], outage);
+        disconnect(&mut cluster, &["c"], outage + 20);
         cluster.advance(seconds(120)).unwrap();
         let servers = [0, 1, 2].map(|index| servers(&cluster, index));
         assert_eq!(servers, [["a"], ["b"], ["c"]], "seed {seed}");

@@ -14,12 +14,6 @@ impl Machine {
     /// Reports the exits for which the leader may be waiting. Each member list repeats that until the
     /// report is in the log.
     pub(super) fn report_exits(&mut self) {
-        let table = &self.view.table;
-        let is_holder =
-            |session: &SessionToken| table.holders().any(|holder| holder.session == *session);
-        self.view.outage.witnessed_exits.retain(is_holder);
-        self.view.outage.reported_exits.retain(is_holder);
-
         let view = &self.view;
         if view.outage.witnessed_exits.is_empty() || !view.is_ready() {
             return;
@@ -43,7 +37,7 @@ impl Machine {
     }
 
     pub(super) fn on_exit_reported(&mut self, session: SessionToken) {
-        self.view.outage.reported_exits.insert(session);
+        self.view.outage.gone.insert(session);
         self.schedule_cleanup(Duration::ZERO);
     }
 }

@@ -197,6 +197,10 @@ impl Machine {
                 self.view.gone_below = SessionToken::at(position);
                 self.touch_own();
             }
+            Member::Left { session } => {
+                let view = &mut self.view;
+                view.outage.on_session_end(view.now, &view.config, *session);
+            }
             Member::Joined { broker } if *broker == self.view.me => {
                 self.view.session.on_joined(SessionToken::at(position));
                 self.destinations.history.on_own_session(self.view.now);

@@ -91,8 +91,8 @@ impl Machine {
             return;
         };
         self.publish_peers();
+        self.view.follow_outage(update.ends_outage);
         if update.ends_outage {
-            self.view.outage.ended_at = Some(self.view.now);
             self.destinations.on_reconnected(&self.view);
         }
         self.destinations.on_members(&self.view);

@@ -7,6 +7,7 @@
 use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
 use crate::log::SessionEnd;
+use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeSet;
 
@@ -14,15 +15,58 @@ use std::collections::BTreeSet;
 pub(crate) struct Outage {
     /// Whether the registry was unavailable for the last call.
     pub(crate) is_ongoing: bool,
-    /// When it last answered again after several missed member lists.
-    pub(crate) ended_at: Option<Tick>,
+    /// When the last member list arrived.
+    listed_at: Tick,
+    /// When one last arrived after several were missed.
+    ended_at: Option<Tick>,
     /// The holders whose process this broker has seen exit.
     pub(crate) witnessed_exits: BTreeSet<SessionToken>,
-    /// The holders whose exit some broker has reported in the log.
-    pub(crate) reported_exits: BTreeSet<SessionToken>,
+    /// The holders that are not merely late: some broker has reported their exit in the log, or no
+    /// outage explains the end of their session.
+    pub(crate) gone: BTreeSet<SessionToken>,
+}
+
+impl Outage {
+    /// The log or a member list shows that a session has ended.
+    pub(crate) fn on_session_end(&mut self, now: Tick, config: &Config, session: SessionToken) {
+        // A live broker always has this much of its lease left when an outage begins.
+        let lease_left = config.certain_for().saturating_sub(config.renew_interval());
+        let is_explained = now.since(self.listed_at) >= lease_left
+            || self
+                .ended_at
+                .is_some_and(|at| now.since(at) < config.in_flight_limit);
+        if !is_explained {
+            self.gone.insert(session);
+        }
+    }
 }
 
 impl BrokerView {
+    /// A new member list has arrived.
+    pub(crate) fn follow_outage(&mut self, ends_outage: bool) {
+        let Some(list) = self.members.list() else {
+            return;
+        };
+        let outage = &mut self.outage;
+        for holder in self.table.holders() {
+            if list.end_of(holder) == SessionEnd::Expired {
+                outage.on_session_end(self.now, &self.config, holder.session);
+            }
+        }
+        outage.listed_at = self.now;
+        if ends_outage {
+            outage.ended_at = Some(self.now);
+        }
+
+        let is_holder = |session: &SessionToken| {
+            self.table
+                .holders()
+                .any(|holder| holder.session == *session)
+        };
+        outage.witnessed_exits.retain(is_holder);
+        outage.gone.retain(is_holder);
+    }
+
     /// Until when a holder that was first seen dead at `dead_since` may just be late after an outage.
     pub(crate) fn awaits_late_owner_until(
         &self,
@@ -30,11 +74,11 @@ impl BrokerView {
         dead_since: Tick,
     ) -> Option<Tick> {
         let ended_at = self.outage.ended_at?;
-        let has_exited = self.members.list()?.end_of(holder) == SessionEnd::Closed
+        let is_gone = self.members.list()?.end_of(holder) == SessionEnd::Closed
             || holder.session < self.gone_below
-            || self.outage.reported_exits.contains(&holder.session);
+            || self.outage.gone.contains(&holder.session);
         // Later outages do not extend the wait, or a flaky connection would prevent the takeover.
         let until = ended_at.min(dead_since).after(self.config.in_flight_limit);
-        (!has_exited).then_some(until)
+        (!is_gone).then_some(until)
     }
 }
