@@ -23,7 +23,7 @@
 //! | receiver queue | buffers a stream, and adapts its size to the consumer | [`receive::Queue`] |
 //!
 //! In a clone of the repository, `cargo test --test table` runs the property tests of the table view
-//! and the compactor, and `cargo fuzz run --sanitizer none table_apply` fuzzes the table view.
+//! and the compactor. The README has the command that fuzzes the table view.
 //!
 //! # A first program
 //!
@@ -165,6 +165,9 @@ mod manual {
 
     #[doc = include_str!("../docs/table-view.md")]
     struct TableView;
+
+    #[doc = include_str!("../docs/receiver-queue.md")]
+    struct ReceiverQueue;
 
     #[doc = include_str!("../docs/planner.md")]
     struct Balancing;

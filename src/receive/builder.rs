@@ -70,13 +70,27 @@ impl<T> QueueBuilder<T> {
         self
     }
 
-    /// The memory limit that the queue shares with others. Default: no limit.
+    /// Makes the queue share a memory limit with others. `weigh` returns the size of an item in
+    /// bytes, including the data that it points to. It is called once for each item, before the item
+    /// enters the queue. Default: no limit.
+    pub fn memory_limit(
+        self,
+        limit: &MemoryLimit,
+        weigh: impl Fn(&T) -> usize + Send + Sync + 'static,
+    ) -> Self {
+        self.limit(limit).weigh(weigh)
+    }
+
+    /// Superseded by [`memory_limit`](Self::memory_limit). Without [`weigh`](Self::weigh), the limit
+    /// does not count the data that items point to.
+    #[doc(hidden)]
     pub fn limit(mut self, limit: &MemoryLimit) -> Self {
         self.limit = Some(limit.clone());
         self
     }
 
-    /// Determines the weight of an item, in bytes. Called once for each item, before it enters the
+    /// Determines the size of an item in bytes, for the [batches](Batch::bytes_max) of a queue that
+    /// has no [`memory_limit`](Self::memory_limit). Called once for each item, before it enters the
     /// queue. Default: the size of the item's type, without the data that it points to.
     pub fn weigh(mut self, weigh: impl Fn(&T) -> usize + Send + Sync + 'static) -> Self {
         self.weigh = Some(Box::new(weigh));

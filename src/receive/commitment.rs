@@ -43,6 +43,16 @@ impl Commitment {
         (fitting as usize).max(flow.size_min().saturating_mul(2))
     }
 
+    /// The size after the next growth, or `None` if there is no room to grow.
+    pub(super) fn next_size(&self, flow: &Flow) -> Option<usize> {
+        if flow.size_doubled() <= self.size_allowed(flow) {
+            return Some(flow.size_doubled());
+        }
+        // Doubling alone could stop at little more than half of what is guaranteed.
+        let guaranteed = (self.limit.guaranteed_share() as f64 / self.average_weight) as usize;
+        (guaranteed > flow.size()).then_some(guaranteed)
+    }
+
     pub(super) fn record_item(&mut self, bytes: usize) {
         self.samples = WINDOW.min(self.samples + 1);
         self.average_weight += (bytes as f64 - self.average_weight) / f64::from(self.samples);

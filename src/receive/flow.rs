@@ -15,6 +15,11 @@
 //! So a queue counts as full when its items, plus the permits that it has not granted again, add up
 //! to its size. Taking an item does not change that sum, so the consumer cannot race with the
 //! check.
+//!
+//! That does not cover permits that are still on their way to a remote producer. If its items arrive
+//! evenly spaced, and each is taken before the next, the queue stays at size 2 despite a backlog. It
+//! sees the same puts and takes as with a slow producer, so any rule that grew it would also grow
+//! the queues of slow producers, whose permits cannot be revoked.
 
 /// Where the producer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -154,19 +159,19 @@ impl Flow {
         self.grant()
     }
 
-    /// Handles a consumer that wants more than there is. The size doubles if the last put had
-    /// filled the queue, the size is not the largest, and `may_grow` agrees, which is only called
-    /// then. Returns how many permits this grants.
-    pub(crate) fn on_demand(&mut self, may_grow: impl FnOnce() -> bool) -> usize {
-        let can_grow = self.size < self.size_max;
-        if !self.was_full || (can_grow && !may_grow()) {
+    /// Handles a consumer that wants more than there is. If the last put had filled the queue, and
+    /// the size is not the largest, it calls `next_size` and grows to the result, at most to twice
+    /// the size. Returns how many permits this grants.
+    pub(crate) fn on_demand(&mut self, next_size: impl FnOnce() -> Option<usize>) -> usize {
+        if !self.was_full || self.size == self.size_max {
+            self.was_full = false;
             return 0;
         }
+        let Some(size) = next_size() else {
+            return 0;
+        };
         self.was_full = false;
-        if !can_grow {
-            return 0;
-        }
-        self.size = self.size_doubled();
+        self.size = size.min(self.size_doubled());
         let total = self.held + self.queued + self.spent;
         let granted = self.spent + self.size.saturating_sub(total);
         self.spent = 0;

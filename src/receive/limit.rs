@@ -36,7 +36,7 @@ use std::time::Duration;
 ///
 /// The permits of a [remote](super::QueueBuilder::remote) producer cannot be revoked, so each counts
 /// in advance, at the average weight of its queue's recent items. These queues grow beyond twice
-/// their minimum size, and beyond an eighth of their share, only while all permits fit in the
+/// their minimum size, and beyond half of their fair share, only while all permits fit in the
 /// limit. Until such a queue can hold a batch, that is the only condition for its growth. Permits
 /// are not part of [`used`](Self::used).
 ///
@@ -222,12 +222,16 @@ impl MemoryLimit {
         let others = self.0.committed.load(Ordering::Acquire).saturating_sub(own);
         let threshold = limit.saturating_mul(GROWTH_STOPS_PERCENT) / 100;
         let within_share = limit.saturating_sub(others).min(self.fair_share());
-        // Idle queues never return their permits, and must not starve a later one.
-        let guaranteed = self.fair_share() / 8;
         threshold
             .saturating_sub(others)
             .max(within_share)
-            .max(guaranteed)
+            .max(self.guaranteed_share())
+    }
+
+    /// How many bytes a queue may commit whatever the others have committed. Idle queues never
+    /// return their permits, and must not starve a busy one.
+    pub(super) fn guaranteed_share(&self) -> u64 {
+        self.fair_share() / 2
     }
 
     pub(super) fn replace_commitment(&self, before: u64, after: u64) {

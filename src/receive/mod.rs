@@ -20,8 +20,7 @@
 //! let limit = MemoryLimit::new(64 << 20);
 //! let queue = Queue::builder()
 //!     .size_max(10_000)
-//!     .limit(&limit)
-//!     .weigh(|message: &Vec<u8>| message.len())
+//!     .memory_limit(&limit, |message: &Vec<u8>| message.len())
 //!     .build();
 //! let producer = queue.clone();
 //! let sender = std::thread::spawn(move || {

@@ -258,15 +258,16 @@ impl<T> QueueState<T> {
 
     /// Handles a consumer that wants more than there is.
     fn on_demand(&mut self, deferred: &mut Deferred) {
-        let has_room = self.commitment.as_ref().is_none_or(|commitment| {
-            self.flow.size_doubled() <= commitment.size_allowed(&self.flow)
-        });
+        let next_size = match &self.commitment {
+            Some(commitment) => commitment.next_size(&self.flow),
+            None => Some(self.flow.size_doubled()),
+        };
         let ignores_usage = self.grows_by_commitment_alone();
         let account = self.account.as_mut();
         let granted = self.flow.on_demand(|| {
             // This comes first, because a refusal asks the larger queues to shrink.
             let is_usage_low = account.is_none_or(QueueAccount::may_grow);
-            has_room && (is_usage_low || ignores_usage)
+            next_size.filter(|_| is_usage_low || ignores_usage)
         });
         self.issue_permits(granted, deferred);
     }

@@ -23,7 +23,7 @@ fn burst(queue: &Queue<usize>) {
     }
 }
 
-/// However full the limit is, each queue has room for two items, and for an eighth of its share.
+/// However full the limit is, each queue has room for two items, and for half of its fair share.
 fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
     for count in [3, 20, 100] {
         let limit = MemoryLimit::new(LIMIT as u64);
@@ -31,7 +31,7 @@ fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
         let queues = Vec::from_iter((0..count).map(|_| build(&limit)).inspect(burst));
         queues.iter().for_each(fill);
         let held: usize = queues.iter().map(|queue| queue.status().bytes).sum();
-        let guaranteed: usize = (1..=count).map(|queues| LIMIT * 3 / 4 / queues / 8).sum();
+        let guaranteed: usize = (1..=count).map(|queues| LIMIT * 3 / 4 / queues / 2).sum();
         assert!(
             held <= LIMIT + guaranteed + 2 * count * ITEM,
             "{count} queues hold {held}"
@@ -139,8 +139,39 @@ fn idle_queues_do_not_starve_a_later_one() {
         while later.try_put(10).is_ok() {}
         while later.try_take().unwrap().is_some() {}
     }
-    // An eighth of its share is 468 of these items, and a queue grows only by doubling.
-    assert!(later.size() >= 256, "{later:?}");
+    // Half of its fair share is 1,875 of these items, which exceeds the maximum size.
+    assert_eq!(later.size(), 1_000);
+}
+
+#[test]
+fn every_queue_reaches_half_of_its_fair_share_beside_idle_ones() {
+    for count in [6, 12, 25, 50, 120] {
+        let limit = MemoryLimit::new(LIMIT as u64);
+        let queues = Vec::from_iter((0..count).map(|_| remote(&limit)));
+        queues.iter().for_each(burst);
+        let smallest = queues.iter().map(Queue::size).min().unwrap();
+        assert!(smallest >= 750 / count / 2, "{smallest} among {count}");
+
+        // The guarantees add up to half of 75 % of the limit.
+        queues.iter().for_each(fill);
+        let held: usize = queues.iter().map(|queue| queue.status().bytes).sum();
+        assert!(held <= LIMIT + LIMIT * 3 / 8, "{count} queues hold {held}");
+    }
+}
+
+#[test]
+fn memory_limit_counts_the_data_that_items_point_to() {
+    let limit = MemoryLimit::new(100 * ITEM as u64);
+    let queue = Queue::builder()
+        .memory_limit(&limit, Vec::len)
+        .remote(|_| {})
+        .build();
+    for _ in 0..12 {
+        while queue.try_put(vec![0_u8; ITEM]).is_ok() {}
+        assert_eq!(limit.used(), (queue.len() * ITEM) as u64);
+        assert!(queue.len() <= 100, "{queue:?}");
+        while queue.try_take().unwrap().is_some() {}
+    }
 }
 
 #[test]
