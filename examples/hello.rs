@@ -1,7 +1,7 @@
 //! The smallest service on tokio: one broker that counts the requests to each of its bundles.
 
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError};
-use deedbook::{Cuts, KeyRange, Namespace, Route, Topic};
+use deedbook::{Cuts, Namespace, Route, Topic};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -28,7 +28,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     // Divide the keys into 16 bundles. Each gets an owner at its first request.
     let namespace = Namespace::new("shop/carts")?;
-    let cuts = Cuts::even(KeyRange::FULL, 16);
+    let cuts = Cuts::bundles(16);
     channel.ensure_namespace(&namespace, cuts).result().await?;
 
     // For each request, ask who owns the thing that it is about.

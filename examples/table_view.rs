@@ -1,45 +1,30 @@
 //! From docs/table-view.md: the log, the compactor, the table view and AvgShedder, without brokers.
 
 use deedbook::planner::{BundleLoad, ClusterLoad, Resource, Shedder};
-use deedbook::{AvgShedder, NextState, OwnershipLog, ServiceUnitState, TableView};
-use deedbook::{BrokerId, Constraints, Cuts, KeyRange};
+use deedbook::{AvgShedder, BrokerId, Constraints, Cuts, OwnershipLog, TableView};
 
 pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let directory = "target/ownership-log";
     let red = BrokerId::new("red")?;
     let blue = BrokerId::new("blue")?;
+    let mut log = OwnershipLog::memory();
+    let bundles = log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(4))?;
 
-    // Give red every bundle that has no owner. In a second run, all have one.
-    let mut log = OwnershipLog::open(directory)?;
-    let cuts = Cuts::even(KeyRange::FULL, 4);
-    for bundle in log.ensure_namespace(&"acme/orders".parse()?, cuts)? {
-        if log.view().owner(&bundle).is_some() {
-            continue;
-        }
-        if log.view().state(&bundle) != ServiceUnitState::Free {
-            // An earlier run stopped in the middle of a handover.
-            log.force(&bundle, NextState::Free)??;
-        }
-        log.append(&red, &bundle, NextState::Assigning { to: &red })??;
-        log.append(&red, &bundle, NextState::Owned)??;
+    for bundle in &bundles {
+        log.assign(bundle, &red)?;
     }
-
-    // An owned bundle must be released before it can become free.
-    let bundle = "acme/orders/0x00000000_0x40000000".parse()?;
-    if let Err(rejection) = log.append(&blue, &bundle, NextState::Free)? {
-        println!("rejected: {rejection}");
+    if let Err(error) = log.assign(&bundles[0], &blue) {
+        println!("rejected: {error}");
+    }
+    log.transfer(&bundles[0], &blue)?;
+    log.unload(&bundles[0])?;
+    for child in log.split(&bundles[1], 2)? {
+        println!("new bundle: {child}");
     }
 
     // Compact the log, and rebuild the table view from the snapshot.
     log.compact()?;
-    drop(log);
-    let mut log = OwnershipLog::open(directory)?;
+    log.rebuild()?;
     println!("red owns {} bundles", log.view().owned_by(&red).count());
-    log.listen(|change| {
-        if let Some(row) = &change.after {
-            println!("{} is {}", change.bundle, row.record.state());
-        }
-    });
 
     // AvgShedder ignores a spike, so it needs more than one round.
     let mut shedder = AvgShedder::default();

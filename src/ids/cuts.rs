@@ -27,6 +27,13 @@ impl Cuts {
         Ok(Self(Arc::new(cuts)))
     }
 
+    /// Returns the boundaries of a namespace with `count` bundles of equal width, in the form that
+    /// `ensure_namespace` takes. A count below 2 gives `None`, which stands for a single bundle.
+    #[must_use]
+    pub fn bundles(count: u32) -> Option<Self> {
+        Self::even(KeyRange::FULL, count)
+    }
+
     /// Returns the boundaries that divide `range` into `parts` of equal width, up to rounding.
     /// Returns `None` if there are fewer than two parts, or the range is too narrow.
     #[must_use]

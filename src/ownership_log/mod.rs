@@ -1,28 +1,46 @@
 //! The log, its compactor and its table view behind one blocking handle, for programs that run no
 //! brokers.
 
+mod batch;
 mod error;
+mod invalid_step;
+mod names;
 mod next_state;
+mod step;
 mod writer;
 
 pub use error::Error;
+pub use invalid_step::InvalidStep;
 pub use next_state::NextState;
+pub use step::Step;
 
 use crate::compactor::Report;
-use crate::ids::{BrokerId, BundleId, Cuts, Holder, Namespace};
-use crate::log::file::FileLog;
+use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
+use crate::log::file::{FileLog, FileLogBuilder};
 use crate::planner::Plan;
-use crate::state::{Body, Change, Record, Rejection, Row, State, View};
+use crate::state::{PARTS_MAX, Record, Rejection, State, View};
+use crate::storage::MemoryStorage;
 use crate::table::{Destination, RowChange, Table};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use writer::{Writer, operator, session};
+use std::sync::Arc;
+use writer::Writer;
 
 /// What the table view made of a transition: the rows that it changed, or why it was rejected.
 pub type Verdict = Result<Vec<RowChange>, Rejection>;
 
-/// An append-only log of [`ServiceUnitState`](crate::ServiceUnitState) transitions in a directory,
-/// with a [table view](Self::view) that is always up to date.
+/// Like a [`Verdict`], but a rejection also names the brokers that hold or expect the bundle.
+pub type StepVerdict = Result<Vec<RowChange>, InvalidStep>;
+
+/// An append-only log of [`ServiceUnitState`](crate::ServiceUnitState) transitions, in a directory
+/// or in memory, with a [table view](Self::view) that is always up to date.
+///
+/// | to | call |
+/// | --- | --- |
+/// | change a bundle in one call | [`assign`](Self::assign), [`transfer`](Self::transfer), [`unload`](Self::unload), [`split`](Self::split) |
+/// | apply a shedder's plan | [`carry_out`](Self::carry_out) |
+/// | write single transitions | [`append`](Self::append), [`append_step`](Self::append_step), [`append_batch`](Self::append_batch), [`force`](Self::force) |
+/// | save and load a snapshot | [`compact`](Self::compact), [`rebuild`](Self::rebuild) |
 ///
 /// Each call blocks until its entries are on disk. The directory is locked until the handle is
 /// dropped. After that, brokers can start on it with [`Cluster::file`](crate::Cluster::file).
@@ -30,24 +48,20 @@ pub type Verdict = Result<Vec<RowChange>, Rejection>;
 /// # Examples
 ///
 /// ```
-/// use deedbook::{BrokerId, NextState, OwnershipLog};
+/// use deedbook::{BrokerId, Cuts, OwnershipLog};
 ///
-/// # let directory = tempfile::tempdir()?;
-/// # let directory = directory.path();
 /// let red = BrokerId::new("red")?;
 /// let blue = BrokerId::new("blue")?;
-/// let mut log = OwnershipLog::open(directory)?;
-/// let bundle = &log.ensure_namespace(&"acme/orders".parse()?, None)?[0];
+/// let mut log = OwnershipLog::memory();
+/// let bundle = &log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(16))?[0];
 ///
-/// log.append(&red, bundle, NextState::Assigning { to: &red })??;
-/// let verdict = log.append(&blue, bundle, NextState::Owned)?;
-/// assert!(verdict.is_err(), "the bundle is assigned to red");
-/// log.append(&red, bundle, NextState::Owned)??;
+/// log.assign(bundle, &red)?;
+/// assert!(log.assign(bundle, &blue).is_err(), "red owns it");
+/// log.transfer(bundle, &blue)?;
 ///
 /// log.compact()?;
-/// drop(log);
-/// let log = OwnershipLog::open(directory)?;
-/// assert_eq!(log.view().owner(bundle), Some(&red));
+/// log.rebuild()?;
+/// assert_eq!(log.view().owner(bundle), Some(&blue));
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Debug)]
@@ -63,9 +77,17 @@ impl OwnershipLog {
     /// Fails if brokers or another handle have the log open, or if it is damaged or newer than this
     /// library. A [`Follower`](crate::Follower) can read a log that is in use.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, Error> {
-        let log = FileLog::builder(directory).without_threads().open()?;
-        let writer = Writer::new(log)?;
+        let writer = Writer::open(FileLog::builder(directory))?;
         Ok(Self { writer })
+    }
+
+    /// Creates an empty log in memory, for tests. It stores the same bytes as a log in a directory,
+    /// so it can [compact](Self::compact) and [rebuild](Self::rebuild) too.
+    #[must_use]
+    pub fn memory() -> Self {
+        let builder = FileLogBuilder::on(Arc::new(MemoryStorage::new()));
+        let writer = Writer::open(builder).expect("new storage in memory has no faults");
+        Self { writer }
     }
 
     /// The table view, which includes every transition that was accepted so far.
@@ -81,7 +103,8 @@ impl OwnershipLog {
     }
 
     /// Creates a namespace of free bundles unless it exists, and returns its current bundles in key
-    /// order. `cuts` are the boundaries between new bundles; `None` gives a single one.
+    /// order. `cuts` are the boundaries between new bundles, such as [`Cuts::bundles(16)`](Cuts::bundles).
+    /// `None` gives a single bundle.
     ///
     /// # Errors
     ///
@@ -92,23 +115,86 @@ impl OwnershipLog {
         namespace: &Namespace,
         cuts: Option<Cuts>,
     ) -> Result<Vec<BundleId>, Error> {
-        check_namespace(namespace)?;
+        names::check_namespace(namespace)?;
         if self.view().is_ending(namespace) {
             let namespace = namespace.clone();
             return Err(Rejection::NamespaceBeingDeleted { namespace }.into());
         }
         if self.view().namespace(namespace).is_none() {
-            let body = Body::CreateNamespace {
-                namespace: namespace.clone(),
-                cuts,
-                applied: self.view().next().previous(),
-            };
-            let author = session(self.view(), &operator());
-            self.writer.write(&author, None, body)??;
+            self.writer.write(|batch| {
+                batch.create_namespace(namespace, cuts);
+                Ok(())
+            })?;
         }
         let rows = self.view().rows_of(namespace);
         let current = rows.filter(|(_, row)| row.record != Record::Deleted);
         Ok(current.map(|(bundle, _)| bundle.clone()).collect())
+    }
+
+    /// Makes a broker the owner of a free bundle, by writing `Assigning` and `Owned` as one batch.
+    ///
+    /// A bundle that brokers left unassigned when the last of them closed counts as free.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidStep`] if the bundle is not free, even if `to` owns it. No transition is
+    /// written then. Also fails if a name is reserved, or the log cannot be written.
+    pub fn assign(&mut self, bundle: &BundleId, to: &BrokerId) -> Result<(), Error> {
+        names::check_transition(bundle, NextState::Assigning { to })?;
+        if !self.awaits_leader(bundle) {
+            return self
+                .writer
+                .write(|batch| batch.assign(bundle, to))
+                .map(drop);
+        }
+        self.writer.as_leader(|writer, leader, epoch| {
+            writer.write(|batch| {
+                batch.force(leader, epoch, bundle, NextState::Free)?;
+                batch.assign(bundle, to)
+            })
+        })?;
+        Ok(())
+    }
+
+    /// Moves an owned bundle to another broker, by writing `Releasing`, `Assigning` and `Owned` as
+    /// one batch.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidStep`] if the bundle is not `Owned`, or `to` owns it. Nothing is written then.
+    /// Also fails if a name is reserved, or the log cannot be written.
+    pub fn transfer(&mut self, bundle: &BundleId, to: &BrokerId) -> Result<(), Error> {
+        self.writer.write(|batch| batch.release(bundle, Some(to)))?;
+        Ok(())
+    }
+
+    /// Takes a bundle from its owner, by writing `Releasing` and `Free` as one batch.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidStep`] if the bundle is not `Owned`. Nothing is written then. Also fails if
+    /// the log cannot be written.
+    pub fn unload(&mut self, bundle: &BundleId) -> Result<(), Error> {
+        self.writer.write(|batch| batch.release(bundle, None))?;
+        Ok(())
+    }
+
+    /// Splits an owned bundle into `parts` of equal width, by writing `Splitting` and `Deleted` as
+    /// one batch. Returns the children in key order. They have the same owner.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::InvalidStep`] if the bundle is not `Owned`. [`Error::Unsplittable`] if `parts` is not
+    /// between 2 and [`PARTS_MAX`], or the bundle is too narrow or a [partition](crate::Partitions).
+    /// Nothing is written then. Also fails if the log cannot be written.
+    pub fn split(&mut self, bundle: &BundleId, parts: u32) -> Result<Vec<BundleId>, Error> {
+        let cuts = even_cuts(bundle, parts).map_err(|reason| Error::Unsplittable {
+            bundle: bundle.clone(),
+            parts,
+            reason,
+        })?;
+        self.writer.write(|batch| batch.split(bundle, &cuts))?;
+        Ok(bundle.children(&cuts).collect())
     }
 
     /// Appends a transition of `bundle` on behalf of the broker `author`, and returns its verdict.
@@ -125,14 +211,47 @@ impl OwnershipLog {
         bundle: &BundleId,
         next: NextState<'_>,
     ) -> Result<Verdict, Error> {
-        check_broker(author)?;
-        check_names(bundle, next)?;
-        let author = session(self.view(), author);
-        if let Some(body) = reclaim(self.view(), &author, bundle) {
-            self.writer.write(&author, None, body)??;
-        }
-        let body = transition(self.view(), &author, bundle, next);
-        self.writer.write(&author, None, body)
+        let verdict = self.append_step(Step::new(author, bundle, next))?;
+        Ok(verdict.map_err(|invalid| invalid.rejection))
+    }
+
+    /// Like [`append`](Self::append), but the step can name the row that it is
+    /// [based on](Step::based_on), and a rejection names the broker that was expected.
+    ///
+    /// # Errors
+    ///
+    /// As [`append`](Self::append).
+    pub fn append_step(&mut self, step: Step<'_>) -> Result<StepVerdict, Error> {
+        let verdict = self.append_batch([step])?.pop();
+        Ok(verdict.expect("each step has a verdict"))
+    }
+
+    /// Appends many steps that share a disk sync, and returns a verdict for each, in order.
+    ///
+    /// The result is the same as that of appending them one by one: each step sees the effect of
+    /// those before it, and a rejected one does not stop the others.
+    ///
+    /// # Errors
+    ///
+    /// Fails without writing if a step has a reserved name or too many cuts. After a failed write,
+    /// some of the steps may be in the log.
+    pub fn append_batch<'a>(
+        &mut self,
+        steps: impl IntoIterator<Item = Step<'a>>,
+    ) -> Result<Vec<StepVerdict>, Error> {
+        // A step may need an entry before its own, whose verdict the caller must not get.
+        let mut is_step = Vec::new();
+        let mut verdicts = self.writer.write(|batch| {
+            for step in steps {
+                _ = batch.push(step)?;
+                is_step.resize(batch.entry_count() - 1, false);
+                is_step.push(true);
+            }
+            Ok(())
+        })?;
+        let mut is_step = is_step.into_iter();
+        verdicts.retain(|_| is_step.next() == Some(true));
+        Ok(verdicts)
     }
 
     /// Appends a transition on behalf of the leader, and returns its verdict. The leader can
@@ -142,15 +261,19 @@ impl OwnershipLog {
     ///
     /// As [`append`](Self::append).
     pub fn force(&mut self, bundle: &BundleId, next: NextState<'_>) -> Result<Verdict, Error> {
-        check_names(bundle, next)?;
-        self.writer.as_leader(|writer, leader, epoch| {
-            let body = transition(writer.table(), leader, bundle, next);
-            writer.write(leader, Some(epoch), body)
-        })
+        names::check_transition(bundle, next)?;
+        let mut verdicts = self.writer.as_leader(|writer, leader, epoch| {
+            writer.write(|batch| {
+                // As in `append`, an invalid transition is written too.
+                _ = batch.force(leader, epoch, bundle, next);
+                Ok(())
+            })
+        })?;
+        let verdict = verdicts.pop().expect("each entry has a verdict");
+        Ok(verdict.map_err(|invalid| invalid.rejection))
     }
 
-    /// Appends the transitions that carry out a shedder's plan. Each move goes through `Releasing`
-    /// and `Assigning` to `Owned`, and each unload through `Releasing` to `Free`.
+    /// Carries out the [transfers](Self::transfer) and [unloads](Self::unload) of a shedder's plan.
     ///
     /// All transitions are validated first, and then written as one batch.
     ///
@@ -160,9 +283,6 @@ impl OwnershipLog {
     /// Nothing is written in that case, or if the rules reject a step. After a failed write, the first
     /// steps may be in the log.
     pub fn carry_out(&mut self, plan: &Plan) -> Result<(), Error> {
-        if plan.moves.is_empty() && plan.unloads.is_empty() {
-            return Ok(());
-        }
         let moves = plan
             .moves
             .iter()
@@ -171,7 +291,7 @@ impl OwnershipLog {
             .unloads
             .iter()
             .map(|step| (&step.bundle, &step.from, None));
-        let steps = moves.chain(unloads);
+        let mut steps = moves.chain(unloads);
 
         let mut seen = BTreeSet::new();
         for (bundle, from, _) in steps.clone() {
@@ -186,31 +306,14 @@ impl OwnershipLog {
             }
         }
 
-        // Each entry names the version that the one before it creates, so the batch is rehearsed on
-        // a copy of the table.
-        let mut table = self.view().clone();
-        let mut entries = Vec::new();
-        let mut stage = |table: &mut Table, author: &Holder, body| -> Result<(), Error> {
-            let entry = self.writer.entry(author, None, body)?;
-            if let Some(applied) = table.apply(table.next(), &entry)? {
-                applied.outcome?;
-            }
-            entries.push(entry);
-            Ok(())
-        };
-        for (bundle, from, to) in steps {
-            for (author, next) in handover(from, to) {
-                check_names(bundle, next)?;
-                let author = session(&table, author);
-                if let Some(body) = reclaim(&table, &author, bundle) {
-                    stage(&mut table, &author, body)?;
-                }
-                let body = transition(&table, &author, bundle, next);
-                stage(&mut table, &author, body)?;
-            }
+        let written = self
+            .writer
+            .write(|batch| steps.try_for_each(|(bundle, _, to)| batch.release(bundle, to)));
+        match written {
+            // Released programs match this variant.
+            Err(Error::InvalidStep(invalid)) => Err(Error::Rejected(invalid.rejection)),
+            written => written.map(drop),
         }
-        self.writer.write_all(entries)?;
-        Ok(())
     }
 
     /// Writes a snapshot with the last valid state of each bundle, from which the table view is
@@ -223,74 +326,37 @@ impl OwnershipLog {
     pub fn compact(&mut self) -> Result<Report, Error> {
         self.writer.compact()
     }
-}
 
-/// The transitions of a transfer or an unload, each with its author.
-fn handover<'a>(
-    from: &'a BrokerId,
-    to: Option<&'a BrokerId>,
-) -> Vec<(&'a BrokerId, NextState<'a>)> {
-    let release = (from, NextState::Releasing { to });
-    match to {
-        Some(to) => vec![
-            release,
-            (from, NextState::Assigning { to }),
-            (to, NextState::Owned),
-        ],
-        None => vec![release, (from, NextState::Free)],
+    /// Replaces the table view with one that is read from the newest snapshot and the entries after
+    /// it, as [`open`](Self::open) does. No row changes, and listeners stay registered.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the log cannot be read. The old table view remains then.
+    pub fn rebuild(&mut self) -> Result<(), Error> {
+        self.writer.rebuild()
+    }
+
+    /// Whether a bundle is assigned to the placeholder that only a leader can replace.
+    fn awaits_leader(&self, bundle: &BundleId) -> bool {
+        let record = self.view().get(bundle).map(|row| &row.record);
+        let Some(Record::Assigning { destination }) = record else {
+            return false;
+        };
+        matches!(
+            Destination::from_name(destination),
+            Destination::Unassigned { .. }
+        )
     }
 }
 
-/// The entry that moves a release or a split from an earlier session of the author to its current
-/// one, as a restarted broker does. Only the session that holds a bundle can finish either, and
-/// brokers may have left such rows behind.
-fn reclaim(table: &Table, author: &Holder, bundle: &BundleId) -> Option<Body> {
-    let mut record = table.get(bundle)?.record.clone();
-    if let Record::Releasing { source, .. }
-    | Record::Splitting {
-        source: Some(source),
-        ..
-    } = &mut record
-        && source.broker == author.broker
-        && source.session < author.session
-    {
-        source.session = author.session;
-        return Some(change(table, bundle, Some(record)));
+/// The cuts for a split into equal parts, or the reason why there are none.
+fn even_cuts(bundle: &BundleId, parts: u32) -> Result<Cuts, &'static str> {
+    if bundle.namespace().is_fixed() {
+        return Err("it is a fixed partition");
     }
-    None
-}
-
-fn transition(table: &Table, author: &Holder, bundle: &BundleId, next: NextState<'_>) -> Body {
-    let record = next.to_record(author, table.get(bundle));
-    change(table, bundle, record)
-}
-
-/// An entry that replaces the current record of a bundle.
-fn change(table: &Table, bundle: &BundleId, next: Option<Record>) -> Body {
-    Body::Changes(vec![Change {
-        bundle: bundle.clone(),
-        expected: Row::version_of(table.get(bundle)),
-        next,
-    }])
-}
-
-fn check_names(bundle: &BundleId, next: NextState<'_>) -> Result<(), Error> {
-    check_namespace(bundle.namespace())?;
-    next.destination().map_or(Ok(()), check_broker)
-}
-
-fn check_namespace(namespace: &Namespace) -> Result<(), Error> {
-    if namespace.is_signal() {
-        let name = namespace.to_string();
-        return Err(Error::ReservedName { name });
+    if !(2..=PARTS_MAX).contains(&(parts as usize)) {
+        return Err("a split has 2 to 65,536 parts");
     }
-    Ok(())
-}
-
-fn check_broker(broker: &BrokerId) -> Result<(), Error> {
-    if Destination::from_name(broker).broker().is_none() || *broker == operator() {
-        let name = broker.to_string();
-        return Err(Error::ReservedName { name });
-    }
-    Ok(())
+    Cuts::even(bundle.range(), parts).ok_or("it has too few keys")
 }

@@ -1,15 +1,18 @@
-//! The only writer of a file log: it supplies sessions, counters and epochs, and reads each entry
-//! back into its table.
+//! The only writer of a file log: it supplies counters and epochs, and applies each entry to its
+//! table once the entry is durable.
 
-use super::{Error, Verdict};
+use super::batch::Batch;
+use super::names::operator;
+use super::{Error, InvalidStep, StepVerdict};
 use crate::clock::UnixTime;
 use crate::compactor::{self, Attempt, End, Report};
-use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
-use crate::log::file::FileLog;
+use crate::ids::{Epoch, Holder, Position, SessionToken};
+use crate::log::file::{FileLog, FileLogBuilder, PENDING_APPENDS_MAX};
 use crate::log::{Append, AppendError, EventLog, Guard, Indeterminate, Member, MemberLog};
 use crate::pending::Abandoned;
-use crate::state::{Body, Entry};
-use crate::table::{self, Feed, ReaderEvent, RowChange, Table};
+use crate::state::Entry;
+use crate::sync::Mutex;
+use crate::table::{self, Feed, RowChange, Table};
 use std::fmt;
 use std::sync::Arc;
 
@@ -17,42 +20,22 @@ type Listener = Box<dyn FnMut(&RowChange) + Send>;
 
 pub(super) struct Writer {
     log: Arc<FileLog>,
-    feed: Feed,
     table: Table,
     /// The counter of the last entry. All authors share it.
     counter: u64,
-    listeners: Vec<Listener>,
-}
-
-/// The author of entries that no broker writes. Brokers that start on the log wait for its former
-/// authors to return, but not for operators.
-pub(super) fn operator() -> BrokerId {
-    BrokerId::new("operator:ownership-log").expect("the name is valid")
-}
-
-/// The session in which a broker writes the next entry of a table.
-///
-/// A broker keeps its last session, so that reopening the log changes no verdict and no fencing
-/// token. That is safe because the directory's lock excludes running brokers. A new broker takes the
-/// position of its first entry, which no registration can have.
-pub(super) fn session(table: &Table, broker: &BrokerId) -> Holder {
-    let last = table.facts().sessions.get(broker).copied();
-    let session = last.unwrap_or_else(|| SessionToken::at(table.next()));
-    Holder::new(broker.clone(), session)
+    /// Never locked. The mutex makes the writer `Sync`, although listeners need not be.
+    listeners: Mutex<Vec<Listener>>,
 }
 
 impl Writer {
-    pub(super) fn new(log: FileLog) -> Result<Self, Error> {
-        let log = Arc::new(log);
-        let mut writer = Self {
-            feed: Feed::gathered(log.clone()),
+    pub(super) fn open(builder: FileLogBuilder) -> Result<Self, Error> {
+        let log = Arc::new(builder.without_threads().open()?);
+        Ok(Self {
+            table: read_table(&log)?,
             log,
-            table: Table::default(),
             counter: 0,
-            listeners: Vec::new(),
-        };
-        writer.catch_up()?;
-        Ok(writer)
+            listeners: Mutex::default(),
+        })
     }
 
     pub(super) const fn table(&self) -> &Table {
@@ -60,53 +43,34 @@ impl Writer {
     }
 
     pub(super) fn listen(&mut self, listener: Listener) {
-        self.listeners.push(listener);
+        self.listeners.get_mut().push(listener);
     }
 
-    /// Builds an entry with an id that the log does not have yet.
-    pub(super) fn entry(
-        &mut self,
-        author: &Holder,
-        epoch: Option<Epoch>,
-        body: Body,
-    ) -> Result<Entry, Error> {
-        // An earlier run may have written in the same second. If its counter were used again, the
-        // log would take the entry for a retry and write nothing.
-        let stored = self.log.last_counter(author.session);
-        let stored = stored.map_err(table::Error::Log)?.unwrap_or(0);
-        self.counter = Entry::next_counter(self.counter.max(stored), Some(UnixTime::now()));
-        Ok(Entry {
-            author: author.clone(),
-            counter: self.counter,
-            epoch,
-            body,
-        })
+    pub(super) fn rebuild(&mut self) -> Result<(), Error> {
+        self.table = read_table(&self.log)?;
+        Ok(())
     }
 
+    /// Writes the batch that `fill` builds in as few frames as possible, and returns the verdict of
+    /// each entry. Writes nothing if `fill` fails.
     pub(super) fn write(
         &mut self,
-        author: &Holder,
-        epoch: Option<Epoch>,
-        body: Body,
-    ) -> Result<Verdict, Error> {
-        let entry = self.entry(author, epoch, body)?;
-        let verdict = self.write_all(vec![entry])?;
-        Ok(verdict.expect("the only writer reads its own entry back"))
-    }
+        fill: impl FnOnce(&mut Batch<'_>) -> Result<(), Error>,
+    ) -> Result<Vec<StepVerdict>, Error> {
+        let mut batch = Batch::new(&self.table);
+        fill(&mut batch)?;
+        let entries = self.set_counters(batch.into_entries())?;
 
-    /// Writes entries in as few frames as possible, and returns the verdict of the last one.
-    pub(super) fn write_all(&mut self, entries: Vec<Entry>) -> Result<Option<Verdict>, Error> {
-        let appends = entries.into_iter().map(|entry| Append {
-            entry: Arc::new(entry),
-            guard: Guard::None,
-        });
-        let results = self.log.append_batch(appends.collect()).wait();
-        // Even after a failure, the table must have the entries that were written.
-        let verdict = self.catch_up();
-        for result in results.map_err(no_answer)?.iter() {
-            result?;
+        let mut verdicts = Vec::with_capacity(entries.len());
+        let mut chunks = entries.chunks(PENDING_APPENDS_MAX);
+        let written = chunks.try_for_each(|chunk| self.append(chunk, &mut verdicts));
+        // Listeners come last, so that a panic in one cannot leave the table behind the log.
+        for change in verdicts.iter().flatten().flatten() {
+            for listener in self.listeners.get_mut() {
+                listener(change);
+            }
         }
-        verdict
+        written.map(|()| verdicts)
     }
 
     pub(super) fn compact(&mut self) -> Result<Report, Error> {
@@ -133,31 +97,74 @@ impl Writer {
 
     fn write_member(&mut self, member: Member) -> Result<Position, Error> {
         let appended = self.log.append_member(member).wait().map_err(no_answer)??;
-        self.catch_up()?;
+        self.table.skip(appended.position);
         Ok(appended.position)
     }
 
-    /// Reads to the end of the log, and returns the verdict of the last new entry.
-    fn catch_up(&mut self) -> Result<Option<Verdict>, Error> {
-        let mut verdicts = Vec::new();
-        while self.table.next() < self.log.end() {
-            let Some(item) = self.feed.poll()? else {
-                // The feed has reopened its tail.
-                continue;
-            };
-            // Listeners miss no jump to a snapshot: that happens only while the log is opened.
-            if let Some(ReaderEvent::Applied { applied, .. }) = self.table.apply_feed_item(item)? {
-                verdicts.push(applied.outcome);
-            }
+    /// Gives each entry an id that the log does not have yet.
+    fn set_counters(&mut self, entries: Vec<Entry>) -> Result<Vec<Arc<Entry>>, Error> {
+        let now = UnixTime::now();
+        let mut numbered = Vec::with_capacity(entries.len());
+        for mut entry in entries {
+            // An earlier run may have written in the same second. If its counter were used again,
+            // the log would take the entry for a retry and write nothing.
+            let stored = self.log.last_counter(entry.author.session);
+            let stored = stored.map_err(table::Error::Log)?.unwrap_or(0);
+            self.counter = Entry::next_counter(self.counter.max(stored), Some(now));
+            entry.counter = self.counter;
+            numbered.push(Arc::new(entry));
         }
-        // Listeners come last, so that a panic in one cannot leave the table behind the log.
-        for change in verdicts.iter().flatten().flatten() {
-            for listener in &mut self.listeners {
-                listener(change);
-            }
-        }
-        Ok(verdicts.pop())
+        Ok(numbered)
     }
+
+    fn append(
+        &mut self,
+        entries: &[Arc<Entry>],
+        verdicts: &mut Vec<StepVerdict>,
+    ) -> Result<(), Error> {
+        let appends = entries.iter().map(|entry| Append {
+            entry: Arc::clone(entry),
+            guard: Guard::None,
+        });
+        let results = self.log.append_batch(appends.collect()).wait();
+        let mut failure = None;
+        // Even after a failure, the table must have the entries that were written.
+        for (entry, result) in entries.iter().zip(results.map_err(no_answer)?.iter()) {
+            match result {
+                Ok(appended) => verdicts.push(self.apply(appended.position, entry)?),
+                Err(error) => _ = failure.get_or_insert(error),
+            }
+        }
+        failure.map_or(Ok(()), |error| Err(error.into()))
+    }
+
+    fn apply(&mut self, position: Position, entry: &Entry) -> Result<StepVerdict, Error> {
+        let applied = self.table.apply(position, entry)?;
+        let applied = applied.expect("an entry with a new id gets a new position");
+        match (applied.outcome, entry.changes().first()) {
+            (Ok(changes), _) => Ok(Ok(changes)),
+            (Err(rejection), Some(change)) => Ok(Err(InvalidStep::new(
+                rejection,
+                &self.table,
+                &change.bundle,
+            ))),
+            // The creation of a namespace is not a step, and is alone in its batch.
+            (Err(rejection), None) => Err(rejection.into()),
+        }
+    }
+}
+
+/// Reads the newest snapshot and the entries after it.
+fn read_table(log: &Arc<FileLog>) -> Result<Table, table::Error> {
+    let mut feed = Feed::gathered(log.clone());
+    let mut table = Table::default();
+    while table.next() < log.end() {
+        // There is no item if the feed has reopened its tail.
+        if let Some(item) = feed.poll()? {
+            table.apply_feed_item(item)?;
+        }
+    }
+    Ok(table)
 }
 
 fn no_answer(_: Abandoned) -> AppendError {

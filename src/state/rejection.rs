@@ -31,7 +31,7 @@ pub enum Rejection {
         forced: bool,
     },
     /// The transition exists, but this author may not make it.
-    #[error("only {needed} may change {bundle} in this way")]
+    #[error("{bundle} can be changed in this way only by {}", expected_author(*.needed))]
     WrongAuthor {
         /// The bundle.
         bundle: BundleId,
@@ -39,7 +39,7 @@ pub enum Rejection {
         needed: By,
     },
     /// The new record violates a condition of the transition.
-    #[error("the change of {bundle} violates the condition: {term}")]
+    #[error("{bundle} {}", violation(*.term))]
     TermBroken {
         /// The bundle.
         bundle: BundleId,
@@ -168,6 +168,35 @@ impl Rejection {
             Self::StaleView { .. } => "stale_view",
             Self::RulesNotNewer { .. } => "rules_not_newer",
         }
+    }
+}
+
+const fn expected_author(needed: By) -> &'static str {
+    match needed {
+        By::Anyone => "a broker",
+        By::Destination => "the broker that it is assigned to",
+        By::Source => "its current owner",
+        By::Successor => "its owner, after a restart",
+        By::Leader => "the leader",
+    }
+}
+
+/// What a violated condition means, as a sentence whose subject is the bundle.
+const fn violation(term: Term) -> &'static str {
+    match term {
+        Term::HolderIsAuthor => "cannot be taken on behalf of another broker or session",
+        Term::HolderStays => "must keep its current owner in this step",
+        Term::HolderChanges => "must get another owner in this step",
+        Term::DestinationChanges => "is already assigned to that broker",
+        Term::DestinationStays => "is not being transferred to that broker",
+        Term::DestinationIsNotHolder => "cannot be transferred to its current owner",
+        Term::NobodyWaits => "must go to the destination of its transfer, and cannot become Free",
+        Term::CutsStay => "is already being split at other keys",
+        Term::CutsDivide => "cannot be split at keys outside its range",
+        Term::NamespaceStays | Term::NamespaceStaysIfDestination => {
+            "is in a namespace that is being deleted"
+        }
+        Term::ChildrenAreBorn => "cannot be deleted without creating its children",
     }
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub const BUNDLE_COUNT: usize = 100_000;
 
 /// How many brokers own the bundles.
-const BROKER_COUNT: usize = 100;
+pub const BROKER_COUNT: usize = 100;
 
 /// Bundles of a hundred namespaces.
 #[must_use]

@@ -3,6 +3,7 @@
 #[path = "../../../examples/table_view.rs"]
 mod example;
 mod model;
+mod operations;
 
 use crate::support::*;
 use deedbook::log::file::FileLog;
@@ -65,67 +66,49 @@ fn moves(steps: &[(&BundleId, &str, &str)]) -> Plan {
     }
 }
 
-/// Runs the example as a process in a directory, and returns what it prints.
-fn run_example(directory: &Path) -> String {
-    let name = "ownership_log::both_runs_of_the_example_print_what_the_manual_shows";
-    let output = child_test(name)
-        .arg("--quiet")
-        .env(RUN_EXAMPLE, "1")
-        .current_dir(directory)
-        .output()
+/// Pretends that the last byte never reached the disk. The rest of the file is preallocated zeroes.
+fn tear_last_write(directory: &Path) {
+    let segment = directory.join("00000000000000000001.log");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() = 0;
+    fs::write(&segment, bytes).unwrap();
+}
+
+/// Writes an entry that an `OwnershipLog` cannot, in a new session of a broker.
+fn write_in_new_session(directory: &Path, name: &str, epoch: Option<u64>, body: Body) {
+    let file = FileLog::open(directory).unwrap();
+    let entry = Arc::new(entry(&format!("{name}{}", file.end()), epoch, body));
+    let guard = Guard::None;
+    file.append(Append { entry, guard })
+        .wait()
+        .unwrap()
         .unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Pretends that `a` restarted, and died before it had reclaimed its bundles.
+fn restart_a(directory: &Path) {
+    write_in_new_session(directory, "a", None, Body::Changes(Vec::new()));
 }
 
 #[test]
-fn both_runs_of_the_example_print_what_the_manual_shows() {
+fn example_prints_what_the_manual_shows() {
     if env::var_os(RUN_EXAMPLE).is_some() {
         return example::main().unwrap();
     }
-    let directory = tempfile::tempdir().unwrap();
+    let output = child_test("ownership_log::example_prints_what_the_manual_shows")
+        .arg("--quiet")
+        .env(RUN_EXAMPLE, "1")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let printed = String::from_utf8(output.stdout).unwrap();
+
     let page = include_str!("../../../docs/table-view.md");
-    let runs: Vec<_> = page
-        .split("$ cargo run --example table_view\n")
-        .skip(1)
-        .collect();
-    assert_eq!(runs.len(), 2);
-    for run in runs {
-        let printed = run_example(directory.path());
-        let (expected, _) = run.split_once("```").unwrap();
-        assert!(printed.contains(expected), "{printed}");
-    }
-}
-
-#[test]
-fn example_recovers_what_brokers_or_an_interrupted_run_left() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("target/ownership-log");
-    let red = broker("red");
-    let orders = namespace("acme/orders");
-    let channel = Channel::join(Cluster::file(&path).unwrap(), red.clone())
-        .start()
+    let (_, run) = page
+        .split_once("$ cargo run --example table_view\n")
         .unwrap();
-    assert!(channel.wait_ready(TIMEOUT));
-    let creation = channel.ensure_namespace(&orders, Cuts::even(KeyRange::FULL, 4));
-    creation.wait_result().unwrap();
-    channel
-        .locate_key(&orders, 0, TIMEOUT)
-        .wait_result()
-        .unwrap();
-    channel.close(TIMEOUT).wait().unwrap();
-    drop(channel);
-
-    let mut log = OwnershipLog::open(&path).unwrap();
-    let bundles = log.ensure_namespace(&orders, None).unwrap();
-    log.append(&red, &bundles[3], NextState::Assigning { to: &red })
-        .unwrap()
-        .unwrap();
-    assert_eq!(log.view().in_flight().count(), 2);
-    drop(log);
-
-    let printed = run_example(directory.path());
-    assert!(printed.contains("red owns 4 bundles"), "{printed}");
+    let (expected, _) = run.split_once("```").unwrap();
+    assert!(printed.contains(expected), "{printed}");
 }
 
 #[test]
@@ -148,11 +131,7 @@ fn torn_write_of_a_plan_leaves_every_bundle_with_its_owner() {
     log.carry_out(&plan).unwrap();
     drop(log);
 
-    // The last byte never reached the disk. The rest of the file is preallocated zeroes.
-    let segment = directory.path().join("00000000000000000001.log");
-    let mut bytes = fs::read(&segment).unwrap();
-    *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() = 0;
-    fs::write(&segment, bytes).unwrap();
+    tear_last_write(directory.path());
 
     let mut log = OwnershipLog::open(directory.path()).unwrap();
     assert!(log.view().owned_by(&broker("a")).eq(&bundles));
@@ -219,16 +198,7 @@ fn bundle_of_an_earlier_session_can_be_unloaded() {
     let directory = tempfile::tempdir().unwrap();
     let (log, bundles) = owned_log(directory.path(), 1);
     drop(log);
-    // The broker restarted, and died before it had reclaimed its bundle.
-    let file = FileLog::open(directory.path()).unwrap();
-    let author = format!("a{}", file.end());
-    let entry = Arc::new(entry(&author, None, Body::Changes(Vec::new())));
-    let guard = Guard::None;
-    file.append(Append { entry, guard })
-        .wait()
-        .unwrap()
-        .unwrap();
-    drop(file);
+    restart_a(directory.path());
 
     let mut log = OwnershipLog::open(directory.path()).unwrap();
     log.carry_out(&unloads(&[(&bundles[0], "a")])).unwrap();

@@ -2,10 +2,11 @@
 
 use crate::support::book::MIDDLE;
 use crate::support::cases::case_count;
-use crate::support::model::{Bundle, Model, reason_of};
+use crate::support::model::{Bundle, Model, Reason, reason_of};
 use crate::support::*;
+use deedbook::ownership_log::{Error, Step};
 use deedbook::state::{Body, Record, State};
-use deedbook::{BrokerId, BundleId, Cuts, NextState, OwnershipLog};
+use deedbook::{BrokerId, BundleId, Cuts, NextState, OwnershipLog, Position};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
@@ -16,12 +17,39 @@ use std::sync::mpsc;
 
 const BROKERS: &[&str] = &["a", "b", "c"];
 
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Store {
+    Memory,
+    Files,
+    /// Brokers have raised the protocol version, so there are offers.
+    FilesOfBrokers,
+}
+
 #[derive(Clone, Debug)]
-enum Step {
+enum Action {
     Write(Draft),
+    /// Each step may be based on the row as it was this many changes ago.
+    Batch(Vec<(Draft, Option<usize>)>),
+    Operate(Operation, Draft),
     Compact,
+    Rebuild,
     Reopen,
 }
+
+#[derive(Clone, Copy, Debug)]
+enum Operation {
+    Assign,
+    Transfer,
+    Unload,
+    Split,
+}
+
+const OPERATIONS: &[Operation] = &[
+    Operation::Assign,
+    Operation::Transfer,
+    Operation::Unload,
+    Operation::Split,
+];
 
 /// The random choices for one transition.
 #[derive(Clone, Debug)]
@@ -69,34 +97,39 @@ impl Draft {
         self.author = (self.state != State::Init).then_some(author);
     }
 
-    /// The transition for the log, and the same one as a record for the model.
-    fn spell<'a>(
-        &'a self,
-        author: &str,
-        source: &str,
-        at: &'a Cuts,
-    ) -> (NextState<'a>, Option<Record>) {
+    /// The transition for the log.
+    fn next_state<'a>(&'a self, at: &'a Cuts) -> NextState<'a> {
         let to = &self.to;
-        let (next, record) = match self.state {
-            State::Init => return (NextState::Init, None),
-            State::Free => (NextState::Free, free()),
-            State::Assigning => (NextState::Assigning { to }, assigning(to.as_str())),
-            State::Owned => (NextState::Owned, owned(author)),
-            State::Releasing => {
-                let to = (!self.is_unload).then_some(to);
-                (
-                    NextState::Releasing { to },
-                    releasing(source, to.map(BrokerId::as_str)),
-                )
-            }
-            State::Splitting => (
-                NextState::Splitting { at },
-                splitting(Some(source), at.as_slice()),
-            ),
-            State::Deleted => (NextState::Deleted, Record::Deleted),
-        };
-        (next, Some(record))
+        match self.state {
+            State::Init => NextState::Init,
+            State::Free => NextState::Free,
+            State::Assigning => NextState::Assigning { to },
+            State::Owned => NextState::Owned,
+            State::Releasing => NextState::Releasing {
+                to: (!self.is_unload).then_some(to),
+            },
+            State::Splitting => NextState::Splitting { at },
+            State::Deleted => NextState::Deleted,
+        }
     }
+
+    /// The same transition for the model.
+    fn record(&self, author: &str, source: &str, at: &Cuts) -> Option<Record> {
+        let to = self.to.as_str();
+        Some(match self.state {
+            State::Init => return None,
+            State::Free => free(),
+            State::Assigning => assigning(to),
+            State::Owned => owned(author),
+            State::Releasing => releasing(source, (!self.is_unload).then_some(to)),
+            State::Splitting => splitting(Some(source), at.as_slice()),
+            State::Deleted => Record::Deleted,
+        })
+    }
+}
+
+fn halves(id: &BundleId) -> Cuts {
+    Cuts::even(id.range(), 2).unwrap()
 }
 
 /// In the model, every broker has session 1.
@@ -108,69 +141,201 @@ fn rows(log: &OwnershipLog) -> BTreeMap<BundleId, Bundle> {
     bundles
 }
 
-/// Writes one transition to both, and returns the new state or the reason for its rejection.
-fn write(log: &mut OwnershipLog, model: &mut Model, mut draft: Draft) -> String {
-    let mut bundles: Vec<_> = model.bundles.keys().cloned().collect();
-    bundles.push(bundle(7, 77)); // It never exists.
-    let id = draft.bundle.get(&bundles);
-    let current = model.bundles.get(id);
-    if let Some(current) = current.filter(|_| draft.is_guided) {
-        draft.guide(current);
-    }
-    let author = format!("{}1", draft.author.as_ref().map_or("l", BrokerId::as_str));
-    let holder = current.and_then(|current| current.holder.as_ref());
-    let source = holder.map_or(author.clone(), |(name, _)| format!("{name}1"));
-    let halves = Cuts::even(id.range(), 2).unwrap();
-    let (next, record) = draft.spell(&author, &source, &halves);
-
-    let end = log.view().next().get();
-    let (verdict, position, epoch) = match &draft.author {
-        Some(author) => (log.append(author, id, next), end, None),
-        // The leader's registration and election come first.
-        None => (log.force(id, next), end + 2, Some(1)),
-    };
-    assert!(log.view().next().get() > position, "nothing was written");
-    let version = current.map_or(0, |current| current.version);
-    let body = Body::Changes(vec![change(id, version, record)]);
-    let expected = model.apply(position, &entry(&author, epoch, body));
-    assert_eq!(
-        verdict.unwrap().as_ref().map(|_| ()).map_err(reason_of),
-        expected,
-        "{draft:?}"
-    );
-    expected.map_or_else(str::to_owned, |()| draft.state.to_string())
+/// Makes each call on a log and on the model, and compares the results.
+#[derive(Default)]
+struct Checker {
+    model: Model,
+    /// The versions that each row had before its current one, oldest first.
+    old_versions: BTreeMap<BundleId, Vec<u64>>,
+    /// The states that were reached, the reasons for rejections, and the results of operations.
+    outcomes: BTreeSet<String>,
 }
 
-fn run(steps: Vec<Step>, outcomes: &mut BTreeSet<String>) {
+impl Checker {
+    fn write(&mut self, log: &mut OwnershipLog, mut draft: Draft) {
+        let id = &self.choose_bundle(&mut draft);
+        let at = halves(id);
+        let next = draft.next_state(&at);
+        let end = log.view().next().get();
+        let (verdict, position) = match &draft.author {
+            Some(author) => (log.append(author, id, next), end),
+            // The leader's registration and election come first.
+            None => (log.force(id, next), end + 2),
+        };
+        assert!(log.view().next().get() > position, "nothing was written");
+        let expected = self.apply(position, id, &draft, None);
+        assert_eq!(
+            verdict.unwrap().as_ref().err().map(reason_of),
+            expected.err(),
+            "{draft:?}"
+        );
+    }
+
+    fn write_batch(&mut self, log: &mut OwnershipLog, drafts: Vec<(Draft, Option<usize>)>) {
+        let mut requests = Vec::new();
+        let mut expected = Vec::new();
+        for (position, (mut draft, age)) in (log.view().next().get()..).zip(drafts) {
+            let id = self.choose_bundle(&mut draft);
+            draft.author.get_or_insert_with(|| broker("a"));
+            let older = self.old_versions.get(&id).into_iter().flatten().copied();
+            let version = age.and_then(|age| older.chain([self.version(&id)]).nth_back(age));
+            expected.push(self.apply(position, &id, &draft, version).err());
+            requests.push((halves(&id), id, draft, version));
+        }
+        let steps = requests.iter().map(|(at, id, draft, version)| {
+            let step = Step::new(draft.author.as_ref().unwrap(), id, draft.next_state(at));
+            version.map_or(step, |version| step.based_on(Position::new(version)))
+        });
+        let verdicts = log.append_batch(steps).unwrap().into_iter();
+        let reasons = verdicts.map(|verdict| Some(reason_of(&verdict.err()?.rejection)));
+        assert_eq!(Vec::from_iter(reasons), expected, "{requests:?}");
+    }
+
+    fn operate(&mut self, log: &mut OwnershipLog, operation: Operation, mut draft: Draft) {
+        use State::{Assigning, Deleted, Free, Owned, Releasing, Splitting};
+
+        // Few bundles are free, so a guided assignment looks for one.
+        let needs_free = draft.is_guided && matches!(operation, Operation::Assign);
+        let mut bundles = self.model.bundles.iter();
+        let id = &match bundles.find(|(_, row)| needs_free && row.state == Free) {
+            Some((id, _)) => id.clone(),
+            None => self.choose_bundle(&mut draft),
+        };
+        let current = self.model.bundles.get(id);
+        let holder = current.and_then(|current| current.holder.as_ref());
+        let owner = holder.map(|(name, _)| broker(name));
+        let to = &draft.to.clone();
+        let steps = match (operation, current.map(|current| current.state), &owner) {
+            (Operation::Assign, Some(Free), _) => vec![(to, Assigning), (to, Owned)],
+            (Operation::Transfer, Some(Owned), Some(owner)) if owner != to => {
+                vec![(owner, Releasing), (owner, Assigning), (to, Owned)]
+            }
+            (Operation::Unload, Some(Owned), Some(owner)) => {
+                vec![(owner, Releasing), (owner, Free)]
+            }
+            (Operation::Split, Some(Owned), Some(owner)) => {
+                vec![(owner, Splitting), (owner, Deleted)]
+            }
+            _ => Vec::new(),
+        };
+
+        let end = log.view().next().get();
+        let result = match operation {
+            Operation::Assign => log.assign(id, to),
+            Operation::Transfer => log.transfer(id, to),
+            Operation::Unload => log.unload(id),
+            Operation::Split => log.split(id, 2).map(drop),
+        };
+        let outcome = match result {
+            Ok(()) if !steps.is_empty() => "done",
+            Err(Error::InvalidStep(_)) if steps.is_empty() => "refused",
+            other => panic!("{operation:?} of {current:?} gives {other:?}"),
+        };
+        self.outcomes.insert(format!("{operation:?} {outcome}"));
+        assert_eq!(log.view().next().get(), end + steps.len() as u64);
+
+        draft.is_unload = matches!(operation, Operation::Unload);
+        for (position, (author, state)) in (end..).zip(steps) {
+            draft.author = Some(author.clone());
+            draft.state = state;
+            self.apply(position, id, &draft, None).unwrap();
+        }
+    }
+
+    /// Returns the bundle of a draft, and adapts a guided draft to its state.
+    fn choose_bundle(&self, draft: &mut Draft) -> BundleId {
+        let mut bundles: Vec<_> = self.model.bundles.keys().cloned().collect();
+        bundles.push(bundle(7, 77)); // It never exists.
+        let id = draft.bundle.get(&bundles);
+        if let Some(current) = self.model.bundles.get(id).filter(|_| draft.is_guided) {
+            draft.guide(current);
+        }
+        id.clone()
+    }
+
+    fn version(&self, id: &BundleId) -> u64 {
+        self.model.bundles.get(id).map_or(0, |row| row.version)
+    }
+
+    /// Applies one transition to the model.
+    fn apply(
+        &mut self,
+        position: u64,
+        id: &BundleId,
+        draft: &Draft,
+        based_on: Option<u64>,
+    ) -> Result<(), Reason> {
+        let author = format!("{}1", draft.author.as_ref().map_or("l", BrokerId::as_str));
+        let holder = self
+            .model
+            .bundles
+            .get(id)
+            .and_then(|current| current.holder.as_ref());
+        let source = holder.map_or(author.clone(), |(name, _)| format!("{name}1"));
+        let record = draft.record(&author, &source, &halves(id));
+        let version = self.version(id);
+        let body = Body::Changes(vec![change(id, based_on.unwrap_or(version), record)]);
+        let epoch = draft.author.is_none().then_some(1);
+
+        let verdict = self.model.apply(position, &entry(&author, epoch, body));
+        if verdict.is_ok() {
+            self.old_versions
+                .entry(id.clone())
+                .or_default()
+                .push(version);
+        }
+        self.outcomes
+            .insert(verdict.map_or_else(str::to_owned, |()| draft.state.to_string()));
+        verdict
+    }
+}
+
+/// Checks one history, and returns its outcomes.
+fn run(store: Store, actions: Vec<Action>) -> BTreeSet<String> {
     let directory = tempfile::tempdir().unwrap();
+    let mut checker = Checker::default();
+    if store == Store::FilesOfBrokers {
+        let raise = Body::RaiseRules { version: 2 };
+        super::write_in_new_session(directory.path(), "l", Some(1), raise);
+        checker.model.is_version_2 = true;
+    }
     let (sender, changes) = mpsc::channel();
     let open = || {
-        let mut log = OwnershipLog::open(directory.path()).unwrap();
+        let mut log = match store {
+            Store::Memory => OwnershipLog::memory(),
+            _ => OwnershipLog::open(directory.path()).unwrap(),
+        };
         let sender = sender.clone();
         log.listen(move |change| sender.send(change.clone()).unwrap());
         log
     };
     let mut log = open();
-    let mut model = Model::default();
     let creation = entry("l1", None, create("t/n", &[MIDDLE], 0));
-    model.apply(log.view().next().get(), &creation).unwrap();
-    log.ensure_namespace(&namespace("t/n"), Some(cuts(&[MIDDLE])))
+    checker
+        .model
+        .apply(log.view().next().get(), &creation)
+        .unwrap();
+    log.ensure_namespace(&namespace("t/n"), Cuts::bundles(2))
         .unwrap();
 
     let mut mirror = BTreeMap::new();
-    for step in steps {
-        match step {
-            Step::Write(draft) => _ = outcomes.insert(write(&mut log, &mut model, draft)),
-            Step::Compact => assert_eq!(
+    for action in actions {
+        match action {
+            Action::Write(draft) => checker.write(&mut log, draft),
+            Action::Batch(drafts) => checker.write_batch(&mut log, drafts),
+            Action::Operate(operation, draft) => checker.operate(&mut log, operation, draft),
+            Action::Compact => assert_eq!(
                 log.compact().unwrap().rows_after,
-                model.bundles.len() as u64
+                checker.model.bundles.len() as u64
             ),
-            Step::Reopen => {
+            Action::Reopen if store != Store::Memory => {
                 drop(log);
                 log = open();
             }
+            Action::Reopen | Action::Rebuild => log.rebuild().unwrap(),
         }
-        assert_eq!(rows(&log), model.bundles);
+        assert_eq!(rows(&log), checker.model.bundles);
+        assert_eq!(Model::from_table(log.view()).offers, checker.model.offers);
 
         for change in changes.try_iter() {
             assert_eq!(mirror.remove(&change.bundle), change.before);
@@ -178,34 +343,64 @@ fn run(steps: Vec<Step>, outcomes: &mut BTreeSet<String>) {
         }
         assert_eq!(BTreeMap::from_iter(&mirror), log.view().rows().collect());
     }
+    checker.outcomes
 }
 
-#[test]
-fn log_and_model_agree_across_compactions_and_reopenings() {
-    let step = prop_oneof![
-        10 => drafts().prop_map(Step::Write),
-        1 => Just(Step::Compact),
-        2 => Just(Step::Reopen),
+fn check_random_histories(store: Store) {
+    let age = proptest::option::of(0..3_usize);
+    let operation = (select(OPERATIONS), drafts());
+    let action = prop_oneof![
+        8 => drafts().prop_map(Action::Write),
+        2 => vec((drafts(), age), 0..12).prop_map(Action::Batch),
+        6 => operation.prop_map(|(operation, draft)| Action::Operate(operation, draft)),
+        1 => Just(Action::Compact),
+        1 => Just(Action::Rebuild),
+        2 => Just(Action::Reopen),
     ];
     let mut runner = TestRunner::new(ProptestConfig {
-        rng_seed: RngSeed::Fixed(1),
+        rng_seed: RngSeed::Fixed(store as u64),
         failure_persistence: None,
         ..ProptestConfig::with_cases(case_count(128))
     });
     let outcomes = RefCell::new(BTreeSet::new());
-    let result = runner.run(&vec(step, 1..120), |steps| {
-        run(steps, &mut outcomes.borrow_mut());
+    let result = runner.run(&vec(action, 1..120), |actions| {
+        outcomes.borrow_mut().extend(run(store, actions));
         Ok(())
     });
     result.unwrap();
 
-    // The histories must reach every state and each kind of rejection.
-    let states = State::ALL.map(|state| state.to_string());
-    let reasons = ["invalid_transition", "wrong_author", "terms", "overlaps"];
-    for outcome in states.iter().map(String::as_str).chain(reasons) {
+    // The histories must reach every state, each kind of rejection, and both results of each operation.
+    let reasons = [
+        "invalid_transition",
+        "wrong_author",
+        "terms",
+        "overlaps",
+        "stale_version",
+    ];
+    let mut required = Vec::from(reasons.map(str::to_owned));
+    required.extend(State::ALL.map(|state| state.to_string()));
+    for operation in OPERATIONS {
+        required.extend(["done", "refused"].map(|outcome| format!("{operation:?} {outcome}")));
+    }
+    for outcome in required {
         assert!(
-            outcomes.borrow().contains(outcome),
+            outcomes.borrow().contains(&outcome),
             "{outcome} never occurred"
         );
     }
+}
+
+#[test]
+fn log_in_memory_agrees_with_the_model() {
+    check_random_histories(Store::Memory);
+}
+
+#[test]
+fn log_in_files_agrees_with_the_model() {
+    check_random_histories(Store::Files);
+}
+
+#[test]
+fn log_that_brokers_have_used_agrees_with_the_model() {
+    check_random_histories(Store::FilesOfBrokers);
 }

@@ -4,6 +4,7 @@ mod channel;
 mod fold;
 mod growth;
 pub(super) mod log;
+mod ownership;
 mod planner;
 mod queue;
 pub(crate) mod route;
@@ -13,9 +14,10 @@ mod table;
 use super::Section;
 
 /// All sections, in the order in which they run.
-pub(super) const ALL: [&Section; 11] = [
+pub(super) const ALL: [&Section; 12] = [
     &route::SECTION,
     &log::SECTION,
+    &ownership::SECTION,
     &fold::REPLAY,
     &fold::SNAPSHOT,
     &fold::COMPACTION,

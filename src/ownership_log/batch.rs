@@ -1,0 +1,272 @@
+//! Turns steps into the entries of one write. Pure.
+//!
+//! Each entry names the version that an earlier one creates, so a batch must know which of its
+//! entries will be accepted. It validates them against an overlay of the table. The table itself
+//! changes only after the write, and a copy would make every call as slow as the table is large.
+
+use super::{Error, InvalidStep, NextState, Step, names};
+use crate::ids::{
+    BrokerId, BundleId, Cuts, Epoch, Holder, IdMap, Namespace, Position, SessionToken,
+};
+use crate::log::{AppendError, AppendRefused, Payload, codec};
+use crate::state::{
+    Body, Change, Entry, Phase, Record, Rejection, Resolved, Row, State, View, resolve_into,
+};
+use crate::table::Table;
+use std::sync::Arc;
+
+/// Entries that are not written yet. As a [`View`], it is the table after them.
+pub(super) struct Batch<'a> {
+    table: &'a Table,
+    /// The rows that the entries change; `None` if one is removed.
+    rows: IdMap<BundleId, Option<Row>>,
+    /// The sessions of authors that the table does not know.
+    new_sessions: IdMap<BrokerId, SessionToken>,
+    /// The writer sets their counters.
+    entries: Vec<Entry>,
+    /// A reused buffer.
+    resolved: Resolved,
+}
+
+impl<'a> Batch<'a> {
+    pub(super) fn new(table: &'a Table) -> Self {
+        Self {
+            table,
+            rows: IdMap::default(),
+            new_sessions: IdMap::default(),
+            entries: Vec::new(),
+            resolved: Resolved::default(),
+        }
+    }
+
+    pub(super) const fn entry_count(&self) -> usize {
+        self.entries.len()
+    }
+
+    pub(super) fn into_entries(self) -> Vec<Entry> {
+        self.entries
+    }
+
+    pub(super) fn create_namespace(&mut self, namespace: &Namespace, cuts: Option<Cuts>) {
+        let body = Body::CreateNamespace {
+            namespace: namespace.clone(),
+            cuts,
+            applied: self.table.next().previous(),
+        };
+        let author = self.session(&names::operator());
+        self.entries.push(entry(author, None, body));
+    }
+
+    pub(super) fn assign(&mut self, bundle: &BundleId, to: &BrokerId) -> Result<(), Error> {
+        // In other states, the rules could take `Assigning` for an offer or for part of a transfer.
+        if Row::state_of(self.row(bundle)) != State::Free {
+            return Err(self.invalid_transition(bundle, State::Assigning));
+        }
+        self.push(Step::new(to, bundle, NextState::Assigning { to }))??;
+        self.push(Step::new(to, bundle, NextState::Owned))??;
+        Ok(())
+    }
+
+    /// Adds a transfer, or an unload if there is no destination.
+    pub(super) fn release(
+        &mut self,
+        bundle: &BundleId,
+        to: Option<&BrokerId>,
+    ) -> Result<(), Error> {
+        let owner = &self.owner_before(bundle, State::Releasing)?;
+        self.push(Step::new(owner, bundle, NextState::Releasing { to }))??;
+        if let Some(to) = to {
+            self.push(Step::new(owner, bundle, NextState::Assigning { to }))??;
+            self.push(Step::new(to, bundle, NextState::Owned))??;
+        } else {
+            self.push(Step::new(owner, bundle, NextState::Free))??;
+        }
+        Ok(())
+    }
+
+    pub(super) fn split(&mut self, bundle: &BundleId, at: &Cuts) -> Result<(), Error> {
+        let owner = &self.owner_before(bundle, State::Splitting)?;
+        self.push(Step::new(owner, bundle, NextState::Splitting { at }))??;
+        self.push(Step::new(owner, bundle, NextState::Deleted))??;
+        Ok(())
+    }
+
+    /// Adds a step as the last entry, even if it is invalid, and returns what the table will decide.
+    pub(super) fn push(&mut self, step: Step<'_>) -> Result<Result<(), InvalidStep>, Error> {
+        names::check_broker(step.author)?;
+        names::check_transition(step.bundle, step.next)?;
+        let author = self.session(step.author);
+        let current = self.row(step.bundle);
+        let version = Row::version_of(current);
+        let mut expected = step.based_on.unwrap_or(version);
+        let mut next = step.next.to_record(&author, current);
+
+        // A stale step must change nothing, so it does not reclaim the bundle either.
+        if expected == version
+            && let Some(record) = current.and_then(|row| reclaimed(&row.record, &author))
+        {
+            expected = self.next_position();
+            let body = change(step.bundle, version, Some(record));
+            self.add(entry(author.clone(), None, body))?;
+            next = step.next.to_record(&author, self.row(step.bundle));
+        }
+
+        let entry = entry(author, None, change(step.bundle, expected, next));
+        if let NextState::Splitting { .. } = step.next {
+            check_size(&entry)?;
+        }
+        let verdict = self.add(entry);
+        Ok(verdict.map_err(|rejection| InvalidStep::new(rejection, self, step.bundle)))
+    }
+
+    /// Like [`push`](Self::push), for a transition of the leader.
+    pub(super) fn force(
+        &mut self,
+        leader: &Holder,
+        epoch: Epoch,
+        bundle: &BundleId,
+        next: NextState<'_>,
+    ) -> Result<(), InvalidStep> {
+        let current = self.row(bundle);
+        let next = next.to_record(leader, current);
+        let body = change(bundle, Row::version_of(current), next);
+        let verdict = self.add(entry(leader.clone(), Some(epoch), body));
+        verdict.map_err(|rejection| InvalidStep::new(rejection, self, bundle))
+    }
+
+    fn add(&mut self, entry: Entry) -> Result<(), Rejection> {
+        let mut resolved = std::mem::take(&mut self.resolved);
+        let verdict = resolve_into(self, self.next_position(), &entry, &mut resolved);
+        if verdict.is_ok() {
+            self.rows.extend(resolved.rows.drain(..));
+        }
+        self.resolved = resolved;
+        self.entries.push(entry);
+        verdict.map(drop)
+    }
+
+    /// The session in which a broker writes the next entry.
+    ///
+    /// A broker keeps its last session, so that reopening the log changes no verdict and no fencing
+    /// token. That is safe because the directory's lock excludes running brokers. A new broker takes
+    /// the position of its first entry, which no registration can have.
+    fn session(&mut self, broker: &BrokerId) -> Holder {
+        let session = self.session_of(broker).unwrap_or_else(|| {
+            let session = SessionToken::at(self.next_position());
+            self.new_sessions.insert(broker.clone(), session);
+            session
+        });
+        Holder::new(broker.clone(), session)
+    }
+
+    fn next_position(&self) -> Position {
+        Position::new(self.table.next().get() + self.entries.len() as u64)
+    }
+
+    /// The owner of a bundle, which must be `Owned` in order to enter the state `next`.
+    fn owner_before(&self, bundle: &BundleId, next: State) -> Result<BrokerId, Error> {
+        match self.row(bundle).map(|row| &row.record) {
+            Some(Record::Owned { owner }) => Ok(owner.broker.clone()),
+            _ => Err(self.invalid_transition(bundle, next)),
+        }
+    }
+
+    fn invalid_transition(&self, bundle: &BundleId, to: State) -> Error {
+        let rejection = Rejection::InvalidTransition {
+            bundle: bundle.clone(),
+            from: Row::state_of(self.row(bundle)),
+            to,
+            forced: false,
+        };
+        InvalidStep::new(rejection, self, bundle).into()
+    }
+}
+
+// Only rows and sessions need the overlay. Nothing else that a step changes decides whether a later
+// step is accepted.
+impl View for Batch<'_> {
+    fn row(&self, bundle: &BundleId) -> Option<&Row> {
+        match self.rows.get(bundle) {
+            Some(changed) => changed.as_ref(),
+            None => self.table.get(bundle),
+        }
+    }
+
+    fn session_of(&self, broker: &BrokerId) -> Option<SessionToken> {
+        let known = self.table.session_of(broker);
+        known.or_else(|| self.new_sessions.get(broker).copied())
+    }
+
+    fn namespace(&self, namespace: &Namespace) -> Option<Phase> {
+        self.table.namespace(namespace)
+    }
+
+    fn covering(&self, bundle: &BundleId) -> Vec<BundleId> {
+        self.table.covering(bundle)
+    }
+
+    fn rows_of<'a>(
+        &'a self,
+        namespace: &Namespace,
+    ) -> Box<dyn Iterator<Item = (&'a BundleId, &'a Row)> + 'a> {
+        self.table.rows_of(namespace)
+    }
+
+    fn epoch(&self) -> Epoch {
+        self.table.epoch()
+    }
+
+    fn floor(&self) -> Position {
+        self.table.floor()
+    }
+
+    fn rules_version(&self) -> u32 {
+        self.table.rules_version()
+    }
+}
+
+/// The record that moves a release or a split from an earlier session of the author to its current
+/// one, as a restarted broker does. Only the session that holds a bundle can finish either, and
+/// brokers may have left such rows behind.
+fn reclaimed(record: &Record, author: &Holder) -> Option<Record> {
+    let holder = record.holder()?;
+    if holder.broker != author.broker || holder.session >= author.session {
+        return None;
+    }
+    match record {
+        Record::Releasing { destination, .. } => Some(Record::Releasing {
+            source: author.clone(),
+            destination: destination.clone(),
+        }),
+        Record::Splitting { cuts, .. } => Some(Record::Splitting {
+            source: Some(author.clone()),
+            cuts: cuts.clone(),
+        }),
+        _ => None,
+    }
+}
+
+/// The log would skip an entry with too many cuts, and write the rest of the batch at positions
+/// other than the expected ones.
+fn check_size(entry: &Entry) -> Result<(), AppendError> {
+    let payload = Payload::Entry(Arc::new(entry.clone()));
+    codec::encode(&payload).map_err(AppendRefused::not_encoded)?;
+    Ok(())
+}
+
+fn change(bundle: &BundleId, expected: Position, next: Option<Record>) -> Body {
+    Body::Changes(vec![Change {
+        bundle: bundle.clone(),
+        expected,
+        next,
+    }])
+}
+
+const fn entry(author: Holder, epoch: Option<Epoch>, body: Body) -> Entry {
+    Entry {
+        author,
+        counter: 0,
+        epoch,
+        body,
+    }
+}
