@@ -1,4 +1,4 @@
-//! Adapts the default thresholds of `avg` and `payback` to the load of the cluster.
+//! Adapts the thresholds of `avg` and `payback` to the load of the cluster.
 //!
 //! Fixed points suit a cluster at about half load. At 10 % no two brokers differ by 15 points,
 //! although one may be empty. At 70 % none can lead by 40, whatever its clients ask of it.
@@ -11,18 +11,15 @@ const FULL_RANGE: f64 = 40.0;
 /// mostly come from load that has nothing to do with bundles.
 const MARGIN: f64 = 5.0;
 
-/// Bundles explain a difference if the colder broker has at most this share of the other's work.
-const WORK_SHARE_MAX: f64 = 0.75;
-
 /// Returns the factor, at most 1, for the thresholds of a broker with a score of `points`, in a
 /// cluster with this even level.
 ///
-/// `work_share` is the traffic or metric of the coldest broker over that of this one, both relative
-/// to their capacity. Under light load, other programs can make most of a score. Evening that out
-/// would empty a broker, and overload the others when the load returns.
-pub(crate) fn scale(points: f64, level: f64, work_share: f64) -> f64 {
+/// A low level counts only if the coldest broker `lacks_work`, by its traffic or metric. Under light
+/// load, other programs can make most of a score. Evening that out would empty a broker, and
+/// overload the others when the load returns.
+pub(crate) fn scale(points: f64, level: f64, lacks_work: bool) -> f64 {
     let mut range = FULL_RANGE;
-    if points >= MARGIN && work_share <= WORK_SHARE_MAX {
+    if points >= MARGIN && lacks_work {
         range = range.min(level);
     }
     let reportable = points.min(100.0);

@@ -3,12 +3,17 @@
 use super::STRATEGIES;
 use super::cluster::{Cluster, Cycle, MINUTE};
 use crate::support::load::{broker, cluster_with_bundles};
-use deedbook::planner::{Constraints, Mode, Resource, Settings, Strategy};
+use deedbook::planner::{Constraints, Mode, Resource, Settings, Shedder, Strategy};
 
 const LEVELS: [f64; 5] = [5.0, 12.0, 30.0, 70.0, 95.0];
 
 /// Equal brokers with this score and number of bundles, whose noise the leader has measured.
-fn even_cluster(strategy: Strategy, brokers: usize, points: f64, bundles: usize) -> Cluster {
+pub(super) fn even_cluster(
+    strategy: Strategy,
+    brokers: usize,
+    points: f64,
+    bundles: usize,
+) -> Cluster {
     let mut cluster = Cluster::new(strategy, 0);
     cluster.noise = 0.1;
     cluster.saturates = true;
@@ -52,7 +57,7 @@ fn growth_is_evened_out_in_five_minutes_by_little_more_than_the_necessary_moves(
 
 /// One of the four remaining brokers inherits all bundles of the fifth.
 #[test]
-fn shrinking_is_evened_out_at_every_level() {
+fn shrinking_is_evened_out_unless_the_difference_is_tolerated() {
     for strategy in STRATEGIES {
         for level in LEVELS {
             let mut cluster = even_cluster(strategy, 5, 0.8 * level, 24);
@@ -60,6 +65,11 @@ fn shrinking_is_evened_out_at_every_level() {
             cluster.machines.pop();
             cluster.run(20 * MINUTE);
             let case = format!("{strategy} at {level}: {:.1?}", cluster.scores());
+            // The broker leads by what it has inherited, and none of the others lacks work.
+            if strategy == Strategy::Avg && 0.8 * level < 15.0 {
+                assert_eq!(cluster.moved, 0.0, "{case}");
+                continue;
+            }
             assert!(highest(&cluster) <= (1.3 * level).min(110.0), "{case}");
             // Three quarters of a fifth have to move.
             assert!(cluster.moved <= 1.2 * 0.15, "{case}");
@@ -164,17 +174,21 @@ fn idle_cluster_moves_nothing() {
     }
 }
 
+pub(super) fn with_threshold(strategy: Strategy, points: f64) -> Box<dyn Shedder> {
+    let mut settings = strategy.settings(Mode::Safe);
+    match &mut settings {
+        Settings::Avg(config) => config.low_threshold_points = points,
+        Settings::Payback(config) => config.trigger_points = points,
+        other => panic!("no threshold is known for {other:?}"),
+    }
+    settings.build().unwrap()
+}
+
 #[test]
-fn configured_threshold_does_not_shrink() {
+fn raised_threshold_does_not_shrink() {
     for strategy in STRATEGIES {
-        let mut settings = strategy.settings(Mode::Safe);
-        match &mut settings {
-            Settings::Avg(config) => config.low_threshold_points = 14.0,
-            Settings::Payback(config) => config.trigger_points = 14.0,
-            other => panic!("no threshold is known for {other:?}"),
-        }
         let mut cluster = even_cluster(strategy, 2, 12.0, 12);
-        cluster.elect(settings.build().unwrap());
+        cluster.elect(with_threshold(strategy, 16.0));
         cluster.add(100.0, &[]);
         cluster.run(30 * MINUTE);
         assert_eq!(cluster.moved, 0.0, "{strategy}");

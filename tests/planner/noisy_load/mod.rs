@@ -5,6 +5,7 @@
 mod cluster;
 mod common_jumps;
 mod levels;
+mod light_load;
 mod progress;
 mod restraint;
 mod scale_out;

@@ -14,8 +14,8 @@ pub struct Config {
     /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// A difference of this many points between the two brokers of a pair counts as a low hit.
-    /// Default: 15. While both thresholds have their defaults, a leader in safe mode lowers them in
-    /// a lightly loaded cluster, and for a saturated broker.
+    /// Default: 15. Unless a threshold is above its default, a leader in safe mode lowers both to
+    /// fill a broker of a lightly loaded cluster, and to relieve a saturated one.
     pub low_threshold_points: f64,
     /// A difference of this many points counts as a high hit too. Default: 40.
     pub high_threshold_points: f64,
@@ -55,10 +55,12 @@ impl Default for Config {
 }
 
 impl Config {
-    /// The fields are not optional, so their default values have to stand for "not set".
-    pub(super) fn has_default_thresholds(&self) -> bool {
-        let points = |config: &Self| [config.low_threshold_points, config.high_threshold_points];
-        points(self) == points(&Self::default())
+    /// Whether the thresholds adapt to the load. A raised one is taken literally. A lowered one must
+    /// adapt, or it would tolerate more than the default does.
+    pub(super) fn scales_thresholds(&self) -> bool {
+        let default = Self::default();
+        self.low_threshold_points <= default.low_threshold_points
+            && self.high_threshold_points <= default.high_threshold_points
     }
 }
 

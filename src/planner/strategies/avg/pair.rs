@@ -10,6 +10,10 @@ use crate::planner::engine::thresholds;
 use crate::planner::{Measure, Mode, PairVerdict, Plan, StopReason, Weights, score};
 use std::collections::BTreeSet;
 
+/// The coldest broker lacks work if it has at most this share of the mean traffic for its size.
+/// Compared with the hot broker instead, it would seem to lack work during every spike.
+const WORK_SHARE_MAX: f64 = 0.5;
+
 /// A broker that takes part in the round, with its score.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RankedBroker<'a> {
@@ -48,14 +52,20 @@ pub(super) fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weight
     };
     let level = even_level(hottest, others, weights);
     let capacity_of = capacity_for(hottest, weights);
-    let work = |broker: &RankedBroker<'_>, measure: Measure| {
-        measure.of(&broker.state.load.traffic) / capacity_of(broker)
-    };
+    let capacity_share = capacity_of(&coldest) / ranking.iter().map(&capacity_of).sum::<f64>();
+    let lacks_work = [Measure::Messages, Measure::Bytes]
+        .into_iter()
+        .any(|measure| {
+            let traffic_of = |broker: &RankedBroker<'_>| measure.of(&broker.state.load.traffic);
+            let sound = ranking
+                .iter()
+                .filter(|broker| broker.state.load.traffic.is_sound());
+            let fair_traffic = capacity_share * sound.map(traffic_of).sum::<f64>();
+            // A measure without traffic gives NaN, for which the comparison is false.
+            traffic_of(&coldest) / fair_traffic <= WORK_SHARE_MAX
+        });
     for broker in ranking {
-        let share = |measure| work(&coldest, measure) / work(broker, measure);
-        // A measure without traffic gives NaN, which `min` ignores.
-        let work_share = share(Measure::Messages).min(share(Measure::Bytes));
-        broker.threshold_scale = thresholds::scale(broker.points, level, work_share);
+        broker.threshold_scale = thresholds::scale(broker.points, level, lacks_work);
     }
 }
 

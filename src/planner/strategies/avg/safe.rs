@@ -75,7 +75,7 @@ impl<'a> Round<'a> {
         // A broker whose report predates its last move would shed or receive the same load again.
         let unsettled = shedder.unreported.unsettled(load);
         let mut ranking = rank(&mut draft, &unsettled, weights);
-        if lasting.uses_level && shedder.config.has_default_thresholds() {
+        if lasting.uses_level && shedder.config.scales_thresholds() {
             scale_thresholds(&mut ranking, weights);
         }
         Self {

@@ -11,6 +11,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// Bundles explain a difference if the coldest broker has at most this share of the hottest one's work.
+const WORK_SHARE_MAX: f64 = 0.75;
+
 /// The default of `history_ratio`: what the shared memory keeps after one minute. The released
 /// field is not optional, so one value has to stand for "not set". This one is harmless if a user
 /// sets it, or if an earlier release reads it: with a round each minute it means the same memory.
@@ -23,8 +26,8 @@ const HISTORY_BY_TIME: f64 = 0.9512;
 #[non_exhaustive]
 pub struct Config {
     /// The strategy acts while two brokers differ by more than this many points, and their lasting
-    /// load by more than 80 % of that. Default: 15. While this and `tolerance_points` have their
-    /// defaults, a leader lowers both in a lightly loaded cluster, and for a saturated broker.
+    /// load by more than 80 % of that. Default: 15. Unless this or `tolerance_points` is above its
+    /// default, a leader lowers both in a lightly loaded cluster, and for a saturated broker.
     pub trigger_points: f64,
     /// The target distance from the even level, in points; at most a tenth of that level.
     /// Default: 5.
@@ -92,19 +95,22 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the settings with the default thresholds adapted to the load of the cluster.
+    /// Returns the settings with the thresholds adapted to the load of the cluster, unless one is
+    /// above its default.
     pub(super) fn for_round(&self, model: &Model<'_>, context: &Context) -> Cow<'_, Self> {
-        let points = |config: &Self| [config.trigger_points, config.tolerance_points];
+        let default = Self::default();
         let mut config = Cow::Borrowed(self);
         let mut nodes = model.coldest_first().map(|index| model.node(index));
         if context.uses_level()
-            && points(self) == points(&Self::default())
+            && self.trigger_points <= default.trigger_points
+            && self.tolerance_points <= default.tolerance_points
             && let Some(coldest) = nodes.next()
             && let Some(hottest) = nodes.next_back()
         {
             let dimension = hottest.fullest();
             let work_share = coldest.bundle_points(dimension) / hottest.bundle_points(dimension);
-            let scale = thresholds::scale(hottest.score(), model.level(), work_share);
+            let lacks_work = work_share <= WORK_SHARE_MAX;
+            let scale = thresholds::scale(hottest.score(), model.level(), lacks_work);
             config.to_mut().trigger_points *= scale;
             config.to_mut().tolerance_points *= scale;
         }
