@@ -13,6 +13,7 @@ mod known_faults;
 mod noisy_load;
 mod payback;
 mod placement_constraints;
+mod placement_names;
 mod placement_properties;
 mod placements;
 mod placing;

@@ -42,15 +42,36 @@ impl PlacementKind {
     }
 }
 
+/// Parses a [name](PlacementKind::name) such as `least-resource-usage`, or a class of Apache Pulsar
+/// such as `LeastResourceUsageWithWeight`, with or without its package.
 impl FromStr for PlacementKind {
     type Err = Error;
 
     fn from_str(name: &str) -> Result<Self, Error> {
         let found = Self::ALL.into_iter().find(|kind| kind.name() == name);
+        let found = found.or_else(|| from_pulsar_class(name));
         found.ok_or_else(|| Error::UnknownPlacement {
             name: name.to_owned(),
         })
     }
+}
+
+fn from_pulsar_class(name: &str) -> Option<PlacementKind> {
+    let (package, class) = match name.rsplit_once('.') {
+        Some((package, class)) if package.starts_with("org.apache.pulsar.") => (package, class),
+        _ => ("", name),
+    };
+    Some(match class {
+        "AvgShedder" => PlacementKind::Avg,
+        "LeastLongTermMessageRate" => PlacementKind::LeastLongTermMessageRate,
+        // Both of Pulsar's load managers have a class of this name.
+        "LeastResourceUsageWithWeight" if package.ends_with(".extensions.strategy") => {
+            PlacementKind::LeastResourceUsageReported
+        }
+        "LeastResourceUsageWithWeight" => PlacementKind::LeastResourceUsage,
+        "RoundRobinBrokerSelector" => PlacementKind::RoundRobin,
+        _ => return None,
+    })
 }
 
 #[cfg(test)]

@@ -14,19 +14,23 @@ pub enum PlacementKind {
     /// The planned destination; otherwise the least loaded broker ([`ByPlan`](super::ByPlan)) or
     /// any ([`Sticky`](super::Sticky)).
     #[default]
+    #[serde(alias = "AvgShedder")]
     Avg,
     /// Evenly by a hash: [`AtRandom`](super::AtRandom) in both modes.
     Random,
     /// The fewest messages in the long term: [`LeastLoaded`](super::LeastLoaded) or
     /// [`LeastLongTermMessageRate`](super::LeastLongTermMessageRate).
+    #[serde(alias = "LeastLongTermMessageRate")]
     LeastLongTermMessageRate,
     /// By the fullest resource: [`LeastLoaded`](super::LeastLoaded) or
     /// [`LeastResourceUsage`](super::LeastResourceUsage).
+    #[serde(alias = "LeastResourceUsageWithWeight")]
     LeastResourceUsage,
     /// By the load that brokers smooth themselves: [`LeastLoaded`](super::LeastLoaded) or
     /// [`LeastReportedUsage`](super::LeastReportedUsage).
     LeastResourceUsageReported,
     /// One after the other: [`InTurn`](super::InTurn) or [`RoundRobin`](super::RoundRobin).
+    #[serde(alias = "RoundRobinBrokerSelector")]
     RoundRobin,
 }
 
