@@ -1,9 +1,44 @@
 //! The event log: a totally ordered sequence of entries, and the interface that every engine
 //! implements.
 //!
-//! Snapshots, the table view and the protocol build on it. It depends on the entry type, but on
-//! nothing else from the layers above. It treats a snapshot as a sequence of opaque blocks with a
-//! horizon.
+//! A log stores entries without validating them, and treats a snapshot as opaque blocks. The
+//! [table view](crate::table) gives both their meaning. Use this module to read raw entries or to build
+//! an engine. To write transitions, start with [`OwnershipLog`](crate::OwnershipLog).
+//!
+//! | type | purpose |
+//! | --- | --- |
+//! | [`EventLog`] | the interface of every engine: append, read, store a snapshot and trim |
+//! | [`FileLog`](file::FileLog) | a durable log in a directory, with one writing process |
+//! | [`MemoryLog`] | a log in memory |
+//! | [`Append`] | an [`Entry`] to write, and the [`Guard`] under which it is accepted |
+//! | [`Tail`] | reads each [`Payload`] from a position on, and follows the log |
+//!
+//! # Examples
+//!
+//! Read the entries that another handle has written:
+//!
+//! ```
+//! use deedbook::log::{EventLog, Payload, TailItem, file::FileLog};
+//! use deedbook::{OwnershipLog, Position};
+//!
+//! # let directory = tempfile::tempdir()?;
+//! # let directory = directory.path();
+//! let mut writer = OwnershipLog::open(directory)?;
+//! let bundles = writer.ensure_namespace(&"acme/orders".parse()?, None)?;
+//! writer.assign(&bundles[0], &"red".parse()?)?;
+//!
+//! let log = FileLog::open_read_only(directory)?;
+//! let mut tail = log.tail(Position::new(1))?;
+//! let mut transitions = 0;
+//! while let Some(TailItem::Payload { position, payload }) = tail.poll()? {
+//!     if let Payload::Entry(entry) = payload {
+//!         println!("{position}: {:?}", entry.body);
+//!         transitions += entry.changes().len();
+//!     }
+//! }
+//! assert_eq!(transitions, 2); // Assigning and Owned
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 mod batch;
 pub mod codec;

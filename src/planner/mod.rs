@@ -1,9 +1,42 @@
 //! Plans which bundles should move, be split, or be placed on which broker, and says why.
 //!
-//! Pure: load goes in, a plan comes out. The planner knows no logs, sessions or time. The same
-//! input and the same seed give the same plan, whatever the order of the input. Above it are the
-//! protocol, which places bundles that have no chosen broker, and the balancer, which carries plans
-//! out.
+//! A [`Shedder`] takes the load of all brokers once per round, and returns a [`Plan`]. It does no I/O
+//! and reads no clock, so the same series of reports always gives the same plans. In a cluster, the
+//! [balancer](crate::balance) calls it and makes the moves. Without brokers, pass the plan to
+//! [`OwnershipLog::carry_out`](crate::OwnershipLog::carry_out).
+//!
+//! | type | purpose |
+//! | --- | --- |
+//! | [`AvgShedder`](avg::AvgShedder) | the default shedder, which evens out pairs of busy and idle brokers |
+//! | [`Strategy`] | names all built-in shedders, and gives their [`Settings`] |
+//! | [`ClusterLoad`] | the input: a [`BrokerLoad`] for each broker, with a [`BundleLoad`] for each bundle |
+//! | [`Constraints`] | which bundles may move, and where to |
+//! | [`Plan`] | the output: each [`Move`], and a [`StopReason`] for each broker that sheds nothing |
+//! | [`Placement`] | chooses a broker for a bundle that has no owner |
+//!
+//! # Examples
+//!
+//! ```
+//! use deedbook::planner::{BrokerLoad, BundleLoad, ClusterLoad, Resource, Shedder};
+//! use deedbook::{AvgShedder, Constraints};
+//!
+//! let mut bundle = BundleLoad::default();
+//! bundle.short_term.message_rate_in = 5_000.0;
+//! let mut busy = BrokerLoad::default();
+//! busy.cpu = Some(Resource::new(80.0, 100.0));
+//! busy.bundles.insert("acme/orders/0x00000000_0x80000000".parse()?, Some(bundle));
+//! busy.bundles.insert("acme/orders/0x80000000_0xffffffff".parse()?, Some(bundle));
+//! let mut idle = BrokerLoad::default();
+//! idle.cpu = Some(Resource::new(0.0, 100.0));
+//! let load = ClusterLoad::from_iter([("busy".parse()?, busy), ("idle".parse()?, idle)]);
+//!
+//! // The shedder waits for a second round, to see whether the difference lasts.
+//! let mut shedder = AvgShedder::default();
+//! assert!(shedder.plan(&load, &Constraints::default()).moves.is_empty());
+//! let plan = shedder.plan(&load, &Constraints::default());
+//! assert_eq!(plan.moves[0].to.as_str(), "idle");
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
 
 // round.rs     the one call through which the balancer and dry runs plan
 // input/       load reports, constraints and the context of a round

@@ -31,25 +31,19 @@ use std::sync::OnceLock;
 /// # Examples
 ///
 /// ```
-/// use deedbook::ids::{Holder, Position, SessionToken};
-/// use deedbook::state::{Body, Entry};
-/// use deedbook::table::Table;
+/// use deedbook::{BrokerId, Cuts, OwnershipLog, ServiceUnitState};
 ///
-/// let mut table = Table::default();
-/// let create = Entry {
-///     author: Holder::new("broker-1:8080".parse()?, SessionToken::new(1)),
-///     counter: 1,
-///     epoch: None,
-///     body: Body::CreateNamespace {
-///         namespace: "acme/orders".parse()?,
-///         cuts: None,
-///         applied: Position::ZERO,
-///     },
-/// };
-/// let applied = table.apply(Position::new(1), &create).unwrap().unwrap();
-/// assert!(applied.outcome.is_ok());
-/// assert_eq!(table.rows().count(), 1);
-/// # Ok::<(), deedbook::ids::Error>(())
+/// let red = BrokerId::new("red")?;
+/// let mut log = OwnershipLog::memory();
+/// let bundles = log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(2))?;
+/// log.assign(&bundles[0], &red)?;
+///
+/// let view = log.view();
+/// assert_eq!(view.state(&bundles[0]), ServiceUnitState::Owned);
+/// assert_eq!(view.state(&bundles[1]), ServiceUnitState::Free);
+/// assert_eq!(view.owner(&bundles[0]), Some(&red));
+/// assert!(view.owned_by(&red).eq([&bundles[0]]));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Table {
