@@ -15,6 +15,10 @@ use crate::state::{
 use crate::table::Table;
 use std::sync::Arc;
 
+/// How many rows are prefetched together. In a large table, each lookup misses the CPU cache, and
+/// the misses overlap only if nothing else happens between them.
+const PREFETCH_COUNT: usize = 64;
+
 /// Entries that are not written yet. As a [`View`], it is the table after them.
 pub(super) struct Batch<'a> {
     table: &'a Table,
@@ -37,10 +41,6 @@ impl<'a> Batch<'a> {
             entries: Vec::new(),
             resolved: Resolved::default(),
         }
-    }
-
-    pub(super) const fn entry_count(&self) -> usize {
-        self.entries.len()
     }
 
     pub(super) fn into_entries(self) -> Vec<Entry> {
@@ -91,8 +91,27 @@ impl<'a> Batch<'a> {
         Ok(())
     }
 
+    /// Adds steps, including invalid ones. Returns for each entry whether it is one of the steps,
+    /// because a step may need another entry before its own.
+    pub(super) fn push_all(&mut self, steps: &[Step<'_>]) -> Result<Vec<bool>, Error> {
+        self.entries.reserve(steps.len());
+        self.rows.reserve(steps.len().min(self.table.row_count()));
+        let mut is_step = Vec::with_capacity(steps.len());
+        for chunk in steps.chunks(PREFETCH_COUNT) {
+            for step in chunk {
+                self.table.prefetch_row(step.bundle);
+            }
+            for &step in chunk {
+                _ = self.push(step)?;
+                is_step.resize(self.entries.len() - 1, false);
+                is_step.push(true);
+            }
+        }
+        Ok(is_step)
+    }
+
     /// Adds a step as the last entry, even if it is invalid, and returns what the table will decide.
-    pub(super) fn push(&mut self, step: Step<'_>) -> Result<Result<(), InvalidStep>, Error> {
+    fn push(&mut self, step: Step<'_>) -> Result<Result<(), InvalidStep>, Error> {
         names::check_broker(step.author)?;
         names::check_transition(step.bundle, step.next)?;
         let author = self.session(step.author);

@@ -239,14 +239,10 @@ impl OwnershipLog {
         &mut self,
         steps: impl IntoIterator<Item = Step<'a>>,
     ) -> Result<Vec<StepVerdict>, Error> {
-        // A step may need an entry before its own, whose verdict the caller must not get.
+        let steps = Vec::from_iter(steps);
         let mut is_step = Vec::new();
         let mut verdicts = self.writer.write(|batch| {
-            for step in steps {
-                _ = batch.push(step)?;
-                is_step.resize(batch.entry_count() - 1, false);
-                is_step.push(true);
-            }
+            is_step = batch.push_all(&steps)?;
             Ok(())
         })?;
         let mut is_step = is_step.into_iter();

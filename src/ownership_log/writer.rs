@@ -127,6 +127,9 @@ impl Writer {
             guard: Guard::None,
         });
         let results = self.log.append_batch(appends.collect()).wait();
+        // No tail follows this log. Freeing the entries now lets the next batch reuse memory that
+        // is still in the CPU cache.
+        self.log.clear_recent();
         let mut failure = None;
         // Even after a failure, the table must have the entries that were written.
         for (entry, result) in entries.iter().zip(results.map_err(no_answer)?.iter()) {

@@ -120,6 +120,12 @@ impl Rows {
         }
     }
 
+    /// Like [`prefetch`](Self::prefetch), without a hint.
+    #[inline]
+    pub(super) fn prefetch_by_name(&self, bundle: &BundleId) {
+        self.slots.prefetch(self.guess(bundle));
+    }
+
     /// The slot of a bundle with a number: that of its hint, or else by lookup. Corrects the hint.
     #[inline]
     pub(super) fn find(

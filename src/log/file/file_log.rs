@@ -103,6 +103,11 @@ impl FileLog {
         self.shared.last_counter(session)
     }
 
+    /// Frees the payloads that are kept in memory for tails.
+    pub(crate) fn clear_recent(&self) {
+        self.shared.published.lock().clear_recent();
+    }
+
     /// The torn write that was truncated when the log was opened, if any.
     #[must_use]
     pub fn cut(&self) -> Option<&Cut> {

@@ -64,6 +64,12 @@ impl Published {
         self.horizon()
     }
 
+    /// Frees the recent payloads. Tails read them from the files instead.
+    pub(super) fn clear_recent(&mut self) {
+        self.recent.clear();
+        self.recent_bytes = 0;
+    }
+
     /// Publishes the payloads of a group that was written to this segment.
     pub(super) fn push(&mut self, segment: Position, written: Written) {
         if self.segments.last() != Some(&segment) {

@@ -384,6 +384,12 @@ impl Table {
         self.rows.row(*slot).map(|(_, row)| row)
     }
 
+    /// Begins to bring the row of a bundle into the CPU cache.
+    #[inline]
+    pub(crate) fn prefetch_row(&self, bundle: &BundleId) {
+        self.rows.prefetch_by_name(bundle);
+    }
+
     /// Skips a position that holds no entry.
     pub fn skip(&mut self, position: Position) {
         self.next = self.next.max(position.next());
