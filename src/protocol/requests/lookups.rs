@@ -125,7 +125,6 @@ impl Requests<'_> {
             .filter(|_| !namespace.is_fixed() && !namespace.is_signal())
         {
             None => Refused::UnknownNamespace { namespace },
-            Some(_) if view.leaving.is_closing() => Refused::Leaving,
             Some(_) if !view.is_ready() => Refused::NotReady,
             Some(parts) => {
                 let cuts = Cuts::even(KeyRange::FULL, parts);
@@ -146,14 +145,11 @@ impl Requests<'_> {
             let bundle = bundle.clone();
             return Some(Answer::Nobody { bundle });
         }
-        let assigned = if view.leaving.is_closing() {
-            Err(Refused::Leaving)
-        } else if !view.is_ready() {
-            Err(Refused::NotReady)
-        } else {
-            self.assign_on_demand(bundle)
-        };
-        assigned.err().map(Answer::Refused)
+        if !view.is_ready() {
+            return Some(Answer::Refused(Refused::NotReady));
+        }
+        // Placement never chooses a closing broker, so that one assigns the bundle to another.
+        self.assign_on_demand(bundle).err().map(Answer::Refused)
     }
 }
 
