@@ -1,0 +1,165 @@
+//! Compares the layer with bare axum and with a hop through HAProxy, and forwards a large body.
+//!
+//! Run it on Linux with `cargo bench -p deedbook-tower`. It needs wrk and haproxy. Every server
+//! and wrk get one thread each. The handler does nothing, which is the worst case for the layer.
+//! Under `cargo test` it only checks that everything runs.
+
+use axum::body::{Body, Bytes};
+use axum::routing::get;
+use axum::serve::ListenerExt;
+use axum::{BoxError, Router};
+use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace, Topic};
+use deedbook_test_support::{Process, TIMEOUT, free_address, output, until};
+use deedbook_tower::{RoutingLayer, topic_from_path};
+use http::Request;
+use http_body_util::BodyExt;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use std::net::TcpStream;
+use std::process::Command;
+use std::{env, fs, io, iter, thread};
+use tokio::runtime::{Builder, Runtime};
+
+const CONNECTIONS: usize = 64;
+const MIB: usize = 1024 * 1024;
+
+const HAPROXY: &str = r#"
+global
+    nbthread 1
+    maxconn 400
+listen hop
+    bind "$LISTEN"
+    mode http
+    http-reuse always
+    timeout connect 5s
+    timeout client 30s
+    timeout server 30s
+    server bare "$SERVER"
+"#;
+
+fn main() -> Result<(), BoxError> {
+    let is_full = env::args().any(|argument| argument == "--bench");
+    let (rounds, seconds, mib) = if is_full { (9, 3, 1024) } else { (1, 1, 32) };
+
+    let [bare, owner, proxy, other] = [(); 4].map(|()| free_address());
+    let cluster = Cluster::memory();
+    serve(&bare, app())?;
+    serve(&owner, app().layer(join(&cluster, &owner)?))?;
+    serve(&other, app().layer(join(&cluster, &other)?))?;
+    let config = tempfile::NamedTempFile::new()?;
+    fs::write(&config, HAPROXY)?;
+    let mut haproxy = Command::new("haproxy");
+    haproxy.args(["-db", "-f"]).arg(config.path());
+    let _haproxy = Process::spawn(haproxy.env("LISTEN", &proxy).env("SERVER", &bare));
+    until("HAProxy listens", || TcpStream::connect(&proxy).is_ok());
+
+    for mib in [0, mib / 16, mib] {
+        runtime()?.block_on(echo(&other, mib))?;
+        println!(
+            "peak memory after forwarding {mib:>4} MiB each way: {}",
+            peak_memory()?
+        );
+    }
+
+    println!(
+        "\nrequests/s over {CONNECTIONS} connections: median (minimum to maximum) of {rounds} rounds"
+    );
+    for (base_name, base, name, address) in [
+        ("bare axum", &bare, "at the owner", &owner),
+        ("through HAProxy", &proxy, "forwarded", &other),
+    ] {
+        // Alternating runs share whatever else the machine is doing.
+        let mut rates = Vec::new();
+        for _ in 0..rounds {
+            rates.push((rate(base, seconds)?, rate(address, seconds)?));
+        }
+        print_row(base_name, 0, rates.iter().map(|(base, _)| *base));
+        print_row(name, 0, rates.iter().map(|(_, ours)| *ours));
+        print_row("  ratio", 2, rates.iter().map(|(base, ours)| ours / base));
+    }
+    Ok(())
+}
+
+fn app() -> Router {
+    Router::new().route(
+        "/carts/{user}",
+        get(async || "hello").post(async |body: Body| body),
+    )
+}
+
+fn url(address: &str) -> String {
+    format!("http://{address}/carts/ann")
+}
+
+/// The first broker to join becomes the owner.
+fn join(cluster: &Cluster, address: &str) -> Result<RoutingLayer, BoxError> {
+    let channel = Channel::join(cluster.clone(), address.parse()?).start()?;
+    channel.ready().wait()?;
+    let carts = Namespace::new("shop/carts")?;
+    let cuts = Cuts::even(KeyRange::FULL, 64);
+    channel.ensure_namespace(&carts, cuts).wait_result()?;
+    let key = Topic::in_namespace(&carts, "ann")?.key();
+    channel.find_owner(&carts, key, TIMEOUT).wait_result()?;
+    Ok(RoutingLayer::new(channel, topic_from_path(carts, "/carts")))
+}
+
+fn runtime() -> io::Result<Runtime> {
+    Builder::new_current_thread().enable_all().build()
+}
+
+fn serve(address: &str, app: Router) -> io::Result<()> {
+    let runtime = runtime()?;
+    let listener = runtime.block_on(tokio::net::TcpListener::bind(address))?;
+    let listener = listener.tap_io(|stream| _ = stream.set_nodelay(true));
+    thread::spawn(move || runtime.block_on(axum::serve(listener, app).into_future()));
+    Ok(())
+}
+
+fn rate(address: &str, seconds: u32) -> Result<f64, BoxError> {
+    let flags = [format!("-c{CONNECTIONS}"), format!("-d{seconds}s")];
+    let report = output(
+        Command::new("wrk")
+            .args(["-t1", "--timeout=60s"])
+            .args(flags)
+            .arg(url(address)),
+    );
+    let has_errors = report.contains("Non-2xx") || report.contains("Socket errors");
+    match report
+        .lines()
+        .find_map(|line| line.strip_prefix("Requests/sec:"))
+    {
+        Some(rate) if !has_errors => Ok(rate.trim().parse()?),
+        _ => Err(report.into()),
+    }
+}
+
+/// Uploads a body, and reads the owner's copy of it.
+async fn echo(address: &str, mib: usize) -> Result<(), BoxError> {
+    let chunks = iter::repeat_n(Bytes::from(vec![1; MIB]), mib).map(io::Result::Ok);
+    let body = Body::from_stream(futures_util::stream::iter(chunks));
+    let client = Client::builder(TokioExecutor::new()).build_http();
+    let mut response = client
+        .request(Request::post(url(address)).body(body)?)
+        .await?;
+    let mut received = 0;
+    while let Some(frame) = response.body_mut().frame().await {
+        received += frame?.data_ref().map_or(0, Bytes::len);
+    }
+    assert_eq!(received, mib * MIB);
+    Ok(())
+}
+
+/// This covers the client and both brokers.
+fn peak_memory() -> Result<String, BoxError> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    Ok(peak.ok_or("the kernel reports no peak")?.trim().to_owned())
+}
+
+fn print_row(name: &str, decimals: usize, values: impl Iterator<Item = f64>) {
+    let mut values = Vec::from_iter(values);
+    values.sort_by(f64::total_cmp);
+    let [min, median, max] = [0, values.len() / 2, values.len() - 1]
+        .map(|index| values.get(index).copied().unwrap_or(f64::NAN));
+    println!("{name:<16}{median:>8.decimals$} ({min:.decimals$} to {max:.decimals$})");
+}

@@ -1,0 +1,72 @@
+//! The headers that brokers add and remove.
+
+use http::header::{
+    CONNECTION, CONTENT_LENGTH, HOST, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, TE,
+    TRANSFER_ENCODING, UPGRADE,
+};
+use http::request::Parts;
+use http::{HeaderMap, HeaderName, HeaderValue, Method};
+
+// Brokers of different releases exchange these two, so keep them stable.
+/// Marks a request that must not be forwarded again. It grants nothing, so it need not be trusted.
+pub(crate) static FORWARDED: HeaderName = HeaderName::from_static("deedbook-forwarded");
+/// Marks the response to a forwarded request that did not run.
+pub(crate) static NOT_OWNER: HeaderName = HeaderName::from_static("deedbook-not-owner");
+
+static HOP_BY_HOP: [HeaderName; 8] = [
+    CONNECTION,
+    HeaderName::from_static("keep-alive"),
+    HeaderName::from_static("proxy-connection"),
+    PROXY_AUTHENTICATE,
+    PROXY_AUTHORIZATION,
+    TE,
+    TRANSFER_ENCODING,
+    UPGRADE,
+];
+
+/// The headers with which a request is forwarded.
+pub(crate) fn for_peer(request: &Parts, has_known_length: bool) -> HeaderMap {
+    let mut headers = request.headers.clone();
+    remove_hop_by_hop(&mut headers);
+    headers.insert(&FORWARDED, HeaderValue::from_static("1"));
+    // Trailers are passed on, so this hop accepts them if the client does.
+    if tokens(&request.headers, TE).any(|token| token.eq_ignore_ascii_case(b"trailers")) {
+        headers.insert(TE, HeaderValue::from_static("trailers"));
+    }
+    // Without this, hyper would omit such a body from a GET request.
+    if !has_known_length {
+        headers.remove(CONTENT_LENGTH);
+        headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+    }
+    // HTTP/2 has the host in the URI, where the peer's address replaces it.
+    if let Some(authority) = request.uri.authority()
+        && let Ok(host) = HeaderValue::from_str(authority.as_str())
+    {
+        headers.entry(HOST).or_insert(host);
+    }
+    headers
+}
+
+/// Removes the headers that apply to a single connection.
+pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    let listed = tokens(headers, CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
+    for name in Vec::from_iter(listed).iter().chain(&HOP_BY_HOP) {
+        headers.remove(name);
+    }
+}
+
+/// Whether the client wants to use its connection for another protocol.
+pub(crate) fn is_upgrade(request: &Parts) -> bool {
+    // Some clients offer `h2c` with every request, and carry on if the offer is ignored.
+    request.method == Method::CONNECT
+        || tokens(&request.headers, UPGRADE).any(|token| !token.eq_ignore_ascii_case(b"h2c"))
+}
+
+/// The items of a comma-separated header.
+fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
+    let values = headers.get_all(name).into_iter();
+    values
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+        .map(<[u8]>::trim_ascii)
+        .filter(|token| !token.is_empty())
+}

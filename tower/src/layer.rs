@@ -1,0 +1,137 @@
+//! The layer and its settings.
+
+use crate::body::Body;
+use crate::forward::Forwarder;
+use crate::shutdown::Lifecycle;
+use deedbook::{Channel, Topic};
+use http::request::Parts;
+use http::uri::Scheme;
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::Connect;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use tower::BoxError;
+
+type TopicOf = dyn Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync;
+
+/// Runs each request on the broker that owns its topic. Clones share their connections and their
+/// shutdown.
+///
+/// At the owner, the request gets two extensions: its [`Topic`], and the
+/// [`Served<T>`](deedbook::Served) of its bundle. A handover waits until the handler has returned,
+/// for up to [`request_grace`](deedbook::protocol::Config::request_grace). A response that streams
+/// from the bundle should keep the `Served`, and end when that is [lost](deedbook::Served::lost).
+///
+/// Other brokers forward the request to the owner's [address](deedbook::channel::Builder::address).
+/// They send it again only if it certainly did not run. If that fails, the status is:
+///
+/// - 503, with `Retry-After`, if the request did not run;
+/// - 502 or 504 if it may have run.
+///
+/// Upgrades such as WebSocket are always redirected.
+pub struct RoutingLayer<T = ()> {
+    pub(crate) channel: Channel<T>,
+    pub(crate) topic_of: Arc<TopicOf>,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) scheme: Scheme,
+    pub(crate) timeout: Duration,
+    pub(crate) redirects: bool,
+}
+
+impl<T> RoutingLayer<T> {
+    /// Creates a layer that forwards requests over HTTP/1.1.
+    ///
+    /// `topic_of` finds the topic of a request, and must give the same result on every broker. A
+    /// request without a topic passes through, and an error is sent to the client with status 400.
+    /// [`topic_from_path`](crate::topic_from_path) covers the usual case.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Namespace, Topic};
+    /// use deedbook_tower::RoutingLayer;
+    ///
+    /// fn by_tenant(channel: Channel, tenants: Namespace) -> RoutingLayer {
+    ///     RoutingLayer::new(channel, move |request| {
+    ///         let tenant = request.headers.get("x-tenant").ok_or("X-Tenant is missing")?;
+    ///         Ok(Some(Topic::in_namespace(&tenants, tenant.to_str()?)?))
+    ///     })
+    /// }
+    /// ```
+    pub fn new(
+        channel: Channel<T>,
+        topic_of: impl Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            channel,
+            topic_of: Arc::new(topic_of),
+            forwarder: Forwarder::default(),
+            lifecycle: Arc::default(),
+            scheme: Scheme::HTTP,
+            timeout: Duration::from_secs(15),
+            redirects: false,
+        }
+    }
+
+    /// Redirects clients to the owner with status 307, instead of forwarding their requests.
+    #[must_use]
+    pub fn redirect(mut self) -> Self {
+        self.redirects = true;
+        self
+    }
+
+    /// Sets how long a request waits for an owner that accepts it. This does not limit the handler.
+    /// Default: 15 s, which outlasts a takeover with the default lease.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+
+    /// Sets the scheme of the other brokers' URLs. Forwarding with `https` also needs a
+    /// [client](Self::client) that supports TLS. Default: `http`.
+    #[must_use]
+    pub fn scheme(mut self, scheme: Scheme) -> Self {
+        self.scheme = scheme;
+        self
+    }
+
+    /// Sets the client that forwards requests, for example one with TLS or HTTP/2.
+    ///
+    /// Give its connector a timeout below 2 s. Requests for a lost host then go to the next owner,
+    /// instead of failing with 504.
+    #[must_use]
+    pub fn client<C>(mut self, client: Client<C, Body>) -> Self
+    where
+        C: Connect + Clone + Send + Sync + 'static,
+    {
+        self.forwarder = Forwarder::new(client);
+        self
+    }
+}
+
+impl<T> Clone for RoutingLayer<T> {
+    fn clone(&self) -> Self {
+        Self {
+            channel: self.channel.clone(),
+            topic_of: Arc::clone(&self.topic_of),
+            forwarder: self.forwarder.clone(),
+            lifecycle: Arc::clone(&self.lifecycle),
+            scheme: self.scheme.clone(),
+            timeout: self.timeout,
+            redirects: self.redirects,
+        }
+    }
+}
+
+impl<T> fmt::Debug for RoutingLayer<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RoutingLayer")
+            .field("scheme", &self.scheme)
+            .field("timeout", &self.timeout)
+            .field("redirects", &self.redirects)
+            .finish_non_exhaustive()
+    }
+}

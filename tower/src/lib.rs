@@ -1,0 +1,37 @@
+//! A [tower] layer that lets any broker of a [deedbook] cluster answer any HTTP request, so that a
+//! service on axum or hyper can run behind an ordinary load balancer.
+//!
+//! [`RoutingLayer`] runs each request on the broker that owns its topic, and never runs one twice.
+//! It also provides the [readiness probe](RoutingLayer::readiness) and a
+//! [graceful shutdown](RoutingLayer::shutdown). `docs/http.md` in the `deedbook` package lists its
+//! responses and limits.
+//!
+//! # Examples
+//!
+//! ```no_run
+#![doc = include_str!("../examples/carts.rs")]
+//! ```
+//!
+//! # Features
+//!
+//! `axum` is on by default. It makes the layer work inside a nested router of axum 0.8, which hides
+//! a part of the path. Programs that do not use axum can turn it off.
+#![warn(missing_docs)]
+
+mod body;
+mod forward;
+mod headers;
+mod layer;
+mod owner;
+mod replay;
+mod responses;
+mod service;
+mod shutdown;
+mod topic;
+mod watchdog;
+
+pub use body::Body;
+pub use layer::RoutingLayer;
+pub use service::RoutingService;
+pub use shutdown::Shutdown;
+pub use topic::topic_from_path;

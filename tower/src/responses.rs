@@ -1,0 +1,43 @@
+//! The responses that the layer creates itself.
+
+use crate::body::Body;
+use crate::headers::NOT_OWNER;
+use bytes::Bytes;
+use http::header::{CONTENT_TYPE, LOCATION, RETRY_AFTER};
+use http::{HeaderValue, Response, StatusCode, Uri};
+use http_body_util::Full;
+use std::fmt::Display;
+use std::time::Duration;
+
+pub(crate) fn text(status: StatusCode, reason: impl Display) -> Response<Body> {
+    let mut response = Response::new(Body::new(Full::new(Bytes::from(format!("{reason}\n")))));
+    *response.status_mut() = status;
+    let plain = HeaderValue::from_static("text/plain; charset=utf-8");
+    response.headers_mut().insert(CONTENT_TYPE, plain);
+    response
+}
+
+/// The request did not run. The client is asked to wait for at least a second.
+pub(crate) fn unavailable(reason: impl Display, retry_after: Duration) -> Response<Body> {
+    let mut response = text(StatusCode::SERVICE_UNAVAILABLE, reason);
+    let seconds = (retry_after.as_secs_f64().ceil() as u64).max(1);
+    response.headers_mut().insert(RETRY_AFTER, seconds.into());
+    response
+}
+
+/// Tells a peer that it can safely send the request again.
+pub(crate) fn not_owner() -> Response<Body> {
+    let mut response = unavailable("this broker does not serve the topic", Duration::ZERO);
+    let marker = HeaderValue::from_static("1");
+    response.headers_mut().insert(&NOT_OWNER, marker);
+    response
+}
+
+/// Status 307 makes the client repeat the method and the body.
+pub(crate) fn redirect(target: &Uri) -> Response<Body> {
+    Response::builder()
+        .status(StatusCode::TEMPORARY_REDIRECT)
+        .header(LOCATION, target.to_string())
+        .body(Body::default())
+        .unwrap_or_else(|error| text(StatusCode::BAD_REQUEST, error))
+}

@@ -1,0 +1,203 @@
+//! Decides where each request runs.
+
+use crate::body::Body;
+use crate::forward::Attempt;
+use crate::headers::{self, FORWARDED, NOT_OWNER};
+use crate::layer::RoutingLayer;
+use crate::watchdog::Watchdog;
+use crate::{owner, responses};
+use bytes::Bytes;
+use deedbook::channel::NotServed;
+use deedbook::{BrokerId, Route, Served, Topic};
+use http::header::CONNECTION;
+use http::request::Parts;
+use http::{HeaderValue, Request, Response, StatusCode, Version};
+use http_body::Body as HttpBody;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use tower::{BoxError, Layer, Service};
+
+/// How long a forwarded request waits for a bundle in flight. The sender may have learned first that
+/// this broker is the new owner. Any longer wait is up to the sender, which has the deadline.
+const FORWARDED_TIMEOUT: Duration = Duration::from_millis(500);
+
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
+
+/// The service that a [`RoutingLayer`] creates.
+#[derive(Debug)]
+pub struct RoutingService<S, T = ()> {
+    inner: S,
+    layer: Arc<RoutingLayer<T>>,
+}
+
+enum Decision<T> {
+    /// Call the inner service. A request without a topic has no bundle.
+    Run(Option<Served<T>>, Body),
+    Respond(Response<Body>),
+}
+
+impl<S, T> Layer<S> for RoutingLayer<T> {
+    type Service = RoutingService<S, T>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        let layer = Arc::new(self.clone());
+        RoutingService { inner, layer }
+    }
+}
+
+impl<S: Clone, T> Clone for RoutingService<S, T> {
+    fn clone(&self) -> Self {
+        Self {
+            inner: self.inner.clone(),
+            layer: Arc::clone(&self.layer),
+        }
+    }
+}
+
+impl<S, T, In, Out> Service<Request<In>> for RoutingService<S, T>
+where
+    S: Service<Request<Body>, Response = Response<Out>, Future: Send> + Clone + Send + 'static,
+    T: Send + Sync + 'static,
+    In: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    Out: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = S::Error;
+    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, S::Error>> + Send>>;
+
+    // Only requests that run here wait for the inner service. If forwarded ones reserved its
+    // capacity, two busy brokers could wait for each other forever.
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<In>) -> Self::Future {
+        let Self { mut inner, layer } = self.clone();
+        let (mut head, body) = request.into_parts();
+        let body = Body::new(body);
+        Box::pin(async move {
+            let is_forwarded = head.headers.remove(&FORWARDED).is_some();
+            let is_http1_client = !is_forwarded && head.version <= Version::HTTP_11;
+            let mut response = match layer.decide(&mut head, body, is_forwarded).await {
+                Decision::Respond(response) => response,
+                // Holding the bundle delays a handover, even if the handler drops the extension.
+                Decision::Run(_served, body) => {
+                    poll_fn(|context| inner.poll_ready(context)).await?;
+                    let mut response = inner.call(Request::from_parts(head, body)).await?;
+                    // Otherwise a handler that echoes headers could be made to run twice.
+                    response.headers_mut().remove(&NOT_OWNER);
+                    response.map(Body::new)
+                }
+            };
+            // A TCP load balancer can send a client to another broker only if it reconnects.
+            if is_http1_client && layer.lifecycle.is_stopping() {
+                let close = HeaderValue::from_static("close");
+                response.headers_mut().entry(CONNECTION).or_insert(close);
+            }
+            Ok(response)
+        })
+    }
+}
+
+impl<T: Send + Sync + 'static> RoutingLayer<T> {
+    // The slower paths are boxed, so that the future of a request at its owner stays small.
+    async fn decide(&self, head: &mut Parts, mut body: Body, is_forwarded: bool) -> Decision<T> {
+        let topic = match (self.topic_of)(head) {
+            Ok(Some(topic)) => topic,
+            Ok(None) => return Decision::Run(None, body),
+            Err(error) => return reject(body, responses::text(StatusCode::BAD_REQUEST, error)),
+        };
+        // Read the body before taking the bundle, so that a slow client cannot outlast a handover.
+        if body.is_small() {
+            body = match Box::pin(body.buffer()).await {
+                Ok(body) => body,
+                Err(error) => {
+                    return Decision::Respond(responses::text(StatusCode::BAD_REQUEST, error));
+                }
+            };
+        }
+        let decision = if let Route::Here(served) = self.channel.route(&topic) {
+            Decision::Run(Some(served), body)
+        } else if is_forwarded {
+            Box::pin(self.accept_from_peer(&topic, body)).await
+        } else {
+            Box::pin(self.reach_owner(&topic, head, body)).await
+        };
+        if let Decision::Run(Some(served), _) = &decision {
+            head.extensions.insert(served.clone());
+            head.extensions.insert(topic);
+        }
+        decision
+    }
+
+    async fn accept_from_peer(&self, topic: &Topic, body: Body) -> Decision<T> {
+        match self.channel.route_within(topic, FORWARDED_TIMEOUT).await {
+            Route::Here(served) => Decision::Run(Some(served), body),
+            _ => reject(body, responses::not_owner()),
+        }
+    }
+
+    /// Routes a request until an owner accepts it, or the timeout expires.
+    async fn reach_owner(&self, topic: &Topic, head: &Parts, mut body: Body) -> Decision<T> {
+        let start = Instant::now();
+        let time_left = || self.timeout.saturating_sub(start.elapsed());
+        let mut backoff = BACKOFF_MIN;
+        loop {
+            let failure = match self.channel.route_within(topic, time_left()).await {
+                Route::Here(served) => return Decision::Run(Some(served), body),
+                Route::Elsewhere { broker } => match self.send(topic, &broker, head, body).await {
+                    Attempt::Final(response) => return Decision::Respond(response),
+                    Attempt::Refused { reason, body: kept } => {
+                        body = kept;
+                        responses::unavailable(reason, Duration::ZERO)
+                    }
+                },
+                Route::NotYet { why, retry_after } => {
+                    let response = responses::unavailable(&why, retry_after);
+                    // A lookup ends early while no broker can take the bundle, but one may start.
+                    let may_clear = matches!(
+                        why,
+                        NotServed::Free | NotServed::OnItsWay | NotServed::NoBroker
+                    );
+                    if !may_clear {
+                        return reject(body, response);
+                    }
+                    response
+                }
+            };
+            if time_left().is_zero() {
+                return reject(body, failure);
+            }
+            sleep(backoff.min(time_left())).await;
+            backoff = BACKOFF_MAX.min(backoff * 2);
+        }
+    }
+
+    /// Forwards or redirects a request to another broker.
+    async fn send(&self, topic: &Topic, broker: &BrokerId, head: &Parts, body: Body) -> Attempt {
+        let Some(address) = owner::address(&self.channel, topic, broker) else {
+            let reason = "the owner is not in the member list".to_owned();
+            return Attempt::Refused { reason, body };
+        };
+        let Ok(url) = owner::url(&self.scheme, &address, head) else {
+            let reason = format!("the owner's address {address:?} is not of the form HOST:PORT");
+            return Attempt::Refused { reason, body };
+        };
+        if self.redirects || headers::is_upgrade(head) {
+            body.discard();
+            return Attempt::Final(responses::redirect(&url));
+        }
+        let watchdog = Watchdog::new(self.channel.clone(), topic.clone(), address, self.timeout);
+        self.forwarder.send(url, head, body, watchdog).await
+    }
+}
+
+fn reject<T>(body: Body, response: Response<Body>) -> Decision<T> {
+    body.discard();
+    Decision::Respond(response)
+}

@@ -1,0 +1,172 @@
+//! The readiness probe and the graceful shutdown.
+
+use crate::layer::RoutingLayer;
+use deedbook::pending::Abandoned;
+use deedbook::protocol::CloseReport;
+use http::StatusCode;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+/// How long the server keeps listening after the handover, for peers that learn of it late and for
+/// clients that they have just redirected.
+const LINGER: Duration = Duration::from_secs(1);
+
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The timing of [`RoutingLayer::shutdown`], which takes at most the sum of these three durations
+/// and one more second: 44 s by default.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Shutdown {
+    /// How long the load balancer needs to notice that the readiness probe fails. Default: 8 s,
+    /// which covers three checks at intervals of 2 s.
+    pub delay: Duration,
+    /// How long handing the bundles over may take. Default: 30 s.
+    pub handover_timeout: Duration,
+    /// How long the last responses may take once the server has stopped listening. Default: 5 s.
+    pub response_timeout: Duration,
+}
+
+impl Default for Shutdown {
+    fn default() -> Self {
+        Self {
+            delay: Duration::from_secs(8),
+            handover_timeout: Duration::from_secs(30),
+            response_timeout: Duration::from_secs(5),
+        }
+    }
+}
+
+impl Shutdown {
+    /// Returns a future that waits for a signal. SIGTERM, which supervisors send, gives the default
+    /// timing. Ctrl-C gives the same without the [`delay`](Self::delay).
+    ///
+    /// # Errors
+    ///
+    /// If the signal handlers cannot be installed.
+    pub fn on_signal() -> io::Result<impl Future<Output = Self>> {
+        #[cfg(unix)]
+        let (mut interrupt, terminated) = {
+            use tokio::signal::unix::{SignalKind, signal};
+            let mut terminate = signal(SignalKind::terminate())?;
+            let terminated = async move { terminate.recv().await };
+            (signal(SignalKind::interrupt())?, terminated)
+        };
+        #[cfg(windows)]
+        let (mut interrupt, terminated) = (
+            tokio::signal::windows::ctrl_c()?,
+            std::future::pending::<()>(),
+        );
+
+        Ok(async move {
+            tokio::select! {
+                _ = terminated => Self::default(),
+                _ = interrupt.recv() => Self { delay: Duration::ZERO, ..Self::default() },
+            }
+        })
+    }
+}
+
+/// How far the shutdown has come.
+#[derive(Default)]
+pub(crate) struct Lifecycle {
+    is_stopping: AtomicBool,
+    is_stopped: watch::Sender<bool>,
+}
+
+impl Lifecycle {
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.is_stopping.load(Ordering::Relaxed)
+    }
+}
+
+/// # Readiness and shutdown
+impl<T> RoutingLayer<T> {
+    /// Returns the status for a load balancer's probe. It is 200 while the broker is
+    /// [ready](deedbook::Channel::ready) or still serves bundles, as it may in an outage of the
+    /// engine. Otherwise, and from the start of the [shutdown](Self::shutdown), it is 503.
+    #[must_use]
+    pub fn readiness(&self) -> StatusCode {
+        let can_serve = self.channel.is_ready() || !self.channel.served().is_empty();
+        if can_serve && !self.lifecycle.is_stopping() {
+            StatusCode::OK
+        } else {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+    }
+
+    /// Completes when the [shutdown](Self::shutdown) wants the server to stop listening and to
+    /// finish its requests. Pass it to axum's `with_graceful_shutdown`.
+    pub fn stopped(&self) -> impl Future<Output = ()> + Send + use<T> {
+        let lifecycle = Arc::clone(&self.lifecycle);
+        async move {
+            let mut is_stopped = lifecycle.is_stopped.subscribe();
+            let _ = is_stopped.wait_for(|is_stopped| *is_stopped).await;
+        }
+    }
+
+    /// Shuts the broker down without failing requests:
+    ///
+    /// 1. It fails the [readiness probe](Self::readiness), and keeps answering until the load
+    ///    balancer has noticed.
+    /// 2. It hands its bundles over.
+    /// 3. It completes [`stopped`](Self::stopped), and waits for the task `server` to finish.
+    /// 4. It returns the report of [`close`](deedbook::Channel::close). Check that with
+    ///    [`into_result`](CloseReport::into_result).
+    ///
+    /// # Errors
+    ///
+    /// If the broker has panicked, and so has released nothing.
+    pub async fn shutdown<R>(
+        &self,
+        mut server: JoinHandle<R>,
+        timing: Shutdown,
+    ) -> Result<CloseReport, Abandoned> {
+        self.lifecycle.is_stopping.store(true, Ordering::Relaxed);
+        sleep(timing.delay).await;
+
+        // A closed channel no longer follows the log, so a drain is better for the last requests.
+        // But only `close` copes with an outage, a slow `prepare` or the lack of another broker.
+        let start = Instant::now();
+        let time_left = || timing.handover_timeout.saturating_sub(start.elapsed());
+        let drained = timeout(timing.handover_timeout / 3, self.drain(time_left)).await;
+        let close_timeout = time_left();
+        if drained != Ok(true) {
+            // The call below returns the same report.
+            let _ = self.channel.close(close_timeout).await;
+        }
+
+        sleep(LINGER.min(timing.delay)).await;
+        self.lifecycle.is_stopped.send_replace(true);
+        // A client that has stopped reading must not keep the process alive.
+        if timeout(timing.response_timeout, &mut server).await.is_err() {
+            server.abort();
+        }
+        self.channel.close(close_timeout).await
+    }
+
+    /// Returns whether other brokers now serve all bundles.
+    async fn drain(&self, time_left: impl Fn() -> Duration) -> bool {
+        let status = self.channel.status();
+        // A drain would keep waiting if all other brokers began to stop too. Repeating the command
+        // joins the drain in progress, and is refused in that case.
+        while let Some(session) = status.session.filter(|_| self.channel.is_ready()) {
+            // The session protects a replacement that has already taken over the name.
+            let drain = self
+                .channel
+                .on_broker(&status.broker)
+                .expecting(session)
+                .within(time_left())
+                .drain();
+            if let Ok(result) = timeout(DRAIN_CHECK_INTERVAL, drain.result()).await {
+                return result.is_ok();
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,226 @@
+//! Brokers with HTTP servers, and a client.
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::{Extension, Router};
+use deedbook::protocol::Config;
+use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError};
+use deedbook::{KeyRange, Namespace, Route, Served};
+use deedbook_test_support::{TIMEOUT, free_port, loopback};
+use deedbook_tower::{RoutingLayer, topic_from_path};
+use http::{Request, Response, request};
+use http_body_util::BodyExt;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use std::convert::Infallible;
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+pub(crate) const MIB: usize = 1024 * 1024;
+
+/// The value of a bundle is the name of its broker.
+pub(crate) type Name = &'static str;
+
+struct Hooks(Name);
+
+impl AsyncHandler for Hooks {
+    type Value = Name;
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<Name, HookError> {
+        Ok(self.0)
+    }
+}
+
+pub(crate) fn namespace() -> Namespace {
+    Namespace::new("shop/carts").unwrap()
+}
+
+/// The only bundle.
+pub(crate) fn bundle() -> BundleId {
+    BundleId::new(namespace(), KeyRange::FULL)
+}
+
+pub(crate) struct Broker {
+    pub(crate) channel: Channel<Name>,
+    pub(crate) layer: RoutingLayer<Name>,
+    pub(crate) address: SocketAddr,
+}
+
+/// Two brokers that do not listen yet. The first owns the bundle.
+pub(crate) async fn pair() -> (Broker, Broker) {
+    let cluster = Cluster::memory();
+    let owner = Broker::join(&cluster, "owner").await;
+    let other = Broker::join(&cluster, "other").await;
+    until(|| owner.channel.members().sessions().len() == 2).await;
+    (owner, other)
+}
+
+impl Broker {
+    pub(crate) async fn join(cluster: &Cluster, name: Name) -> Self {
+        let mut config = Config::default();
+        config.request_grace = TIMEOUT;
+        Self::join_with(cluster, name, config).await
+    }
+
+    pub(crate) async fn join_with(cluster: &Cluster, name: Name, config: Config) -> Self {
+        let address = loopback(free_port());
+        let channel = Channel::join(cluster.clone(), name.parse().unwrap())
+            .address(address.to_string())
+            .config(config)
+            .async_handler(Hooks(name), Handle::current())
+            .start()
+            .unwrap();
+        channel.ready().await.unwrap();
+        let created = channel.ensure_namespace(&namespace(), None);
+        created.result().await.unwrap();
+        let route = channel.route_key_within(&namespace(), 0, TIMEOUT).await;
+        assert!(!matches!(route, Route::NotYet { .. }));
+        let layer = RoutingLayer::new(channel.clone(), topic_from_path(namespace(), "/carts"));
+        Self {
+            channel,
+            layer,
+            address,
+        }
+    }
+
+    pub(crate) async fn serve(&self, app: Router) -> JoinHandle<io::Result<()>> {
+        self.serve_without_layer(app.layer(self.layer.clone()))
+            .await
+    }
+
+    pub(crate) async fn serve_without_layer(&self, app: Router) -> JoinHandle<io::Result<()>> {
+        let listener = TcpListener::bind(self.address).await.unwrap();
+        let server = axum::serve(listener, app).with_graceful_shutdown(self.layer.stopped());
+        tokio::spawn(server.into_future())
+    }
+
+    pub(crate) async fn take_bundle(&self) {
+        let transfer = self
+            .channel
+            .transfer(&bundle(), &self.channel.status().broker);
+        transfer.result().await.unwrap();
+    }
+
+    pub(crate) fn request(&self, path: &str) -> request::Builder {
+        Request::post(format!("http://{}{path}", self.address))
+    }
+
+    pub(crate) fn post(&self, body: impl Into<Body>) -> Sent {
+        send(self.request("/carts/ann"), body)
+    }
+
+    /// Sends bytes as they are, and reads until the server closes the connection.
+    pub(crate) async fn exchange(&self, request: &str) -> String {
+        let mut stream = TcpStream::connect(self.address).await.unwrap();
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut response = String::new();
+        in_time(stream.read_to_string(&mut response)).await.unwrap();
+        response
+    }
+}
+
+/// A request in flight.
+pub(crate) struct Sent(JoinHandle<Response<Body>>);
+
+pub(crate) fn send(request: request::Builder, body: impl Into<Body>) -> Sent {
+    let client = Client::builder(TokioExecutor::new()).build_http::<Body>();
+    let response = client.request(request.body(body.into()).unwrap());
+    Sent(tokio::spawn(async {
+        response.await.unwrap().map(Body::new)
+    }))
+}
+
+impl Sent {
+    pub(crate) async fn response(self) -> Response<Body> {
+        in_time(self.0).await.unwrap()
+    }
+
+    /// The body of a successful response.
+    pub(crate) async fn text(self) -> String {
+        let (head, body) = self.response().await.into_parts();
+        let text = read(body).await;
+        assert_eq!(head.status, 200, "{text}");
+        text
+    }
+}
+
+/// An application that answers with the name of the owner, and the request's body.
+pub(crate) fn echo() -> Router {
+    Router::new().fallback(
+        async |served: Option<Extension<Served<Name>>>, body: Body| {
+            let name = served.map_or("nobody", |served| *served.0);
+            format!("{name}: {}", read(body).await)
+        },
+    )
+}
+
+type Call = (Request<Body>, oneshot::Sender<Response<Body>>);
+
+/// The requests of an application whose responses come from the test.
+pub(crate) struct Calls(mpsc::UnboundedReceiver<Call>);
+
+pub(crate) fn manual() -> (Router, Calls) {
+    let (sender, calls) = mpsc::unbounded_channel();
+    let app = Router::new().fallback(async move |request: Request<Body>| {
+        let (respond, response) = oneshot::channel();
+        sender.send((request, respond)).unwrap();
+        response.await.unwrap_or_default()
+    });
+    (app, Calls(calls))
+}
+
+impl Calls {
+    pub(crate) async fn next(&mut self) -> Call {
+        in_time(self.0.recv()).await.unwrap()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// A body of unknown length, which ends when its sender is dropped.
+pub(crate) fn pipe() -> (mpsc::UnboundedSender<&'static str>, Body) {
+    let (sender, mut receiver) = mpsc::unbounded_channel();
+    let chunks = futures_util::stream::poll_fn(move |context| {
+        let next = receiver.poll_recv(context);
+        next.map(|chunk| chunk.map(Ok::<_, Infallible>))
+    });
+    (sender, Body::from_stream(chunks))
+}
+
+pub(crate) async fn next_chunk(body: &mut Body) -> Bytes {
+    let frame = in_time(body.frame()).await.unwrap().unwrap();
+    frame.into_data().unwrap()
+}
+
+pub(crate) async fn read(body: Body) -> String {
+    let bytes = in_time(to_bytes(body, usize::MAX)).await.unwrap();
+    String::from_utf8(bytes.into()).unwrap()
+}
+
+pub(crate) async fn in_time<F: Future>(future: F) -> F::Output {
+    tokio::time::timeout(TIMEOUT, future).await.unwrap()
+}
+
+pub(crate) async fn until(condition: impl Fn() -> bool) {
+    let mut interval = tokio::time::interval(Duration::from_millis(10));
+    in_time(async {
+        while !condition() {
+            interval.tick().await;
+        }
+    })
+    .await;
+}
+
+/// Lets the layer's timers see this many seconds pass. The brokers' own clocks do not change.
+pub(crate) async fn skip_seconds(seconds: u64) {
+    tokio::time::pause();
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+    tokio::time::resume();
+}

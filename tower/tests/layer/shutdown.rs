@@ -1,0 +1,118 @@
+//! The readiness probe, and the order of a shutdown.
+
+use crate::setup::*;
+use deedbook::protocol::{CloseReport, Config};
+use deedbook::{Cluster, Served};
+use deedbook_tower::Shutdown;
+use http::Response;
+use std::net::TcpStream;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+/// Its timeouts outlast the test, so no step can end by expiring.
+fn patient() -> Shutdown {
+    let mut timing = Shutdown::default();
+    timing.delay = Duration::ZERO;
+    timing.handover_timeout = HOUR;
+    timing.response_timeout = HOUR;
+    timing
+}
+
+fn begin<R: Send + 'static>(
+    broker: &Broker,
+    server: JoinHandle<R>,
+    timing: Shutdown,
+) -> JoinHandle<CloseReport> {
+    let layer = broker.layer.clone();
+    tokio::spawn(async move { layer.shutdown(server, timing).await.unwrap() })
+}
+
+async fn is_clean(shutdown: JoinHandle<CloseReport>) -> bool {
+    in_time(shutdown).await.unwrap().into_result().is_ok()
+}
+
+#[tokio::test]
+async fn probe_fails_first_and_requests_in_flight_finish_last() {
+    let (owner, other) = pair().await;
+    let (app, mut calls) = manual();
+    let server = owner.serve(echo()).await;
+    other.serve(app).await;
+    assert_eq!(owner.layer.readiness(), 200);
+
+    let mut timing = patient();
+    timing.delay = HOUR;
+    let shutdown = begin(&owner, server, timing);
+    until(|| owner.layer.readiness() == 503).await;
+    let response = owner.post("a").response().await;
+    assert_eq!(response.headers()["connection"], "close");
+    assert_eq!(read(response.into_body()).await, "owner: a");
+
+    // This request is routed only once its body is complete, after the server has stopped listening.
+    let (upload, body) = pipe();
+    let last = send(
+        owner.request("/carts/ann").header("content-length", 2),
+        body,
+    );
+    upload.send("a").unwrap();
+    owner.post("").text().await;
+    skip_seconds(HOUR.as_secs()).await;
+    until(|| TcpStream::connect(owner.address).is_err()).await;
+    assert_eq!(other.channel.served().len(), 1);
+
+    // Even now, the broker can have a free bundle assigned.
+    other.channel.unload(&bundle()).result().await.unwrap();
+    upload.send("b").unwrap();
+    let (request, respond) = calls.next().await;
+    assert!(!shutdown.is_finished());
+    respond.send(Response::new(request.into_body())).unwrap();
+    assert_eq!(last.text().await, "ab");
+    assert!(is_clean(shutdown).await);
+}
+
+#[tokio::test]
+async fn last_broker_lets_its_streams_end() {
+    let broker = Broker::join(&Cluster::memory(), "last").await;
+    let (app, mut calls) = manual();
+    let server = broker.serve(app).await;
+    let sent = broker.post("");
+    let (request, respond) = calls.next().await;
+    let (source, body) = pipe();
+    respond.send(Response::new(body)).unwrap();
+
+    let shutdown = begin(&broker, server, patient());
+    let lost = request.extensions().get::<Served<Name>>().unwrap().lost();
+    in_time(lost).await.unwrap();
+    source.send("goodbye").unwrap();
+    drop((request, source));
+    assert_eq!(sent.text().await, "goodbye");
+    assert!(is_clean(shutdown).await);
+}
+
+#[tokio::test]
+async fn brokers_that_stop_together_do_not_wait_for_each_other() {
+    for _ in 0..5 {
+        let (owner, other) = pair().await;
+        let servers = (owner.serve(echo()).await, other.serve(echo()).await);
+        let first = begin(&owner, servers.0, patient());
+        let second = begin(&other, servers.1, patient());
+        assert!(is_clean(first).await && is_clean(second).await);
+    }
+}
+
+#[tokio::test]
+async fn hung_request_does_not_block_the_shutdown() {
+    let cluster = Cluster::memory();
+    let owner = Broker::join_with(&cluster, "owner", Config::default()).await;
+    let other = Broker::join(&cluster, "other").await;
+    let (app, mut calls) = manual();
+    let server = owner.serve(app).await;
+    let _sent = owner.post("");
+    let _hung = calls.next().await;
+
+    let mut timing = patient();
+    timing.response_timeout = Duration::from_millis(100);
+    in_time(begin(&owner, server, timing)).await.unwrap();
+    until(|| other.channel.served().len() == 1).await;
+}
