@@ -1,21 +1,21 @@
 //! From docs/tutorial.md: each process is one broker, and PostgreSQL holds the messages.
 
-use axum::Router;
 use axum::extract::{Path, State};
-use axum::http::{StatusCode, Uri};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::http::StatusCode;
 use axum::routing::post;
-use deedbook::{Channel, Cuts, KeyRange, Namespace, Route, Served, Topic};
+use axum::{Extension, Router};
+use deedbook::{Cuts, KeyRange, Namespace, Served};
 use deedbook_postgres::{FencedStore, Options};
+use deedbook_tower::{RoutingLayer, Shutdown, topic_from_path};
 use std::env;
-use std::time::Duration;
 use tokio::net::TcpListener;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
-
-const CREATE: &str = "create table if not exists postbox (id bigserial, topic text, body text)";
+/// The lock lets several brokers start at once.
+const CREATE: &str = "
+    select pg_advisory_xact_lock(hashtext('postbox'));
+    create table if not exists postbox (id bigserial, topic text, body text)";
 const INSERT: &str = "insert into postbox (topic, body) values ($1, $2)";
 const SELECT: &str = "select array_agg(body order by id) from postbox where topic = $1";
 
@@ -23,8 +23,6 @@ const SELECT: &str = "select array_agg(body order by id) from postbox where topi
 struct App {
     address: String,
     store: FencedStore,
-    channel: Channel,
-    namespace: Namespace,
 }
 
 /// Stores a message, and lists all messages of its topic.
@@ -37,30 +35,15 @@ async fn append(app: &App, served: &Served, topic: &str, body: &str) -> Result<S
     Ok(format!("{} now has {messages:?}\n", app.address))
 }
 
+/// Runs only on the broker that owns the topic.
 async fn publish(
     State(app): State<App>,
-    Path(name): Path<String>,
-    uri: Uri,
+    Extension(served): Extension<Served>,
+    Path(topic): Path<String>,
     body: String,
-) -> Response {
-    let topic = match Topic::in_namespace(&app.namespace, &name) {
-        Ok(topic) => topic,
-        Err(error) => return (StatusCode::BAD_REQUEST, error.to_string()).into_response(),
-    };
-    match app.channel.route_within(&topic, TIMEOUT).await {
-        Route::Here(served) => match append(&app, &served, &name, &body).await {
-            Ok(answer) => answer.into_response(),
-            Err(error) => unavailable(error.to_string()),
-        },
-        Route::Elsewhere { broker } => {
-            Redirect::temporary(&format!("http://{broker}{}", uri.path())).into_response()
-        }
-        Route::NotYet { why, .. } => unavailable(why.to_string()),
-    }
-}
-
-fn unavailable(reason: String) -> Response {
-    (StatusCode::SERVICE_UNAVAILABLE, reason).into_response()
+) -> Result<String, (StatusCode, String)> {
+    let appended = append(&app, &served, &topic, &body).await;
+    appended.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))
 }
 
 #[tokio::main]
@@ -72,7 +55,7 @@ async fn main() -> Result<(), Error> {
     let store = FencedStore::connect(&database, Options::default()).await?;
     store.connection().await?.batch_execute(CREATE).await?;
 
-    // The broker's name is its address, so that others can redirect clients to it.
+    // The broker's name is its address, so that others can forward requests to it.
     let builder = store.join(address.parse()?).await?;
     // Other services may share the database, so take only the bundles of this namespace.
     let namespace = Namespace::new("postbox/topics")?;
@@ -81,20 +64,20 @@ async fn main() -> Result<(), Error> {
     let cuts = Cuts::even(KeyRange::FULL, 4);
     channel.ensure_namespace(&namespace, cuts).result().await?;
 
+    let routing = RoutingLayer::new(channel, topic_from_path(namespace, "/topics"));
     let app = App {
         address: address.clone(),
         store,
-        channel: channel.clone(),
-        namespace,
     };
     let router = Router::new()
         .route("/topics/{name}", post(publish))
+        .layer(routing.clone())
         .with_state(app);
-    tokio::spawn(axum::serve(listener, router).into_future());
+    let server = axum::serve(listener, router).with_graceful_shutdown(routing.stopped());
+    let server = tokio::spawn(server.into_future());
     println!("ready at http://{address}");
 
-    // The server keeps running during `close`, and redirects clients to the next owners.
-    tokio::signal::ctrl_c().await?;
-    channel.close(TIMEOUT).await?.into_result()?;
-    Ok(())
+    // Hand the bundles over, and finish the requests in flight.
+    let shutdown = Shutdown::on_signal()?.await;
+    Ok(routing.shutdown(server, shutdown).await?.into_result()?)
 }

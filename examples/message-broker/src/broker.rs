@@ -8,11 +8,11 @@ use super::topics::Hooks;
 use deedbook::pending::Pending;
 use deedbook::planner::LoadReport;
 use deedbook::receive::MemoryLimit;
-use deedbook::{Channel, Cluster, Cuts, KeyRange};
+use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace};
+use deedbook_tower::Shutdown;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -25,10 +25,6 @@ const BUNDLES: u32 = 64;
 
 /// The queues of all consumers shrink when they approach this many bytes together.
 const CONSUMER_MEMORY: u64 = 64 * 1024 * 1024;
-
-// The supervisor must wait longer than these two together before it kills the process.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
-const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running broker.
 pub(super) struct Broker {
@@ -49,9 +45,10 @@ impl Broker {
             Some(name) => name.clone(),
             None => address.parse()?,
         };
+        let namespace = Namespace::new(NAMESPACE)?;
         let mut builder = Channel::join(cluster, name)
             .address(&address)
-            .serves([NAMESPACE.parse()?])
+            .serves([namespace.clone()])
             .async_handler(Hooks { store }, Handle::current())
             .balance_by_traffic();
         if let Some(factor) = settings.speedup {
@@ -61,28 +58,24 @@ impl Broker {
         channel.report(capacity(settings));
 
         let app = Arc::new(App {
+            routing: http::routing(channel.clone(), namespace.clone(), settings.forward),
             channel,
-            namespace: NAMESPACE.parse()?,
             consumer_memory: MemoryLimit::new(CONSUMER_MEMORY),
-            wants_clients: AtomicBool::new(false),
+            has_started: AtomicBool::new(false),
         });
 
-        // The server runs for as long as the channel does. So it answers probes while the broker
-        // joins, and redirects clients to the new owners while the broker leaves.
-        let closed = app.channel.closed();
+        // The server starts first, so that it answers probes while the broker joins.
         let server = axum::serve(listener, http::router(app.clone()));
-        let server = server.with_graceful_shutdown(async {
-            let _ = closed.await;
-        });
+        let server = server.with_graceful_shutdown(app.routing.stopped());
         let server = tokio::spawn(server.into_future());
 
         // The first broker creates the namespace. Each bundle gets an owner at its first request.
         app.channel.ready().await?;
         let cuts = Cuts::even(KeyRange::FULL, BUNDLES);
-        let created = app.channel.ensure_namespace(&app.namespace, cuts);
+        let created = app.channel.ensure_namespace(&namespace, cuts);
         created.result().await?;
 
-        app.wants_clients.store(true, Ordering::Relaxed);
+        app.has_started.store(true, Ordering::Relaxed);
         println!("ready at http://{address}");
         Ok(Self { app, server })
     }
@@ -93,13 +86,8 @@ impl Broker {
     }
 
     /// Hands all bundles over to the other brokers, and finishes the requests in flight.
-    pub(super) async fn stop(self) -> Result<(), Error> {
-        self.app.wants_clients.store(false, Ordering::Relaxed);
-        let report = self.app.channel.close(HANDOVER_TIMEOUT).await?;
-
-        // A client that has stopped reading must not keep the process alive.
-        let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, self.server).await;
-
+    pub(super) async fn stop(self, shutdown: Shutdown) -> Result<(), Error> {
+        let report = self.app.routing.shutdown(self.server, shutdown).await?;
         Ok(report.into_result()?)
     }
 }
@@ -110,7 +98,7 @@ fn advertised_address(listener: &TcpListener, settings: &Settings) -> Result<Str
         Some(address) => Ok(address.clone()),
         None if local.ip().is_unspecified() => {
             let advice = "listen on one IP address, or set --advertise";
-            Err(format!("clients cannot be redirected to {local}; {advice}").into())
+            Err(format!("other hosts cannot reach this broker at {local}; {advice}").into())
         }
         None => Ok(local.to_string()),
     }

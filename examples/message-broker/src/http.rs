@@ -1,15 +1,17 @@
-//! The HTTP interface. Any broker accepts a request, and redirects it unless it owns the topic.
+//! The HTTP interface. Any broker accepts a request, but its handler runs only at the owner.
 
 use super::topics::{self, Topics};
 use super::{Error, consumer, metrics};
-use axum::Router;
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::header::{CONTENT_TYPE, RETRY_AFTER};
-use axum::http::{HeaderMap, StatusCode, Uri};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{ErrorResponse, IntoResponse};
 use axum::routing::get;
+use axum::{Extension, Router};
 use deedbook::receive::MemoryLimit;
-use deedbook::{Channel, Namespace, Route, Served, Topic};
+use deedbook::{Channel, Namespace, Served, Topic};
+use deedbook_tower::RoutingLayer;
+use percent_encoding::percent_decode_str;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,17 +22,17 @@ use tokio::net::TcpListener;
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 const NAME_BYTES_MAX: usize = 200;
 
-/// How long a request waits for its topic to get an owner. A handover takes far less, so clients
-/// do not notice one.
-const ROUTE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a request waits for an owner before it can be redirected. A handover takes far less.
+/// Redirected clients must retry after a crash anyway, so they do not wait for a takeover.
+const REDIRECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What all requests to one broker share.
 pub(super) struct App {
     pub(super) channel: Channel<Topics>,
-    pub(super) namespace: Namespace,
+    pub(super) routing: RoutingLayer<Topics>,
     pub(super) consumer_memory: MemoryLimit,
-    /// False during startup and shutdown.
-    pub(super) wants_clients: AtomicBool,
+    /// Whether the namespace is known to exist.
+    pub(super) has_started: AtomicBool,
 }
 
 pub(super) async fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
@@ -39,32 +41,34 @@ pub(super) async fn bind(address: SocketAddr) -> Result<TcpListener, Error> {
 }
 
 pub(super) fn router(app: Arc<App>) -> Router {
+    let topic = get(consume).post(publish).route_layer(app.routing.clone());
     Router::new()
-        .route("/topics/{topic}", get(consume).post(publish))
+        .route("/topics/{topic}", topic)
         .route("/ready", get(ready))
         .route("/metrics", get(export_metrics))
         .layer(DefaultBodyLimit::max(MESSAGE_BYTES_MAX))
         .with_state(app)
 }
 
-/// Returns the bundle of a topic if this broker owns it. A handover waits until the bundle is
-/// dropped, so keep it until the request is done.
-async fn route(app: &App, topic: &str, uri: &Uri) -> Result<Served<Topics>, Rejection> {
-    check_name("topic", topic)?;
-    let topic = Topic::in_namespace(&app.namespace, topic)
-        .map_err(|error| Rejection::Invalid(error.to_string()))?;
-    match app.channel.route_within(&topic, ROUTE_TIMEOUT).await {
-        Route::Here(bundle) => Ok(bundle),
-        Route::Elsewhere { broker } => {
-            let members = app.channel.members();
-            let address = members.address_of(&broker);
-            let path = uri.path_and_query().map_or("/", |path| path.as_str());
-            Err(Rejection::Redirect(format!("http://{address}{path}")))
-        }
-        Route::NotYet { why, retry_after } => Err(Rejection::Unavailable {
-            reason: why.to_string(),
-            retry_after,
-        }),
+/// Creates the layer that takes each request for `/topics/{topic}` to the topic's owner.
+pub(super) fn routing(
+    channel: Channel<Topics>,
+    namespace: Namespace,
+    forward: bool,
+) -> RoutingLayer<Topics> {
+    let layer = RoutingLayer::new(channel, move |request| {
+        let Some(name) = request.uri.path().strip_prefix("/topics/") else {
+            return Ok(None);
+        };
+        // `Path` gives the handlers the decoded name, so that name must choose the owner.
+        let name = percent_decode_str(name).decode_utf8_lossy();
+        check_name("topic", &name)?;
+        Ok(Some(Topic::in_namespace(&namespace, &name)?))
+    });
+    if forward {
+        layer
+    } else {
+        layer.redirect().timeout(REDIRECT_TIMEOUT)
     }
 }
 
@@ -73,18 +77,20 @@ async fn route(app: &App, topic: &str, uri: &Uri) -> Result<Served<Topics>, Reje
 /// A client that gets no answer cannot know whether its message was stored. If it sends the header
 /// `Idempotency-Key`, it can safely retry: a topic stores only the first message with each key.
 async fn publish(
-    State(app): State<Arc<App>>,
+    Extension(bundle): Extension<Served<Topics>>,
     Path(topic): Path<String>,
-    uri: Uri,
     headers: HeaderMap,
     body: String,
-) -> Result<impl IntoResponse, Rejection> {
-    let key = idempotency_key(&headers)?;
-    let bundle = route(&app, &topic, &uri).await?;
+) -> Result<impl IntoResponse, ErrorResponse> {
+    let key = idempotency_key(&headers).map_err(|why| (StatusCode::BAD_REQUEST, why + "\n"))?;
     let appended = topics::append(bundle, topic, key, body).await;
-    let offset = appended.map_err(|error| Rejection::Unavailable {
-        reason: format!("the message may not have been stored: {error}"),
-        retry_after: Duration::from_secs(1),
+    let offset = appended.map_err(|error| {
+        let reason = format!("the message may not have been stored: {error}\n");
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            [(RETRY_AFTER, "1")],
+            reason,
+        )
     })?;
     let answer = json!({ "offset": offset });
     Ok(([(CONTENT_TYPE, "application/json")], format!("{answer}\n")))
@@ -95,16 +101,15 @@ async fn consume(
     State(app): State<Arc<App>>,
     Path(topic): Path<String>,
     Query(cursor): Query<consumer::Cursor>,
-    uri: Uri,
-) -> Result<impl IntoResponse, Rejection> {
-    let bundle = route(&app, &topic, &uri).await?;
+    Extension(bundle): Extension<Served<Topics>>,
+) -> impl IntoResponse {
     let body = consumer::start(bundle, topic, cursor, &app.consumer_memory);
-    Ok(([(CONTENT_TYPE, "application/x-ndjson")], body))
+    ([(CONTENT_TYPE, "application/x-ndjson")], body)
 }
 
 /// `GET /ready` tells a load balancer whether to send new clients here.
 async fn ready(State(app): State<Arc<App>>) -> impl IntoResponse {
-    if app.wants_clients.load(Ordering::Relaxed) && app.channel.is_ready() {
+    if app.has_started.load(Ordering::Relaxed) && app.routing.readiness().is_success() {
         (StatusCode::OK, "ready\n")
     } else {
         (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
@@ -117,7 +122,7 @@ async fn export_metrics(State(app): State<Arc<App>>) -> impl IntoResponse {
     ([(CONTENT_TYPE, "text/plain; version=0.0.4")], text)
 }
 
-fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Rejection> {
+fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, String> {
     let Some(value) = headers.get("idempotency-key") else {
         return Ok(None);
     };
@@ -126,40 +131,12 @@ fn idempotency_key(headers: &HeaderMap) -> Result<Option<String>, Rejection> {
     Ok(Some(key))
 }
 
-fn check_name(what: &str, name: &str) -> Result<(), Rejection> {
+fn check_name(what: &str, name: &str) -> Result<(), String> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     if (1..=NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_allowed) {
         return Ok(());
     }
-    Err(Rejection::Invalid(format!(
+    Err(format!(
         "the {what} must be 1 to {NAME_BYTES_MAX} ASCII letters, digits, '-', '_' or '.'"
-    )))
-}
-
-/// Why this broker does not serve a request.
-enum Rejection {
-    Invalid(String),
-    /// Another broker owns the topic, and serves it at this URL.
-    Redirect(String),
-    Unavailable {
-        reason: String,
-        retry_after: Duration,
-    },
-}
-
-impl IntoResponse for Rejection {
-    fn into_response(self) -> Response {
-        match self {
-            Self::Invalid(reason) => (StatusCode::BAD_REQUEST, reason + "\n").into_response(),
-            // Status 307 makes the client repeat the method and the body.
-            Self::Redirect(url) => Redirect::temporary(&url).into_response(),
-            Self::Unavailable {
-                reason,
-                retry_after,
-            } => {
-                let headers = [(RETRY_AFTER, retry_after.as_secs_f64().ceil().to_string())];
-                (StatusCode::SERVICE_UNAVAILABLE, headers, reason + "\n").into_response()
-            }
-        }
-    }
+    ))
 }

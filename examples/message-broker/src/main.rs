@@ -2,7 +2,7 @@
 //! deedbook gives each topic one owner, and moves topics from busy brokers to idle ones.
 //!
 //! Without arguments it runs three brokers that keep their messages in memory. Any of them
-//! redirects a request to the owner of its topic:
+//! redirects a request to the owner of its topic, or forwards it with `--forward`:
 //!
 //! ```sh
 //! cargo run -p message-broker
@@ -28,10 +28,11 @@ use broker::Broker;
 use clap::Parser;
 use deedbook::Cluster;
 use deedbook_postgres::{Options, PostgresCluster};
+use deedbook_tower::Shutdown;
 use settings::Settings;
-use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 use store::{MemoryStore, PostgresStore, Store};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
@@ -49,7 +50,7 @@ async fn main() -> ExitCode {
 
 /// Serves until the process is asked to stop.
 async fn run(settings: Settings) -> Result<(), Error> {
-    let mut stop_requested = Box::pin(stop_signal()?);
+    let mut stop_requested = Box::pin(Shutdown::on_signal()?);
     let start = async {
         match &settings.database {
             Some(url) => Ok(vec![start_on_postgres(url, &settings).await?]),
@@ -58,17 +59,21 @@ async fn run(settings: Settings) -> Result<(), Error> {
     };
     let brokers = tokio::select! {
         started = start => started?,
-        () = &mut stop_requested => return Ok(()),
+        _ = &mut stop_requested => return Ok(()),
     };
 
     // A broker ends by itself only after a panic. Exit then, so that the supervisor restarts it.
     let any_ended = futures_util::future::select_all(brokers.iter().map(Broker::ended));
-    tokio::select! {
-        () = stop_requested => {}
+    let mut shutdown = tokio::select! {
+        shutdown = stop_requested => shutdown,
         _ = any_ended => return Err("the broker has ended unexpectedly".into()),
+    };
+    // A cluster in memory ends with this process, so a load balancer has nowhere else to turn.
+    if settings.database.is_none() {
+        shutdown.delay = Duration::ZERO;
     }
     for broker in brokers {
-        broker.stop().await?;
+        broker.stop(shutdown).await?;
     }
     Ok(())
 }
@@ -98,28 +103,4 @@ async fn start_in_memory(settings: &Settings) -> Result<Vec<Broker>, Error> {
         }
     }
     Ok(brokers)
-}
-
-/// Completes on Ctrl-C, or on the SIGTERM of a supervisor.
-#[cfg(unix)]
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    use tokio::signal::unix::{SignalKind, signal};
-
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    Ok(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    })
-}
-
-/// Completes on Ctrl-C.
-#[cfg(windows)]
-fn stop_signal() -> io::Result<impl Future<Output = ()>> {
-    let mut interrupt = tokio::signal::windows::ctrl_c()?;
-    Ok(async move {
-        interrupt.recv().await;
-    })
 }

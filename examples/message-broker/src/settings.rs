@@ -16,7 +16,12 @@ pub(crate) struct Settings {
     #[arg(long, default_value = "127.0.0.1:8081")]
     pub(super) listen: SocketAddr,
 
-    /// The host and port to which clients are redirected. Default: the listening address
+    /// Forward requests to the owner of their topic, instead of redirecting the client
+    #[arg(long)]
+    pub(super) forward: bool,
+
+    /// The host and port to which requests are redirected or forwarded. Default: the listening
+    /// address
     #[arg(long, requires = "database")]
     pub(super) advertise: Option<String>,
 

@@ -72,12 +72,32 @@ fn three_brokers_serve_curl_without_a_server() {
 }
 
 #[test]
+fn forwarding_brokers_answer_without_redirects() {
+    let mut process = Running::example(&[&any_port(), "--forward"]);
+    let brokers: [String; 3] = process.urls();
+    let consumers = brokers.each_ref().map(|broker| follow(broker));
+    for (offset, broker) in brokers.iter().enumerate() {
+        // This is another spelling of `orders`.
+        let url = format!("{broker}/topics/%6frders");
+        let response = request(&url, &["--max-redirs", "0", "-d", "hello"]);
+        assert_eq!(json_lines(&response.body)[0]["offset"], offset);
+    }
+    for consumer in consumers {
+        until("it has all messages", || {
+            consumer.output().lines().count() == 3
+        });
+    }
+    check_invalid_requests(&brokers[0]);
+    process.stop("INT");
+}
+
+#[test]
 fn three_processes_serve_curl_on_postgres() {
     let server = Postgres::start();
     let brokers = [(); 3].map(|()| Broker::start(&server, &[]));
     check_interface(brokers.each_ref().map(|broker| &*broker.url));
     for mut broker in brokers {
-        broker.running.stop("TERM");
+        broker.running.stop("INT");
     }
     let restarted = Broker::start(&server, &[]);
     assert_eq!(consume(&restarted.url, "orders", 3), ["live"]);
@@ -152,7 +172,7 @@ fn shutdown_fails_if_bundles_cannot_be_handed_over() {
     let mut broker = Broker::start(&server, &[]);
     publish(&broker.url, "a", "before");
     server.stop();
-    broker.running.process.signal("TERM");
+    broker.running.process.signal("INT");
     assert!(!broker.running.succeeds());
     let output = broker.running.output();
     assert!(output.contains("not handed over"), "{output}");

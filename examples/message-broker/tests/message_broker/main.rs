@@ -4,6 +4,7 @@
 mod clients;
 mod command;
 mod curl;
+mod forwarding;
 #[cfg(target_os = "linux")]
 mod memory;
 mod process;

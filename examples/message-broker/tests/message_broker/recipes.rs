@@ -9,7 +9,7 @@ use deedbook_test_support::{LOOPBACK, free_port, loopback, output, until};
 use std::process::Command;
 use tempfile::TempDir;
 
-fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
+pub(super) fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {
     let (_, rest) = text.split_once(start).expect(start);
     rest.split_once(end).expect(end).0
 }
@@ -57,6 +57,7 @@ impl Supervisor {
                 "--advertise=$(POD_IP):8080" | "--advertise=%H:8080" => {
                     format!("--advertise={address}")
                 }
+                "--forward" => argument.to_owned(),
                 "--name=$(BROKER)" => "--name=broker-0".to_owned(),
                 "--cpu-millicores=$(MILLICORES)" => "--cpu-millicores=500".to_owned(),
                 _ => panic!("this test does not know the recipe's argument {argument}"),
@@ -111,6 +112,9 @@ fn kubernetes_and_systemd_recipes_run_the_example() {
         metric(&pod.url, "deedbook_owned_bundles") == 0.0
     });
     assert_eq!(consume(&pod.url, "orders", 0), ["first", "second"]);
+    // Clients outside the cluster could not follow a redirect.
+    let topic = format!("{}/topics/orders", pod.url);
+    assert_eq!(retry(&topic, &[]).url, topic);
     pod.running.stop("TERM");
     unit.running.stop("TERM");
 }
