@@ -11,6 +11,7 @@ use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::{self, Completer, Pending};
 use crate::state::{BundleAttempts, Scope};
 use crate::sync::Mutex;
+use crate::sync::atomic::{AtomicBool, Ordering};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -37,6 +38,8 @@ pub(crate) struct Runner {
     /// Guards the longest time that a task of each job has taken to fail, below [`PROOF_MAX`]. It
     /// may be locked inside `owned`.
     failed_after: Mutex<BTreeMap<Scope, Duration>>,
+    /// Whether the broker cannot reach the registry.
+    is_in_outage: AtomicBool,
 }
 
 /// One ownership of a partition.
@@ -50,6 +53,8 @@ struct Owned {
     failures: u32,
     /// The error of the last task that failed.
     error: Option<String>,
+    /// The error of a task that was asked to stop. It fails the `release`.
+    stop_error: Option<String>,
     /// When the next task starts.
     backoff: Option<Tick>,
     /// The `release` hook, while it waits for the task to be dropped.
@@ -82,6 +87,7 @@ impl Runner {
             claims,
             owned: Arc::default(),
             failed_after: Mutex::default(),
+            is_in_outage: AtomicBool::new(false),
         }
     }
 
@@ -129,6 +135,10 @@ impl Runner {
             .is_some_and(|since| now.since(since) >= enough)
     }
 
+    pub(crate) fn set_in_outage(&self, is_in_outage: bool) {
+        self.is_in_outage.store(is_in_outage, Ordering::Relaxed);
+    }
+
     /// Starts the tasks that are due. Returns when the next backoff ends.
     pub(super) fn start_due(
         &self,
@@ -148,6 +158,7 @@ impl Runner {
             {
                 owned.running_since = Some(now);
                 owned.backoff = None;
+                owned.stop_error = None;
                 owned.cancel = Some(cancel);
                 tasks.push((job, task));
             }
@@ -177,6 +188,12 @@ impl Runner {
         self.cancel_finishing(|_| true);
     }
 
+    pub(super) fn on_failed_stop(&self, bundle: &BundleId, error: String) {
+        if let Some(owned) = self.owned.lock().get_mut(bundle) {
+            owned.stop_error = Some(error);
+        }
+    }
+
     /// Handles the end of a task. `error` is `None` if it was cancelled.
     pub(super) fn on_task_end(&self, bundle: &BundleId, error: Option<String>, now: Tick) {
         let mut all = self.owned.lock();
@@ -184,9 +201,9 @@ impl Runner {
             return;
         };
         if let Some(release) = owned.release.take() {
-            all.remove(bundle);
+            let released = all.remove(bundle);
             drop(all);
-            return release.done();
+            return end_release(released, release);
         }
         if self.has_recovered(owned, now) {
             owned.doublings = 0;
@@ -197,19 +214,28 @@ impl Runner {
         if was_working {
             owned.failures = 0;
         }
-        if error.is_some() {
-            if !was_working {
-                let job = Scope::of(bundle.namespace());
-                let mut failed_after = self.failed_after.lock();
-                let longest = failed_after.entry(job).or_default();
-                *longest = ran_for.max(*longest);
-            }
-            owned.failures = owned.failures.saturating_add(1);
-            let intervals = 2_u32.saturating_pow(owned.doublings).min(BACKOFF_MAX);
-            owned.doublings = owned.doublings.saturating_add(1);
-            owned.backoff = Some(now.after(self.retry_interval.saturating_mul(intervals)));
-            owned.error = error;
+        if error.is_none() {
+            return;
         }
+        owned.error = error;
+        if self.is_in_outage.load(Ordering::Relaxed) {
+            // Tasks often use the engine's database, and would fail on any worker. That also excuses
+            // their failures before the broker noticed the outage.
+            owned.failures = 0;
+            owned.doublings = 0;
+            owned.backoff = Some(now.after(self.retry_interval));
+            return;
+        }
+        if !was_working {
+            let job = Scope::of(bundle.namespace());
+            let mut failed_after = self.failed_after.lock();
+            let longest = failed_after.entry(job).or_default();
+            *longest = ran_for.max(*longest);
+        }
+        owned.failures = owned.failures.saturating_add(1);
+        let intervals = 2_u32.saturating_pow(owned.doublings).min(BACKOFF_MAX);
+        owned.doublings = owned.doublings.saturating_add(1);
+        owned.backoff = Some(now.after(self.retry_interval.saturating_mul(intervals)));
     }
 }
 
@@ -245,9 +271,9 @@ impl OwnershipHandler for Runner {
                 drop(cancel);
             }
             _ => {
-                all.remove(bundle);
+                let released = all.remove(bundle);
                 drop(all);
-                done.done();
+                end_release(released, done);
             }
         }
     }
@@ -256,5 +282,13 @@ impl OwnershipHandler for Runner {
 impl fmt::Debug for Runner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Runner")
+    }
+}
+
+/// The last checkpoint of a task is the flush of its partition, so its failure is reported like one.
+fn end_release(released: Option<Owned>, done: Completion) {
+    match released.and_then(|owned| owned.stop_error) {
+        Some(error) => done.fail(error),
+        None => done.done(),
     }
 }
