@@ -6,7 +6,6 @@
 
 use axum::body::{Body, Bytes};
 use axum::routing::get;
-use axum::serve::ListenerExt;
 use axum::{BoxError, Router};
 use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace, Topic};
 use deedbook_test_support::{Process, TIMEOUT, free_address, output, until};
@@ -110,7 +109,6 @@ fn runtime() -> io::Result<Runtime> {
 fn serve(address: &str, app: Router) -> io::Result<()> {
     let runtime = runtime()?;
     let listener = runtime.block_on(tokio::net::TcpListener::bind(address))?;
-    let listener = listener.tap_io(|stream| _ = stream.set_nodelay(true));
     thread::spawn(move || runtime.block_on(axum::serve(listener, app).into_future()));
     Ok(())
 }

@@ -25,12 +25,24 @@ pub(crate) fn unavailable(reason: impl Display, retry_after: Duration) -> Respon
     response
 }
 
+/// Shows that a refusal comes from a layer. A service with several channels has several.
+#[derive(Clone)]
+struct Refusal;
+
 /// Tells a peer that it can safely send the request again.
 pub(crate) fn not_owner() -> Response<Body> {
     let mut response = unavailable("this broker does not serve the topic", Duration::ZERO);
     let marker = HeaderValue::from_static("1");
     response.headers_mut().insert(&NOT_OWNER, marker);
+    response.extensions_mut().insert(Refusal);
     response
+}
+
+/// Without this, a handler that echoes headers could be made to run twice.
+pub(crate) fn remove_false_refusal<B>(response: &mut Response<B>) {
+    if response.extensions().get::<Refusal>().is_none() {
+        response.headers_mut().remove(&NOT_OWNER);
+    }
 }
 
 /// Status 307 makes the client repeat the method and the body.

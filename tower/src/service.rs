@@ -2,7 +2,7 @@
 
 use crate::body::Body;
 use crate::forward::Attempt;
-use crate::headers::{self, FORWARDED, NOT_OWNER};
+use crate::headers::{self, FORWARDED};
 use crate::layer::RoutingLayer;
 use crate::watchdog::Watchdog;
 use crate::{owner, responses};
@@ -81,7 +81,7 @@ where
         let (mut head, body) = request.into_parts();
         let body = Body::new(body);
         Box::pin(async move {
-            let is_forwarded = head.headers.remove(&FORWARDED).is_some();
+            let is_forwarded = head.headers.contains_key(&FORWARDED);
             let is_http1_client = !is_forwarded && head.version <= Version::HTTP_11;
             let mut response = match layer.decide(&mut head, body, is_forwarded).await {
                 Decision::Respond(response) => response,
@@ -89,8 +89,7 @@ where
                 Decision::Run(_served, body) => {
                     poll_fn(|context| inner.poll_ready(context)).await?;
                     let mut response = inner.call(Request::from_parts(head, body)).await?;
-                    // Otherwise a handler that echoes headers could be made to run twice.
-                    response.headers_mut().remove(&NOT_OWNER);
+                    responses::remove_false_refusal(&mut response);
                     response.map(Body::new)
                 }
             };
@@ -129,6 +128,7 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
             Box::pin(self.reach_owner(&topic, head, body)).await
         };
         if let Decision::Run(Some(served), _) = &decision {
+            head.headers.remove(&FORWARDED);
             head.extensions.insert(served.clone());
             head.extensions.insert(topic);
         }

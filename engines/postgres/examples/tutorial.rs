@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Extension, Router};
-use deedbook::{Cuts, KeyRange, Namespace, Served};
+use deedbook::{Channel, Cuts, KeyRange, Namespace, Served};
 use deedbook_postgres::{FencedStore, Options};
 use deedbook_tower::{RoutingLayer, Shutdown, topic_from_path};
 use std::env;
@@ -59,7 +59,7 @@ async fn main() -> Result<(), Error> {
     let builder = store.join(address.parse()?).await?;
     // Other services may share the database, so take only the bundles of this namespace.
     let namespace = Namespace::new("postbox/topics")?;
-    let channel = builder.serves([namespace.clone()]).start()?;
+    let channel: Channel = builder.serves([namespace.clone()]).start()?;
     channel.ready().await?;
     let cuts = Cuts::even(KeyRange::FULL, 4);
     channel.ensure_namespace(&namespace, cuts).result().await?;

@@ -27,6 +27,8 @@ pub(super) struct Hooks {
 impl AsyncHandler for Hooks {
     type Value = Topics;
 
+    const CACHES_WRITES: bool = false;
+
     async fn acquire(&self, bundle: &BundleId, fence: Fence) -> Result<Topics, HookError> {
         // The previous owner may be paused in the middle of an append. Once the store knows our
         // higher fencing token, it rejects that write.

@@ -2,7 +2,7 @@
 
 use crate::setup::*;
 use axum::serve::ListenerExt;
-use deedbook_tower::Body;
+use deedbook_tower::{Body, RoutingLayer};
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
@@ -12,6 +12,7 @@ use hyper_util::service::TowerToHyperService;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tower::Layer;
 
@@ -93,7 +94,10 @@ async fn marked_request_is_neither_forwarded_nor_run_by_another_broker() {
     let (owner, other) = pair().await;
     let (app, mut calls) = manual();
     owner.serve_without_layer(app.clone()).await;
-    other.serve(app).await;
+    // A second layer, for other topics, must not hide the marks.
+    let outer = RoutingLayer::new(other.channel.clone(), |_| Ok(None));
+    let app = app.layer(other.layer.clone()).layer(outer);
+    other.serve_without_layer(app).await;
     let marked = other
         .request("/carts/ann")
         .header("deedbook-forwarded", "1");
@@ -129,8 +133,6 @@ async fn bodies_stream_in_both_directions_at_once() {
 
 #[tokio::test]
 async fn large_body_streams_and_is_not_completed_if_the_client_leaves() {
-    use tokio::io::AsyncWriteExt;
-
     let (owner, other) = pair().await;
     let (app, mut calls) = manual();
     owner.serve(app).await;

@@ -4,7 +4,7 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::{Extension, Router};
 use deedbook::protocol::Config;
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError};
-use deedbook::{KeyRange, Namespace, Route, Served};
+use deedbook::{BrokerId, KeyRange, Namespace, Origin, Route, Served};
 use deedbook_test_support::{TIMEOUT, free_port, loopback};
 use deedbook_tower::{RoutingLayer, topic_from_path};
 use http::{Request, Response, request};
@@ -26,6 +26,10 @@ pub(crate) const MIB: usize = 1024 * 1024;
 /// The value of a bundle is the name of its broker.
 pub(crate) type Name = &'static str;
 
+// Brokers with these names have faulty hooks.
+pub(crate) const PREPARE_HANGS: Name = "prepare-hangs";
+pub(crate) const RELEASE_FAILS: Name = "release-fails";
+
 struct Hooks(Name);
 
 impl AsyncHandler for Hooks {
@@ -33,6 +37,20 @@ impl AsyncHandler for Hooks {
 
     async fn acquire(&self, _: &BundleId, _: Fence) -> Result<Name, HookError> {
         Ok(self.0)
+    }
+
+    async fn prepare(&self, _: &BundleId, _: &Origin) -> Result<Option<Name>, HookError> {
+        match self.0 {
+            PREPARE_HANGS => std::future::pending().await,
+            _ => Ok(None),
+        }
+    }
+
+    async fn release(&self, _: Served<Name>, _: Option<BrokerId>) -> Result<(), HookError> {
+        match self.0 {
+            RELEASE_FAILS => Err("the disk is full".into()),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -53,9 +71,13 @@ pub(crate) struct Broker {
 
 /// Two brokers that do not listen yet. The first owns the bundle.
 pub(crate) async fn pair() -> (Broker, Broker) {
+    named_pair("owner", "other").await
+}
+
+pub(crate) async fn named_pair(owner: Name, other: Name) -> (Broker, Broker) {
     let cluster = Cluster::memory();
-    let owner = Broker::join(&cluster, "owner").await;
-    let other = Broker::join(&cluster, "other").await;
+    let owner = Broker::join(&cluster, owner).await;
+    let other = Broker::join(&cluster, other).await;
     until(|| owner.channel.members().sessions().len() == 2).await;
     (owner, other)
 }

@@ -116,3 +116,20 @@ async fn hung_request_does_not_block_the_shutdown() {
     in_time(begin(&owner, server, timing)).await.unwrap();
     until(|| other.channel.served().len() == 1).await;
 }
+
+#[tokio::test]
+async fn failed_flush_is_reported() {
+    let (owner, _other) = named_pair(RELEASE_FAILS, "other").await;
+    let server = owner.serve(echo()).await;
+    assert!(!is_clean(begin(&owner, server, patient())).await);
+}
+
+#[tokio::test]
+async fn bundle_is_handed_over_although_the_drain_never_ends() {
+    let (owner, other) = named_pair("owner", PREPARE_HANGS).await;
+    let server = owner.serve(echo()).await;
+    let mut timing = patient();
+    timing.handover_timeout = Duration::from_secs(12);
+    assert!(is_clean(begin(&owner, server, timing)).await);
+    until(|| other.channel.served().len() == 1).await;
+}

@@ -1,11 +1,11 @@
 //! Clients that neither retry nor follow redirects, while brokers restart, die and freeze.
 
-use super::curl::{metric, publish, request, retry};
-use super::process::{Broker, Running, any_port};
+use super::curl::retry;
+use super::process::{Broker, Running};
 use super::recipes::between;
-use deedbook_test_support::postgres::{self, Postgres};
+use deedbook_test_support::postgres::Postgres;
 use deedbook_test_support::recipes::{assert_no_literal_host, page};
-use deedbook_test_support::{Proxy, TIMEOUT, free_address, sleep, until};
+use deedbook_test_support::{TIMEOUT, free_address, sleep, until};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -140,24 +140,6 @@ fn killed_owner_fails_only_the_requests_in_flight() {
 #[test]
 fn frozen_owner_holds_requests_only_until_the_takeover() {
     assert_eq!(failures_after("STOP"), [504; CLIENTS]);
-}
-
-#[test]
-fn broker_without_its_database_still_forwards() {
-    let server = Postgres::start();
-    let owner = Broker::start(&server, &["--forward"]);
-    publish(&owner.url, "a", "before");
-    let proxy = Proxy::start(server.port);
-    let database = postgres::url(&[proxy.port()]);
-    let isolated =
-        Broker::with_arguments(&[&database, &any_port(), "--forward", "--session-ttl=3s"]);
-    drop(proxy);
-    until("its lease has expired", || {
-        metric(&isolated.url, "deedbook_ready") == 0.0
-    });
-
-    let response = request(&format!("{}/topics/orders", isolated.url), &["-d", "after"]);
-    assert_eq!(response.body, "{\"offset\":1}\n");
 }
 
 #[test]

@@ -7,6 +7,7 @@ mod curl;
 mod forwarding;
 #[cfg(target_os = "linux")]
 mod memory;
+mod outage;
 mod process;
 mod recipes;
 mod replay;
