@@ -4,8 +4,10 @@
 mod clients;
 mod command;
 mod curl;
+mod forwarding;
 #[cfg(target_os = "linux")]
 mod memory;
+mod outage;
 mod process;
 mod recipes;
 mod replay;
