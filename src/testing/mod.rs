@@ -27,52 +27,65 @@
 //!
 //! # Examples
 //!
-//! The embedder keeps topics open while it owns their bundle. After its process has died and
-//! another broker has taken over, exactly one process has them open.
+//! A bundle moves from `a` to `b`, and returns when `b` crashes. The handler records its calls.
+//! [`Builder::rules`] selects the protocol of [`Channel::join`](crate::Channel::join). Without it,
+//! brokers behave as in release 0.1.0, and never call `prepare`.
 //!
 //! ```
 //! use deedbook::channel::{Completion, OwnershipHandler};
-//! use deedbook::ids::{BrokerId, BundleId, Fence, KeyRange};
-//! use deedbook::protocol::{Action, Request};
+//! use deedbook::ids::{BrokerId, BundleId, Fence, KeyRange, Namespace};
+//! use deedbook::protocol::{Action, Origin, Request};
+//! use deedbook::state::RULES_VERSION;
 //! use deedbook::testing::SimulatedCluster;
-//! use std::sync::Arc;
-//! use std::sync::atomic::{AtomicUsize, Ordering};
+//! use std::sync::mpsc::{self, Sender};
 //! use std::time::Duration;
 //!
-//! /// Counts what is open in this process.
-//! struct Topics(Arc<AtomicUsize>);
+//! #[derive(Clone)]
+//! struct Recorder(BrokerId, Sender<String>);
 //!
-//! impl OwnershipHandler for Topics {
-//!     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
-//!         self.0.fetch_add(1, Ordering::Relaxed);
-//!         done.done();
-//!     }
-//!     fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
-//!         self.0.fetch_sub(1, Ordering::Relaxed);
+//! impl Recorder {
+//!     fn record(&self, hook: &str, done: Completion) {
+//!         self.1.send(format!("{} {hook}", self.0)).unwrap();
 //!         done.done();
 //!     }
 //! }
 //!
-//! let (a, b): (BrokerId, BrokerId) = ("a:1".parse()?, "b:1".parse()?);
-//! let open = Arc::new(AtomicUsize::new(0));
-//! let opened_by_b = Arc::clone(&open);
-//! let mut cluster = SimulatedCluster::builder(1)
-//!     .handled_by(a.clone(), || Topics(Arc::default()))
-//!     .handled_by(b.clone(), move || Topics(Arc::clone(&opened_by_b)))
-//!     .build()?;
+//! impl OwnershipHandler for Recorder {
+//!     fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
+//!         self.record("prepare", done);
+//!     }
+//!     fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+//!         self.record("acquire", done);
+//!     }
+//!     fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+//!         self.record("release", done);
+//!     }
+//! }
+//!
+//! let (a, b): (BrokerId, BrokerId) = ("a".parse()?, "b".parse()?);
+//! let (sender, calls) = mpsc::channel();
+//! let mut builder = SimulatedCluster::builder(1).rules(RULES_VERSION);
+//! for broker in [&a, &b] {
+//!     let recorder = Recorder(broker.clone(), sender.clone());
+//!     builder = builder.handled_by(broker.clone(), move || recorder.clone());
+//! }
+//! let mut cluster = builder.build()?;
 //! assert!(cluster.advance_until_ready(Duration::from_secs(10))?);
 //!
-//! let namespace: deedbook::ids::Namespace = "acme/orders".parse()?;
+//! let namespace: Namespace = "acme/orders".parse()?;
 //! let bundle = BundleId::new(namespace.clone(), KeyRange::FULL);
+//! let request = |action| Request::Bundle { bundle: bundle.clone(), expected: None, action };
 //! cluster.command(&a, Request::CreateNamespace { namespace, cuts: None, expected: None })??;
-//! let action = Action::Assign { destination: Some(a.clone()) };
-//! cluster.command(&a, Request::Bundle { bundle: bundle.clone(), expected: None, action })??;
-//! assert_eq!(cluster.owner(&bundle), Some(&a));
+//! cluster.command(&a, request(Action::Assign { destination: Some(a.clone()) }))??;
+//! assert_eq!(calls.try_iter().last().unwrap(), "a acquire");
 //!
-//! cluster.crash(&a);
-//! let served = |cluster: &SimulatedCluster| cluster.is_mine(&b, &bundle).is_some();
+//! cluster.command(&a, request(Action::Transfer { destination: b.clone() }))??;
+//! assert_eq!(Vec::from_iter(calls.try_iter()), ["b prepare", "a release", "b acquire"]);
+//!
+//! cluster.crash(&b);
+//! let served = |cluster: &SimulatedCluster| cluster.is_mine(&a, &bundle).is_some();
 //! assert!(cluster.advance_until(Duration::from_secs(120), served)?);
-//! assert_eq!(open.load(Ordering::Relaxed), 1);
+//! assert_eq!(calls.try_iter().last().unwrap(), "a acquire");
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 

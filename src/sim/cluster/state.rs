@@ -28,10 +28,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// use deedbook::ids::BrokerId;
 /// use deedbook::protocol::{Answer, Request};
 /// use deedbook::sim::{Outcome, SimulatedCluster};
+/// use deedbook::state::RULES_VERSION;
 /// use std::time::Duration;
 ///
 /// let brokers: [BrokerId; 3] = ["a:1", "b:1", "c:1"].map(|name| name.parse().unwrap());
-/// let mut builder = SimulatedCluster::builder(42);
+/// let mut builder = SimulatedCluster::builder(42).rules(RULES_VERSION);
 /// for broker in &brokers {
 ///     builder = builder.broker(broker.clone());
 /// }
