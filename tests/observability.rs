@@ -16,6 +16,7 @@ use deedbook::ids::{
 use deedbook::log::{Append, Guard};
 use deedbook::state::{Body, Entry};
 use deedbook::table::Notice;
+use deedbook_test_support::until;
 use metrics::{Counter, CounterFn, Gauge, GaugeFn, Histogram, Key, KeyName, Metadata, Recorder};
 use metrics::{SharedString, Unit};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +78,7 @@ impl Cell {
 
 impl CounterFn for Cell {
     fn increment(&self, _: u64) {
-        unreachable!("a status holds totals");
+        unreachable!("counters are only set");
     }
     fn absolute(&self, value: u64) {
         self.set_to(value as f64);
@@ -86,10 +87,10 @@ impl CounterFn for Cell {
 
 impl GaugeFn for Cell {
     fn increment(&self, _: f64) {
-        unreachable!("a status holds what is");
+        unreachable!("gauges are only set");
     }
     fn decrement(&self, _: f64) {
-        unreachable!("a status holds what is");
+        unreachable!("gauges are only set");
     }
     fn set(&self, value: f64) {
         self.set_to(value);
@@ -122,8 +123,7 @@ impl Recorder for Numbers {
 
 fn start(name: &str, cluster: &Cluster) -> Channel {
     let broker = BrokerId::new(name).unwrap();
-    let channel = Channel::builder(broker).cluster(cluster.clone()).start();
-    let channel = channel.unwrap();
+    let channel = Channel::join(cluster.clone(), broker).start().unwrap();
     assert!(channel.wait_ready(LIMIT));
     channel
 }
@@ -194,9 +194,9 @@ fn events_report_changes_and_metrics_report_state() {
     let a = start("a:1", &cluster);
     // A broker is ready before it campaigns.
     let acts = |(name, _): &Event| *name == "deedbook.lead.acts";
-    while !collector.0.lock().unwrap().iter().any(acts) {
-        std::thread::yield_now();
-    }
+    until("the first broker leads", || {
+        collector.0.lock().unwrap().iter().any(acts)
+    });
     let b = start("b:1", &cluster);
     let namespace = Namespace::new("acme/orders").unwrap();
     let done = a.create_namespace(&namespace, None).wait().unwrap();

@@ -1,6 +1,6 @@
 //! Eight threads send random commands, by seed, to brokers on real threads: assign, look up, move,
-//! unload, split, close. Every command completes. In the end the key space is whole, all brokers
-//! agree, and none claims a bundle that it does not own.
+//! unload, split, close. Every command completes, and some of each kind succeed. In the end the key
+//! space is whole, all brokers agree, and none claims a bundle that it does not own.
 //!
 //! `STRESS_SEED=n cargo test --test channel stress` repeats a seed's steps, but not the thread
 //! schedule.
@@ -11,7 +11,7 @@ use deedbook::protocol::Mine;
 use deedbook::state::{Record, State};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
@@ -38,31 +38,29 @@ fn bundles(channel: &Channel) -> Vec<BundleId> {
     })
 }
 
-/// Sends one command. Any result is acceptable, but it must complete.
-fn step(rng: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) {
+/// Sends one command, which must complete. Returns its kind if it succeeded.
+fn step(rng: &mut ChaCha8Rng, channels: &[Channel], names: &[BrokerId]) -> Option<&'static str> {
     let channel = &channels[below(rng, channels.len())];
     let all = bundles(channel);
     let bundle = &all[below(rng, all.len())];
     let name = names[below(rng, names.len())].clone();
     let command = channel.on(bundle).within(Duration::from_secs(10));
-    let ended = match below(rng, 10) {
+    let (kind, pending) = match below(rng, 10) {
         0..=2 => {
             let key = u32::try_from(rng.next_u64() >> 32).unwrap();
             let found = channel.locate_key(&namespace(), key, Duration::from_secs(10));
-            assert!(found.wait_for(LIMIT).is_some(), "a lookup ends");
-            return;
+            let result = found.wait_for(LIMIT).expect("a lookup ends");
+            return matches!(result, Ok(Ok(_))).then_some("lookup");
         }
-        3 | 4 => command.assign(name),
-        5 => command.place(),
-        6 | 7 => command.transfer(name),
-        8 => command.unload(),
-        _ if all.len() < BUNDLES_MAX => match Cuts::even(bundle.range(), 2) {
-            Some(cuts) => command.split(cuts),
-            None => return,
-        },
-        _ => return,
+        3 | 4 => ("assign", command.assign(name)),
+        5 => ("place", command.place()),
+        6 | 7 => ("transfer", command.transfer(name)),
+        8 => ("unload", command.unload()),
+        _ if all.len() < BUNDLES_MAX => ("split", command.split(Cuts::even(bundle.range(), 2)?)),
+        _ => return None,
     };
-    assert!(ended.wait_for(LIMIT).is_some(), "a command ends");
+    let result = pending.wait_for(LIMIT).expect("a command ends");
+    matches!(result, Ok(Ok(_))).then_some(kind)
 }
 
 #[test]
@@ -85,15 +83,14 @@ fn concurrent_commands_keep_the_table_consistent() {
         });
         assert!(there.wait_for(LIMIT).is_some());
     }
-    let done = AtomicU64::new(0);
+    let (sender, results) = mpsc::channel();
     thread::scope(|scope| {
         for number in 0..THREADS {
-            let (channels, names, done) = (&channels, &names, &done);
+            let (channels, names, sender) = (&channels, &names, &sender);
             scope.spawn(move || {
                 let mut rng = ChaCha8Rng::seed_from_u64(seed * THREADS + number);
                 for at in 0..STEPS {
-                    step(&mut rng, channels, names);
-                    done.fetch_add(1, Ordering::Relaxed);
+                    sender.send(step(&mut rng, channels, names)).unwrap();
                     // One broker leaves while the others work.
                     if number == 0 && at == STEPS / 2 {
                         assert!(channels[3].close(LIMIT).wait_for(LIMIT * 2).is_some());
@@ -102,7 +99,10 @@ fn concurrent_commands_keep_the_table_consistent() {
             });
         }
     });
-    assert_eq!(done.load(Ordering::Relaxed), THREADS * STEPS as u64);
+    let succeeded: Vec<_> = results.try_iter().flatten().collect();
+    for kind in ["lookup", "assign", "place", "transfer", "unload", "split"] {
+        assert!(succeeded.contains(&kind), "every {kind} was refused");
+    }
     // Changes in flight end, whichever broker reads that first.
     catch_up(&channels[..3]);
     for bundle in bundles(&channels[0]) {
