@@ -32,5 +32,10 @@ jobs:
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: scripts/verify
+        env:
+          # Nothing is compiled twice, so incremental compilation would only cost time.
+          CARGO_INCREMENTAL: 0
       - if: github.event_name == 'schedule'
-        run: scripts/verify counts slow shuttle etcd-faults released upgrade mutants platforms install no-ring prometheus advisories
+        run: >-
+          scripts/verify all-cases each-feature minimum-rust-tests counts slow shuttle etcd-faults released upgrade
+          mutants platforms install no-ring prometheus load-balancer fuzz-long advisories

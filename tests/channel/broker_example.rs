@@ -27,6 +27,7 @@ fn fencing_rejects_stale_writes() {
 /// The negative control: storage that ignores fencing tokens accepts stale writes, and loses
 /// acknowledged increments.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn stale_writes_are_detected_without_fencing() {
     let report = run(Fences::Ignored);
     assert!(report.violations > 0, "{report:?}");

@@ -299,6 +299,7 @@ fn worker_in_a_crash_loop_inherits_no_partition() {
 
 /// The cool-down is 30 minutes, and the test covers two.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn bursts_do_not_move_a_partition_again_within_its_cool_down() {
     let mut shop = Shop::new();
     shop.config.request_grace = Duration::ZERO;

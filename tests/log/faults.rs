@@ -1,6 +1,7 @@
 //! How a log handles errors of the disk: it loses nothing, leaves nothing half done, and continues
 //! once the cause is gone.
 
+use crate::support::cases::selected;
 use crate::support::files;
 use crate::support::files::watched::Watched;
 use crate::support::files::{
@@ -387,7 +388,7 @@ fn any_io_error_at_any_operation_loses_nothing() {
     let operations = storage.operations();
     assert!(operations > 200, "{operations}");
     // Tests each kind at some operations, and each operation with some kinds.
-    for operation in 1..=operations {
+    for operation in selected(1..=operations) {
         for (index, kind) in KINDS.into_iter().enumerate() {
             if (operation + index as u64).is_multiple_of(5) {
                 let storage = Watched::new(Arc::new(MemoryStorage::new()));

@@ -18,6 +18,7 @@ const ROWS: u32 = 1_000_000;
 const MEMORY_KIB_MAX: u64 = 4 << 10;
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn snapshot_memory_is_independent_of_its_size() {
     let run = child_test("snapshot_memory::write_and_read")
         .output()

@@ -118,8 +118,9 @@ struct Comparison {
 #[test]
 fn global_plan_beats_weighted_moves() {
     let mut runner = TestRunner::deterministic();
+    let clusters = case_count(CLUSTERS);
     let mut all = Vec::new();
-    for index in 0..CLUSTERS {
+    for index in 0..clusters {
         let load = one_resource(
             closed_cluster(2..31)
                 .new_tree(&mut runner)
@@ -137,7 +138,7 @@ fn global_plan_beats_weighted_moves() {
         );
         all.push(found);
     }
-    let before = all.iter().map(|result| result.before).sum::<f64>() / f64::from(CLUSTERS);
+    let before = all.iter().map(|result| result.before).sum::<f64>() / f64::from(clusters);
     println!("on average the hottest of {before:.1} points comes to");
     let lines: [(&str, Column); 6] = [
         ("global", |result| result.ours),
@@ -154,7 +155,7 @@ fn global_plan_beats_weighted_moves() {
             .iter()
             .map(column)
             .fold((0.0, 0.0), |a, b| (a.0 + b.0, a.1 + b.1));
-        let [points, moved] = [sum.0, sum.1].map(|sum| sum / f64::from(CLUSTERS));
+        let [points, moved] = [sum.0, sum.1].map(|sum| sum / f64::from(clusters));
         println!("{points:.1} for {moved:.3} of the load: {name}");
     }
 }

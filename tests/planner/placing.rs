@@ -246,6 +246,7 @@ fn last_move(rounds: &[Round]) -> u32 {
 /// Shed by bytes, placed by messages: the reference still moves in its last rounds, and leaves more
 /// than 1.1 times the bytes; the safe mode places by the measure that it sheds by, and stops.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn shedding_by_bytes_and_placing_by_messages_converges_only_in_safe_mode() {
     let by_messages = PlacementKind::LeastLongTermMessageRate;
     let (rounds, ratio) = play(

@@ -5,6 +5,7 @@
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test planner safe_modes` runs other seeds.
 
 use crate::every_strategy;
+use crate::support::cases::quick_or_full;
 use crate::support::load;
 use crate::support::load::{carry_out, potential, settle};
 use crate::support::random_load::{below, cluster, constraints, eager, follows, for_each_seed};
@@ -57,7 +58,7 @@ fn plans_converge() {
     let moved_by = RefCell::new(BTreeMap::<Strategy, usize>::new());
     for_each_seed("plans_converge", |rng| {
         let follows = follows(rng);
-        let mut start = cluster(rng, 2..51);
+        let mut start = cluster(rng, 2..quick_or_full(11, 51));
         settle(&mut start, follows);
         let constraints = match below(rng, 2) {
             0 => Constraints::default(),

@@ -57,6 +57,7 @@ fn balance(cluster: &mut SimulatedCluster, minutes: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn broken_bundles_do_not_keep_a_healthy_broker_avoided() {
     let mut cluster = scene(&BROKERS, &["a", "b"].repeat(12));
     for index in 0..12 {

@@ -3,6 +3,7 @@
 use super::scene::*;
 use super::windows::{avoided_by, served_by};
 use crate::avoidance::drain_a;
+use crate::support::cases::selected;
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ fn brokers_that_are_lost_together_cost_one_lease() {
     // The leader reassigns within one retry interval. A second one allows for messages and hooks.
     let limit = lease + config.expiry_margin + config.retry_interval * 2;
 
-    for seed in 0..16 {
+    for seed in selected(0..16) {
         // Brokers that start at different times also lose their leases at different times.
         let mut cluster = cluster_with(seeded(seed), &names[..1]);
         for name in &names[1..] {
@@ -115,9 +116,9 @@ fn failures_do_not_expire_during_a_probe() {
 
 #[test]
 fn drain_ends_within_three_minutes_of_a_repair() {
-    for fault in [HookFault::fails(), HookFault::crashes()] {
+    for fault in selected([HookFault::fails(), HookFault::crashes()]) {
         // A single bundle is every probe, so its own backoff grows too.
-        for count in [1, 6] {
+        for count in selected([1, 6]) {
             let mut cluster = owned_by(&["a", "b"], &vec!["a"; count]);
             break_acquire(&mut cluster, "b", fault.clone().lasting(seconds(1_500)));
             drain_a(&mut cluster);
@@ -149,7 +150,7 @@ fn crash_loop_is_over_after_ten_minutes_of_uptime() {
 fn outages_of_the_store_are_no_crash_loop() {
     let names = ["a", "b", "c", "d"];
     let mut lost_sessions = 0;
-    for seed in 1..=6 {
+    for seed in selected(1..=6) {
         let mut cluster = own(cluster_with(seeded(seed), &names), &names.repeat(12));
         for _ in 0..2 {
             let before = cluster.members().sessions().clone();

@@ -117,10 +117,10 @@ fn invalid_merge_is_refused_with_the_reason() {
 /// How many of 16 scattered bundles are left after each round of 100 s. `rate` gives the messages
 /// a second of a sixteenth in a round. Bundles must be small for 450 s, and two are to be left.
 fn bundle_counts(rate: impl Fn(usize) -> f64) -> Vec<usize> {
-    bundle_counts_within(Config::default(), rate)
+    bundle_counts_within(Config::default(), 40, rate)
 }
 
-fn bundle_counts_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usize> {
+fn bundle_counts_within(limits: Config, rounds: usize, rate: impl Fn(usize) -> f64) -> Vec<usize> {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c", "c"].repeat(4));
     let mut config = MergeConfig::default();
     (config.small_for, config.namespace_bundles_min) = (seconds(450), 2);
@@ -146,7 +146,7 @@ fn bundle_counts_within(limits: Config, rate: impl Fn(usize) -> f64) -> Vec<usiz
         cluster.advance(seconds(100)).unwrap();
         cluster.table().row_count() - cluster.table().deleted().count()
     };
-    (0..40).map(after).collect()
+    (0..rounds).map(after).collect()
 }
 
 #[test]
@@ -163,13 +163,14 @@ fn moves_for_merges_wait_for_a_slot() {
     let mut limits = Config::default();
     limits.moves_at_once_max = 1;
     assert_eq!(
-        bundle_counts_within(limits, |_| 3_750.0)[5..10],
+        bundle_counts_within(limits, 10, |_| 3_750.0)[5..10],
         [12, 11, 10, 9, 8]
     );
 }
 
 /// Bundles are split above 30,000 messages a second, and are small up to 3,750.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn leader_does_not_merge_close_to_the_split_threshold() {
     assert_eq!(bundle_counts(|_| 3_751.0)[39], 16);
     assert_eq!(bundle_counts(|_| 3_750.0)[39], 8);

@@ -1,6 +1,7 @@
 //! If any broker can serve a wanted bundle, it is served, also under faults that never end.
 
 use super::scene::*;
+use crate::support::cases::selected;
 use deedbook::ids::BundleId;
 use deedbook::planner::Allowed;
 use deedbook::protocol::{Action, Answer, Refused, Request};
@@ -64,11 +65,11 @@ fn retries_reach_a_secondary_and_then_a_drained_broker() {
 #[test]
 fn drain_towards_a_broken_broker_leaves_the_bundles_served() {
     // A restarted destination may begin a trial before the last bundle is back.
-    for (fault, at_risk) in [
+    for (fault, at_risk) in selected([
         (HookFault::fails(), 1),
         (HookFault::hangs(), 1),
         (HookFault::crashes(), 2),
-    ] {
+    ]) {
         let mut cluster = owned_by(&["old", "new"], &["old"; 12]);
         break_acquire(&mut cluster, "new", fault.clone());
         drain(&mut cluster, "old");
@@ -179,11 +180,11 @@ fn lookup_is_refused_while_no_broker_may_have_a_wanted_bundle() {
 #[test]
 fn bundle_that_kills_its_brokers_backs_off_and_is_named() {
     let slow = HookFault::takes(seconds(20)).in_hook(HookKind::Acquire);
-    for (brokers, is_slow) in [
+    for (brokers, is_slow) in selected([
         (&["a"][..], false),
         (&["a", "b", "c"], false),
         (&["a"], true),
-    ] {
+    ]) {
         // Protocol version 1 cannot show that a confirmed bundle is still being opened.
         if is_slow && !PREPARES {
             continue;
@@ -330,7 +331,7 @@ fn isolated_broker_leaves_although_a_release_never_ends() {
 
 #[test]
 fn membership_changes_during_an_outage_of_the_log_cost_no_bundle() {
-    for seed in 0..6 {
+    for seed in selected(0..6) {
         let names = ["a", "b", "c", "d"];
         let mut cluster = own(cluster_with(seeded(seed), &names), &names[..3]);
         for name in names {

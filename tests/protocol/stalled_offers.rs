@@ -3,6 +3,7 @@
 use crate::avoidance::drain_a;
 use crate::roll_out::Input;
 use crate::scene::*;
+use crate::support::cases::selected;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
 use deedbook::planner::{AvoidReason, Mode, Strategy};
 use deedbook::protocol::{self, Ticket};
@@ -125,6 +126,7 @@ fn first_prepare_of_a_cluster_counts_as_hung_after_eight_minutes() {
 
 /// Eight moves would do. One more tests whether `b` is quicker, and one more compensates for it.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn prepares_of_half_an_hour_cause_at_most_two_extra_moves() {
     let mut scene = Scene::new(&[16, 8, 0], Config::default());
     scene.cluster.break_hooks(slow(30));
@@ -145,7 +147,7 @@ fn one_slow_broker_causes_no_extra_moves() {
 
 #[test]
 fn offers_to_a_hung_broker_obey_the_limits_and_yield_to_other_moves() {
-    for (total, each, offers_max) in [(1, 9, 1), (4, 9, 4), (9, 1, 2)] {
+    for (total, each, offers_max) in selected([(1, 9, 1), (4, 9, 4), (9, 1, 2)]) {
         let mut limits = Config::default();
         (limits.moves_at_once_max, limits.moves_per_broker_max) = (total, each);
         let mut scene = Scene::new(&[12, 12, 0, 0], limits);
@@ -208,7 +210,7 @@ fn drain_finds_the_only_working_broker() {
 
 #[test]
 fn drain_completes_if_every_prepare_is_slow() {
-    for (bundles, minutes) in [(1, 30), (8, 25)] {
+    for (bundles, minutes) in selected([(1, 30), (8, 25)]) {
         let mut scene = Scene::new(&[bundles, 0, 0], Config::default());
         scene.cluster.break_hooks(slow(10));
         drain_a(&mut scene.cluster);

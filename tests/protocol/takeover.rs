@@ -1,6 +1,7 @@
 //! The timing of takeovers, and that no two brokers serve meanwhile.
 
 use super::scene::*;
+use crate::support::cases::selected;
 use deedbook::protocol::Config;
 use deedbook::sim::SimulatedCluster;
 use std::time::Duration;
@@ -76,7 +77,7 @@ fn broker_that_returns_in_time_keeps_its_bundles() {
 /// after each event that no two processes serve.
 #[test]
 fn takeover_never_overlaps_the_former_owner_within_the_drift_bound() {
-    for seed in 0..40 {
+    for seed in selected(0..40) {
         let mut config = Config::default();
         config.drift = 0.2;
         let builder = seeded(seed).config(config);
@@ -102,7 +103,7 @@ fn takeover_never_overlaps_the_former_owner_within_the_drift_bound() {
 /// Whenever it dies between two renewals, and whether it leads or not.
 #[test]
 fn takeover_completes_within_the_lease_and_a_second() {
-    for seed in 0..30 {
+    for seed in selected(0..30) {
         let mut cluster = own(cluster_with(seeded(seed), &["a", "b", "c"]), &["a"]);
         cluster.advance(Duration::from_millis(seed * 111)).unwrap();
         cluster.crash(&broker("a"));
@@ -115,7 +116,7 @@ fn takeover_completes_within_the_lease_and_a_second() {
 /// the bound of the drift. The simulator checks after each event that no two processes serve.
 #[test]
 fn partitioned_owner_stops_in_time_however_its_session_ends() {
-    for seed in 0..40 {
+    for seed in selected(0..40) {
         let mut config = Config::default();
         (config.drift, config.expiry_margin) = (0.2, Duration::ZERO);
         let mut cluster = own(

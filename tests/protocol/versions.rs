@@ -1,6 +1,7 @@
 //! The protocol version is raised in a running cluster.
 
 use crate::scene::*;
+use crate::support::cases::selected;
 use deedbook::ids::Epoch;
 use deedbook::sim::{SimulatedCluster, Span, Workload};
 use deedbook::table::Error;
@@ -11,7 +12,7 @@ fn rules(cluster: &SimulatedCluster) -> u32 {
 
 #[test]
 fn version_is_raised_after_the_last_older_broker_leaves() {
-    for seed in 0..5 {
+    for seed in selected(0..5) {
         let workload = Workload {
             closing_per_mille: 0,
             ..Workload::new(2)

@@ -1,6 +1,7 @@
 //! Brokers get bundles as fast as is safe, and all of them agree on what is safe.
 
 use super::scene::*;
+use crate::support::cases::{quick_or_full, selected};
 use deedbook::compactor::{Attempt, Config, End, Progress};
 use deedbook::ids::{BundleId, KeyRange};
 use deedbook::planner::AvoidReason;
@@ -59,14 +60,15 @@ fn crash_count_survives_a_snapshot_during_each_attempt() {
 
 #[test]
 fn rollback_serves_every_bundle_within_a_minute() {
+    let lasts = quick_or_full(300, 1_200);
     let mut cluster = owned_by(&["a"], &["a"; 20]);
     cluster.break_hooks(
         HookFault::crashes()
             .in_hook(HookKind::Acquire)
-            .lasting(seconds(1_200)),
+            .lasting(seconds(lasts)),
     );
     cluster.restart(&broker("a"));
-    cluster.advance(seconds(1_200 + 60)).unwrap();
+    cluster.advance(seconds(lasts + 60)).unwrap();
     assert_eq!(served_by(&cluster, "a"), 20);
 }
 
@@ -363,7 +365,7 @@ fn time_to_serve(cluster: &mut SimulatedCluster, count: usize) -> u64 {
 #[test]
 fn rollback_is_quick_although_a_client_asks_for_an_unused_bundle() {
     let times = [false, true].map(|asks| {
-        let mut cluster = after_bad_release(&["a"], 1_800);
+        let mut cluster = after_bad_release(&["a"], quick_or_full(200, 1_800));
         if asks {
             locate(&mut cluster, "a", &bundle(24, 25));
         }
@@ -377,11 +379,13 @@ fn rollback_is_quick_although_a_client_asks_for_an_unused_bundle() {
 
 #[test]
 fn rollback_of_three_brokers_is_quick_and_spreads_the_bundles() {
-    let results = [60, 150, 200, 600].map(|lasts| {
-        let mut cluster = after_bad_release(&NAMES, lasts);
-        let time = time_to_serve(&mut cluster, 24);
-        (time, NAMES.map(|name| served_by(&cluster, name)))
-    });
+    let results: Vec<_> = selected([60, 150, 200, 600])
+        .map(|lasts| {
+            let mut cluster = after_bad_release(&NAMES, lasts);
+            let time = time_to_serve(&mut cluster, 24);
+            (time, NAMES.map(|name| served_by(&cluster, name)))
+        })
+        .collect();
     let is_good = |(time, counts): &(u64, [usize; 3])| {
         *time <= 120 && counts.iter().all(|count| (4..=12).contains(count))
     };

@@ -185,6 +185,7 @@ fn comparison_detects_each_changed_value() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn list_order_is_compared_unless_flagged() {
     let (mut counted, mut open) = (0, 0);
     for scenario in scenarios(&sample(), FILES[0]) {
@@ -358,6 +359,7 @@ fn command_ends_each_file_with_its_counts() {
 /// The content of a file determines its kind, not the name. Each round is counted once, and each
 /// inexact round has a reason.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn files_are_recognised_by_content_and_every_round_is_counted() {
     let folder = tempfile::tempdir().unwrap();
     let unknown = folder.path().join("decisions");

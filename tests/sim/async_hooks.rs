@@ -1,5 +1,6 @@
 //! Async hooks and jobs in the simulated cluster.
 
+use crate::cases::selected;
 use deedbook::channel::{AsyncHandler, HookError};
 use deedbook::ids::{BrokerId, BundleId, Fence, KeyRange};
 use deedbook::protocol::{Action, Request};
@@ -130,7 +131,7 @@ fn jobs_run_through_a_pause_a_rescale_a_crash_and_a_full_restart() {
 
 #[test]
 fn jobs_run_again_after_random_faults() {
-    for seed in 1..=3 {
+    for seed in selected(1..=3) {
         let outbox = Arc::default();
         let builder = SimulatedCluster::builder(seed)
             .rules(2)

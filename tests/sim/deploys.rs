@@ -2,6 +2,7 @@
 //!
 //! `cargo test --test sim deploys -- --nocapture` prints the figures of docs/placement.md.
 
+use crate::cases::selected;
 use deedbook::ids::BrokerId;
 use deedbook::planner::{BrokerLoad, ClusterLoad, Mode, PlacementKind, Resource, Strategy};
 use deedbook::sim::FastRun;
@@ -99,7 +100,7 @@ fn deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
         ),
         (3, 60, json!({ "round": 6, "overlap": 1, "every": 3 })),
     ];
-    for strategy in Strategy::all().chain([Strategy::Count]) {
+    for strategy in selected(Strategy::all().chain([Strategy::Count])) {
         print!("| `{strategy}` |");
         for (brokers, interval, steps) in &deploys {
             let mut scenario = scenario(*brokers, None, 24);

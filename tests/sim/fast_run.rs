@@ -1,7 +1,7 @@
 //! A fast run decides like a run on the whole cluster, and both are measured alike: in scenarios
 //! without random choices they make the same moves in the same rounds.
 
-use crate::cases::selected;
+use crate::cases::{quick_or_full, selected};
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::planner::payback::{Config, Places};
@@ -108,7 +108,8 @@ fn measured(name: &str, history: &History) -> f64 {
 /// brokers.
 #[test]
 fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
-    let scenario = scenario(60_000.0);
+    let mut scenario = scenario(60_000.0);
+    scenario.rounds.max = quick_or_full(18, 40);
     let transfer = Strategy::Transfer.settings(Mode::Reference);
     let strategies = Strategy::all().chain([Strategy::Count]);
     for settings in selected(strategies.map(safe).chain([transfer])) {
@@ -136,6 +137,7 @@ fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
 #[test]
 fn moved_bundles_are_unavailable_until_clients_reconnect() {
     let mut scenario = scenario(60_000.0);
+    scenario.rounds.max = quick_or_full(3, 40);
     for run in [fast_run, cluster_run] {
         scenario.reconnect = Duration::ZERO;
         let history = run(&scenario, safe(Strategy::Avg));

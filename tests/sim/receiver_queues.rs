@@ -1,5 +1,6 @@
 //! The experiment with receiver queues in virtual time.
 
+use crate::cases::quick_or_full;
 use deedbook::receive::MemoryLimit;
 use deedbook::sim::receiver::{Outcome, Setup, run};
 use std::time::Duration;
@@ -14,7 +15,7 @@ fn simulate(setup: Setup) -> Outcome {
 fn equal_seeds_give_equal_runs() {
     let setup = Setup {
         parts: 3,
-        rate_per_s: Some(3_000),
+        rate_per_s: Some(quick_or_full(100, 3_000)),
         ..Setup::default()
     };
     let outcome = simulate(setup);
@@ -26,7 +27,7 @@ fn equal_seeds_give_equal_runs() {
 #[test]
 fn sizes_grow_with_the_rate_and_stay_small() {
     let mut last = 0;
-    for rate in [10, 100, 1_000, 10_000] {
+    for rate in [10, 100, 1_000, quick_or_full(2_000, 10_000)] {
         let setup = Setup {
             rate_per_s: Some(rate),
             ..Setup::default()
@@ -45,6 +46,7 @@ fn sizes_grow_with_the_rate_and_stay_small() {
 /// comes, the queue never fills, and the round trip limits the rate: one queue of messages for
 /// each. Such a consumer needs a larger smallest size.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn queue_that_never_fills_does_not_grow() {
     let steady = Setup {
         rate_per_s: Some(10_000),

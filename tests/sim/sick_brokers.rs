@@ -13,7 +13,7 @@ use deedbook::sim::scenario::Scenario;
 fn faulty_broker_is_avoided_until_it_recovers() {
     use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
     for fault in selected([PrepareFails, PrepareHangs, AcquireFails, AcquireHangs]) {
-        for strategy in [Strategy::Count, Strategy::Avg, Strategy::Payback] {
+        for strategy in selected([Strategy::Count, Strategy::Avg, Strategy::Payback]) {
             let mut scenario = scale_out(2, 2, 24);
             let mut hooks = SyntheticHooks::default();
             hooks.on.insert("new-1".parse().unwrap());

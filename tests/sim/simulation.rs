@@ -4,7 +4,7 @@
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test sim chosen -- --nocapture` runs other seeds, and
 //! prints one line for each that fails. A single seed prints its whole trace.
 
-use crate::cases::{case_count, runs_all_cases, selected};
+use crate::cases::{case_count, quick_or_full, runs_all_cases};
 use deedbook::ids::{BrokerId, LogId};
 use deedbook::log::MemberLog;
 use deedbook::log::file::{Durability, FileLog, SEGMENT_BYTES_MIN};
@@ -37,7 +37,7 @@ fn check(seeds: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn seeds_from_0() {
-    check(selected(0..45));
+    check(0..quick_or_full(2, 45));
 }
 
 #[test]
@@ -45,7 +45,8 @@ fn seeds_from_45() {
     let once_failed = [
         1_358, 1_732, 1_846, 2_169, 2_212, 2_500, 3_791, 4_749, 6_097, 6_892, 7_009, 7_276, 75_690,
     ];
-    check(selected((45..90).chain(once_failed)));
+    let seeds = (45..90).chain(once_failed);
+    check(seeds.take(quick_or_full(2, usize::MAX)));
 }
 
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.
@@ -83,6 +84,7 @@ fn chosen() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn equal_seeds_give_equal_traces() {
     let lines = |seed| {
         let mut lines = String::new();

@@ -1,6 +1,6 @@
 //! Balancing while handovers are slow: a bundle in flight counts for its destination (I12).
 
-use crate::cases::case_count;
+use crate::cases::{case_count, quick_or_full};
 use deedbook::planner::{Mode, Strategy};
 use deedbook::sim::FastRun;
 use deedbook::sim::load::{
@@ -82,7 +82,11 @@ fn converges_with_few_extra_moves(strategy: Strategy) {
         let mut scenario = scale_out(2 + below(2), 1 + below(2), 12 + below(19));
         (scenario.seed, scenario.rounds.max, scenario.rounds.quiet) = (seed, 1000 * stretch, 40);
         scenario.reporting.interval = ROUND * below(2);
-        let prepare = if seed == 0 { 30 } else { below(31) };
+        let prepare = if seed == 0 {
+            quick_or_full(8, 30)
+        } else {
+            below(31)
+        };
         for _ in 0..below(3) {
             scenario.change_leader(3 + below(2 * prepare + 5));
         }

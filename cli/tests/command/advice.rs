@@ -27,6 +27,7 @@ fn tune(scenario: &str, flags: &[&str]) -> (Value, i32) {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn keys_for_broker_conf_are_printed_only_if_they_help_pulsar() {
     let slow = "loadBalancerAvgShedderHitCountLowThreshold=20\n";
     let default = "loadBalancerEnabled=true\n";
@@ -62,6 +63,7 @@ fn keys_for_broker_conf_are_printed_only_if_they_help_pulsar() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn tuning_does_not_depend_on_when_a_run_would_end() {
     let reports = json!(root().join(sample("six-brokers")));
     let curves = [3, 30].map(|quiet| {
@@ -75,6 +77,7 @@ fn tuning_does_not_depend_on_when_a_run_would_end() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn tune_advises_no_change_for_a_tiny_gain_or_a_single_run() {
     let hot = sample("hot-bundle");
     for (scenario, runs) in [(&*hot, "2"), ("scenarios/six-brokers.toml", "1")] {

@@ -13,6 +13,7 @@ fn printed(flags: &[&str]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn one_seed_prints_the_same_bytes_twice() {
     let first = printed(&["--steps", "500", "--trace"]);
     assert!(

@@ -8,6 +8,21 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 
+/// A small scenario in which an empty broker joins two that are at 70 %.
+const ADDED_BROKER: &str = r#"
+rounds = { max = 45 }
+brokers = [{ name = "broker-{n}", count = 2, cores = 8 }, { name = "new", cores = 8, absent = true }]
+events = [{ round = 2, add = "new" }]
+
+[[namespaces]]
+name = "acme/orders"
+bundles = 18
+messages_per_second = 112_000
+bytes_per_message = 1024
+messages_per_core = 10_000
+load = { wander = { percent = 5, every = "10min" } }
+"#;
+
 fn json(args: &[&str], codes: &[i32]) -> Value {
     let run = deedbook().args(args).arg("--json").output().unwrap();
     let code = run.status.code().unwrap();
@@ -124,8 +139,7 @@ fn tuning_improves_a_slow_strategy_and_keys_are_documented() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("slow.toml");
     // A strategy that waits for forty hits is slow.
-    let text = fs::read_to_string(root().join("scenarios/evidence/added-broker.toml")).unwrap();
-    let text = format!("{text}\n[shedder]\nlow_hits = 40\nhigh_hits = 40\n");
+    let text = format!("{ADDED_BROKER}\n[shedder]\nlow_hits = 40\nhigh_hits = 40\n");
     fs::write(&path, text).unwrap();
     let path = path.to_str().unwrap();
     let found = json(
@@ -158,6 +172,7 @@ fn tuning_improves_a_slow_strategy_and_keys_are_documented() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn added_broker_is_filled_by_few_sheddings() {
     let found = experiment("added-broker");
     let [_, _, most] = measure(&found, "avg", "even_after_sheddings");
@@ -170,13 +185,12 @@ fn contest(name: &str, flags: &str) -> Value {
     json(&line.split(' ').collect::<Vec<_>>(), &[0])
 }
 
-/// Only one of these seeds can be balanced, and almost any change to the planner shifts its share
-/// of even rounds by a few points. Judge a change by a hundred seeds or more
-/// (docs/decisions/planner-strategies.md), and by the load that it moves on real traces.
+/// The share of even rounds ranges from 20 to over 80 % between seeds, so this compares medians of
+/// many. The floor is far below the usual median: it detects a broken strategy, and is not a target.
 #[test]
 #[ignore = "slow; part of scripts/verify slow"]
 fn payback_is_closest_to_the_ideal_of_the_day() {
-    let found = contest("day", "--seeds 3 --strategy payback,avg,global,greedy");
+    let found = contest("day", "--seeds 40 --strategy payback,avg,global,greedy");
     let lookup = |row: usize, key: &str| found["ideal"][row][key]["median"].as_f64().unwrap();
     assert_eq!(found["ideal"][0]["name"], "ideal");
     assert!(lookup(0, "spread") < lookup(1, "spread"));
@@ -188,7 +202,7 @@ fn payback_is_closest_to_the_ideal_of_the_day() {
         );
     }
     let even = lookup(1, "even_of_possible");
-    assert!(even >= 80.0, "{even:.1} % of the rounds are even");
+    assert!(even >= 60.0, "{even:.1} % of the rounds are even");
 }
 
 /// The new one of eleven brokers should get an eleventh of the traffic, and nothing else move.
@@ -227,6 +241,7 @@ fn spread_stays_low_unless_few_bundles_carry_most_load() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn short_spikes_move_nothing_unless_they_are_high() {
     let low = experiment("short-spikes");
     assert_eq!(measure(&low, "avg", "moves")[2], Some(0.0));
@@ -249,6 +264,7 @@ fn sole_placement_candidate_gets_all_bundles() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn shedding_by_one_measure_and_placing_by_another_never_settles() {
     let found = experiment("mismatch");
     assert!(median(&found, "uniform (reference)", "sheddings") > 100.0);
@@ -257,6 +273,7 @@ fn shedding_by_one_measure_and_placing_by_another_never_settles() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn old_reports_mislead_a_strategy_that_acts_at_once() {
     let found = experiment("stale-reports");
     assert!(median(&found, "one hit", "wrong") > 50.0);
@@ -320,8 +337,6 @@ fn page_replaces_only_a_page() {
 fn best_strategy_is_named_unless_there_is_a_tie() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("scenario.toml");
-    let text = fs::read_to_string(root().join("scenarios/evidence/added-broker.toml")).unwrap();
-    let (text, _) = text.split_once("[[variants]]").unwrap();
     let variant = |name: &str, hits: u32| {
         format!(
             "\n[[variants]]\nname = \"{name}\"\n\
@@ -329,7 +344,7 @@ fn best_strategy_is_named_unless_there_is_a_tie() {
         )
     };
     let compare = |variants: &[String]| {
-        fs::write(&path, format!("{text}{}", variants.concat())).unwrap();
+        fs::write(&path, format!("{ADDED_BROKER}{}", variants.concat())).unwrap();
         json(&["simulate", path.to_str().unwrap(), "--seeds", "2"], &[0])
     };
     let slow = compare(&[variant("slow", 1000)]);

@@ -151,6 +151,7 @@ fn log_of_a_cluster_can_be_exported_and_imported() {
     let (_folder, log) = folder();
     deedbook()
         .args(["simulate", "scenarios/broker-loss.toml", "--log", &log])
+        .args(["--rounds", "10"])
         .assert()
         .code(0);
     let lines = deedbook().args(["export", "pulsar", &log]).assert().code(0);

@@ -1,5 +1,6 @@
 //! The load of clusters with the extensible load manager, as the tools of Apache Pulsar print it.
 
+use crate::cases::selected;
 use crate::load_reports::{folder, plan_of, reports};
 use crate::{deedbook, moved, plan, sample};
 use serde_json::{Value, json};
@@ -100,7 +101,7 @@ fn cluster_is_simulated_and_tuned_from_its_topics() {
     let [brokers, bundles] = messages();
     let both = consumed(&brokers, "") + &consumed(&bundles, "");
     let folder = folder(&[("load.txt", both)]);
-    for path in [".", "load.txt"] {
+    for path in selected([".", "load.txt"]) {
         let run = deedbook()
             .current_dir(folder.path())
             .args(["simulate", "--json", path])

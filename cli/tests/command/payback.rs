@@ -152,6 +152,7 @@ fn drain_and_comparison_use_metrics_and_placement_rules() {
 /// The 48 bundles end at 12 a broker. Until round 30 the sick one takes none, so the healthy one
 /// first gets 16, and the sick one then gets its 12 from all three.
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn scenario_has_slow_and_failing_hooks() {
     let flags = "simulate scenarios/sick-broker.toml --seeds 1 --json --measure moves";
     let found: Value = serde_json::from_str(&text(&Vec::from_iter(flags.split(' ')))).unwrap();

@@ -1,6 +1,7 @@
 //! `plan` with every strategy: alone, compared, for one bundle or broker, and on a generated
 //! cluster.
 
+use crate::cases::selected;
 use crate::keys::{documented, keys};
 use crate::{broker_row, deedbook, moved, number, plan, sample};
 use deedbook::planner::Strategy;
@@ -149,7 +150,7 @@ fn one_bundle_or_broker_is_explained() {
 
 #[test]
 fn every_bundle_of_the_samples_has_an_explanation_by_every_strategy() {
-    for name in crate::SAMPLES {
+    for name in selected(crate::SAMPLES) {
         for mode in ["safe", "reference"] {
             let avg = plan(&sample(name), &["--mode", mode]);
             let stays = array(&avg, "brokers")

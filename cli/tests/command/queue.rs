@@ -12,6 +12,7 @@ fn play() -> Value {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn sizes_follow_the_rate_and_every_key_is_documented() {
     let found = play();
     let one = &found["rates"].as_array().unwrap()[..5];
@@ -40,6 +41,7 @@ fn queues_and_a_scenario_exclude_each_other() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn run_that_consumes_nothing_has_no_share_of_the_throughput() {
     let args = ["simulate", "--queue", "--seconds", "1"];
     let run = deedbook().args(args).assert();

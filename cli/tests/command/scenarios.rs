@@ -135,7 +135,10 @@ fn threshold_change_applies_from_its_round() {
     let folder = tempfile::tempdir().unwrap();
     let reports = crate::root().join("scenarios/reports/six-brokers");
     let first = |events: &str| {
-        let found = play(&folder, &format!("reports = {reports:?}\n{events}"));
+        let found = play(
+            &folder,
+            &format!("reports = {reports:?}\n[rounds]\nmax = 8\n{events}"),
+        );
         let mut rounds = found["rounds"].as_array().unwrap().iter();
         let first = rounds.find(|round| !round["moves"].as_array().unwrap().is_empty());
         first.unwrap()["round"].as_u64().unwrap()
@@ -274,7 +277,11 @@ fn reporting_settings_that_need_an_interval_cause_a_warning_without_one() {
         ("delay = '2s'\ninterval = '1min'", false),
     ] {
         fs::write(&path, format!("[reporting]\n{settings}\n{THREE_BROKERS}")).unwrap();
-        let run = deedbook().arg("simulate").arg(&path).assert().code(0);
+        let run = deedbook()
+            .args(["simulate", "--rounds", "1"])
+            .arg(&path)
+            .assert()
+            .code(0);
         let output = String::from_utf8_lossy(&run.get_output().stderr);
         assert_eq!(output.contains("without `interval`"), warns, "{settings}");
     }

@@ -1,5 +1,6 @@
 //! Load from the brokers' Prometheus metrics.
 
+use crate::cases::selected;
 use crate::load_reports::{folder, reports};
 use crate::{deedbook, moved, number, plan, sample};
 use serde_json::Value;
@@ -67,13 +68,13 @@ fn scrapes_give_the_plan_of_the_load_reports() {
         " 1700000000000",
     );
     let own = plain();
-    for files in [
+    for files in selected([
         vec![("all.txt", federated.concat())],
         vec![
             ("broker-1:8080.prom", own[0].replace('\n', "\r\n")),
             ("broker-2:8080", own[1].clone()),
         ],
-    ] {
+    ]) {
         let found = plan(folder(&files).path().to_str().unwrap(), &[]);
         assert_eq!(moved(&found), moved(&expected));
         assert_eq!(found["verdict"], expected["verdict"]);

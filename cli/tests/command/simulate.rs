@@ -1,6 +1,6 @@
 //! `deedbook simulate` on the scenarios of the project, and `deedbook log` on their logs.
 
-use crate::cases::selected;
+use crate::cases::{quick_or_full, selected};
 use crate::keys::{documented, keys};
 use crate::{deedbook, number, root, text};
 use deedbook::planner::Strategy;
@@ -29,6 +29,10 @@ fn json(args: &[&str], code: i32) -> Value {
 
 fn simulate(name: &str) -> Value {
     json(&["simulate", &file(name)], 0)
+}
+
+fn first_nine_rounds(path: &str) -> Value {
+    json(&["simulate", path, "--rounds", "9"], 0)
 }
 
 fn rounds(found: &Value) -> &Vec<Value> {
@@ -103,7 +107,7 @@ fn scale_out_becomes_even_by_one_shedding_before_the_loss() {
 
 #[test]
 fn six_brokers_shed_after_eight_rounds_over_the_low_threshold() {
-    let found = simulate("six-brokers");
+    let found = first_nine_rounds(&file("six-brokers"));
     // 70 - 40 and 69 - 40 are between the thresholds of 15 and 40.
     assert_eq!(sheddings(&found).first(), Some(&8));
     assert!(number(&rounds(&found)[8]["spread"]) < 30.0);
@@ -112,9 +116,9 @@ fn six_brokers_shed_after_eight_rounds_over_the_low_threshold() {
 /// A folder of load reports is a scenario with defaults.
 #[test]
 fn directory_of_load_reports_is_a_scenario() {
-    let found = json(&["simulate", "scenarios/reports/six-brokers"], 0);
+    let found = first_nine_rounds("scenarios/reports/six-brokers");
     // As with the scenario of that name, until its first event.
-    let output = simulate("six-brokers");
+    let output = first_nine_rounds(&file("six-brokers"));
     for round in 0..8 {
         assert_eq!(
             rounds(&found)[round]["moves"],
@@ -129,6 +133,7 @@ fn same_seed_prints_the_same_bytes() {
     let run = || {
         let run = deedbook()
             .args(["simulate", &file("broker-loss")])
+            .args(["--rounds", quick_or_full("8", "60")])
             .assert()
             .code(0);
         run.get_output().stdout.clone()
@@ -194,7 +199,7 @@ fn every_strategy_balances_a_cluster_and_stops() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("scenario.toml");
     let reports = crate::root().join("scenarios/reports/scale-out");
-    for strategy in Strategy::all().chain([Strategy::Count]) {
+    for strategy in selected(Strategy::all().chain([Strategy::Count])) {
         let text = format!(
             "reports = {reports:?}\n[shedder]\nstrategy = \"{strategy}\"\n[balance]\n\
              cool_down = \"5min\"\n"
@@ -364,7 +369,7 @@ fn missing_log_is_reported_and_not_created() {
 #[test]
 fn json_keys_match_the_manual() {
     let mut printed = BTreeSet::new();
-    for name in SCENARIOS {
+    for name in quick_or_full(&["scale-out", "split"][..], &SCENARIOS) {
         keys(&simulate(name), "", &mut printed);
     }
     // Entries are rejected only where brokers raced; none of the scenarios makes them.

@@ -1,6 +1,7 @@
 //! Long commands in a terminal: they show their progress and the time left, and Ctrl-C keeps the
 //! results so far.
 
+use crate::cases::selected;
 use crate::root;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
@@ -105,6 +106,7 @@ fn interrupted_simulation_keeps_finished_rounds() {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn interrupted_search_keeps_tried_settings() {
     // The bar rounds to 1 % after 40 settings, which is more than the first batch of 32.
     let args = "tune scenarios/six-brokers.toml --tries 8000 --seeds 1";
@@ -133,7 +135,7 @@ fn printed(args: &str, columns: u16) -> String {
 
 #[test]
 fn tables_fit_into_a_narrow_terminal() {
-    for columns in [50, 64, 80, 100] {
+    for columns in selected([50, 64, 80, 100]) {
         let text = printed("simulate scenarios/scale-out.toml --details", columns);
         let tables: Vec<_> = text.lines().filter(|line| line.starts_with(' ')).collect();
         assert!(tables.len() > 20, "{text}");

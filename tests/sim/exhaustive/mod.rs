@@ -10,6 +10,7 @@ mod scope;
 mod search;
 mod world;
 
+use crate::cases::selected;
 use scope::Operation::{Cancel, Close, Drain, Merge, Split, Transfer, Undrain};
 use scope::Scope;
 
@@ -30,26 +31,26 @@ fn check(scopes: impl IntoIterator<Item = Scope>) {
 #[test]
 fn transfer_survives_one_fault_or_a_cancellation() {
     let transfer = || Scope::of(2).asking(0, Transfer);
-    check([
+    check(selected([
         transfer().failures(1),
         transfer().hangs(1),
         transfer().crashes(1),
         transfer().asking(1, Cancel),
-    ]);
+    ]));
 }
 
 #[test]
 fn drain_survives_one_fault() {
     let drain = || Scope::of(2).asking(0, Drain);
-    check([drain().failures(1), drain().hangs(1)]);
+    check(selected([drain().failures(1), drain().hangs(1)]));
 }
 
 #[test]
 fn bundles_are_served_after_a_restart() {
-    check([
+    check(selected([
         Scope::of(1).asking(0, Close).restarting(),
         Scope::of(1).crashes(1).restarting(),
-    ]);
+    ]));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::cluster::{CheckedReader, Cluster, assert_same, smallest_steps};
 use super::keys::Keys;
+use crate::support::cases::quick_or_full;
 use crate::support::{assigning, at, bundle_of, change, owned, splitting};
 use deedbook::compactor::{Attempt, End, Progress};
 use deedbook::state::{Body, Record};
@@ -45,7 +46,7 @@ fn new_reader_reads_little_after_a_long_history() {
     let mut keys = Keys::new();
     let mut counted = Counters::default();
     let now = Tick::ZERO.after(Duration::from_secs(3_600));
-    for number in 0..10_000 {
+    for number in 0..quick_or_full(1_000, 10_000) {
         keys.put(&format!("k{}", number % 10), number);
         counted.entries += 1;
         counted.rows = 10;

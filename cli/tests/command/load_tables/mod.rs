@@ -321,6 +321,7 @@ fn tune_on_hot_spots(length: usize, calm_from: usize, code: i32) -> Value {
 }
 
 #[test]
+#[ignore = "slow; part of scripts/verify slow"]
 fn tune_advises_only_what_the_later_history_confirms() {
     let lasting = tune_on_hot_spots(360, 360, 0);
     let verdict = lasting["verdict"].as_str().unwrap();

@@ -2,6 +2,7 @@
 
 use super::damage::{flip, segments};
 use super::{json, refused};
+use crate::cases::selected;
 use deedbook::{Channel, Cluster, Fence, Route, Topic};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -38,7 +39,7 @@ fn lose_last_segment(dir: &str) {
 
 #[test]
 fn fences_increase_across_any_sequence_of_restores_copies_and_repairs() {
-    for seed in 0..3 {
+    for seed in selected(0..3) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let folder = tempfile::tempdir().unwrap();
         let place = |name: String| folder.path().join(name).display().to_string();
