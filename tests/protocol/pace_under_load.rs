@@ -4,6 +4,7 @@
 //! of 256 flushes that start together, only 170 get a connection.
 
 use super::scene::*;
+use crate::support::cases::{quick_or_full, selected};
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::internal::{HookPool, SimulatedService};
 use deedbook::protocol::{Action, Request, Ticket};
@@ -169,7 +170,7 @@ fn close_stays_paced_when_its_destination_closes_too() {
 
 #[test]
 fn drain_and_close_flush_every_bundle() {
-    for asked in ["a", "c"] {
+    for asked in selected(["a", "c"]) {
         let mut loaded = Loaded::new(&["a", "b", "c"]);
         let pause = loaded.drain(asked, seconds(60));
         assert_eq!(loaded.served_by("a"), 0);
@@ -181,7 +182,7 @@ fn drain_and_close_flush_every_bundle() {
 
 #[test]
 fn bulk_transfer_flushes_every_bundle() {
-    for asked in ["a", "b", "c"] {
+    for asked in selected(["a", "b", "c"]) {
         let mut loaded = Loaded::new(&["a", "b", "c"]);
         let tickets = loaded.ask_all(asked, &transfer("b"));
         let pause = loaded.complete(&tickets);
@@ -191,7 +192,7 @@ fn bulk_transfer_flushes_every_bundle() {
 
 #[test]
 fn bulk_unload_flushes_every_bundle() {
-    for asked in ["a", "b"] {
+    for asked in selected(["a", "b"]) {
         let mut loaded = Loaded::new(&["a", "b"]);
         let tickets = loaded.ask_all(asked, &Action::Unload);
         let pause = loaded.complete(&tickets);
@@ -202,7 +203,7 @@ fn bulk_unload_flushes_every_bundle() {
 
 #[test]
 fn close_during_a_bulk_unload_stays_paced() {
-    for asked in ["a", "b"] {
+    for asked in selected(["a", "b"]) {
         let mut loaded = Loaded::new(&["a", "b"]);
         loaded.ask_all(asked, &Action::Unload);
         loaded.cluster.close(&broker(asked), seconds(30));
@@ -217,7 +218,7 @@ fn close_during_a_bulk_unload_stays_paced() {
 
 #[test]
 fn twenty_destinations_do_not_overrun_one_source() {
-    let names: Vec<String> = ('a'..='u').map(String::from).collect();
+    let names: Vec<String> = ('a'..=quick_or_full('d', 'u')).map(String::from).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let mut loaded = Loaded::new(&names);
     let pause = loaded.close(seconds(30));
