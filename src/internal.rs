@@ -1,6 +1,7 @@
 //! Internals that the command and the engines of the same release need.
 //!
-//! This module is not part of the API, and any release may change it. It only re-exports.
+//! This module is not part of the API, and keeps only what this project's released programs import.
+//! It only re-exports.
 
 pub use crate::balance::placement::placement_for;
 pub use crate::channel::claim_first::claim_before_acquire;

@@ -169,6 +169,9 @@ mod manual {
     #[doc = include_str!("../docs/receiver-queue.md")]
     struct ReceiverQueue;
 
+    #[doc = include_str!("../docs/outages.md")]
+    struct Outages;
+
     #[doc = include_str!("../docs/planner.md")]
     struct Balancing;
 }

@@ -58,6 +58,7 @@ fn documents() -> Vec<PathBuf> {
         "cli",
         "engines/etcd",
         "engines/postgres",
+        "tower",
         "examples",
         "examples/message-broker",
     ] {
@@ -329,7 +330,7 @@ fn every_setting_is_listed_with_its_default() {
 }
 
 /// Folders whose files documents name in backticks.
-const FOLDERS: [&str; 9] = [
+const FOLDERS: [&str; 10] = [
     "benches",
     "cli",
     "docs",
@@ -339,6 +340,7 @@ const FOLDERS: [&str; 9] = [
     "scripts",
     "src",
     "tests",
+    "tower",
 ];
 
 #[test]

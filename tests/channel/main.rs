@@ -9,6 +9,7 @@ mod broker_example;
 mod by_count;
 mod callbacks;
 mod closing;
+mod closing_lookups;
 mod constraints;
 mod end_to_end;
 mod executors;

@@ -17,7 +17,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 /// The folders that the rules apply to.
-const FOLDERS: [&str; 4] = ["cli", "engines", "examples", "src"];
+const FOLDERS: [&str; 5] = ["cli", "engines", "examples", "src", "tower"];
 
 /// A violation of a rule.
 #[derive(Debug)]
