@@ -1,6 +1,6 @@
 //! A cluster that reports noisy load and carries out the plans of a strategy.
 
-use crate::support::load::{broker, bundle, bundle_load, messages};
+use crate::support::load::{broker, bundle, bundle_load, bytes, messages};
 use deedbook::ids::BrokerId;
 use deedbook::planner::{
     BrokerLoad, ClusterLoad, Constraints, Context, Mode, Plan, Resource, Shedder, Strategy,
@@ -33,6 +33,7 @@ pub(super) struct Bundle {
     pub(super) owner: usize,
     /// Its load without noise and bursts.
     pub(super) load: f64,
+    pub(super) bytes_per_message: f64,
     /// When its cool-down ends.
     pub(super) movable_at: Duration,
     /// What noise, bursts and the cycle multiply its load by in this minute.
@@ -112,6 +113,7 @@ impl Cluster {
         self.bundles.extend(loads.iter().map(|&load| Bundle {
             owner,
             load,
+            bytes_per_message: 0.0,
             movable_at: Duration::ZERO,
             factor: 1.0,
         }));
@@ -204,7 +206,8 @@ impl Cluster {
                 .zip(&self.bundles)
                 .filter(|(_, own)| own.owner == owner)
             {
-                let traffic = messages(1000.0 * own.load * own.factor);
+                let rate = 1000.0 * own.load * own.factor;
+                let traffic = messages(rate) + bytes(rate * own.bytes_per_message);
                 usage += own.load * own.factor;
                 report.traffic = report.traffic + traffic;
                 report.bundles.insert(bundle(index), bundle_load(traffic));

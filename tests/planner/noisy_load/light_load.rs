@@ -3,7 +3,7 @@
 use super::STRATEGIES;
 use super::cluster::{Cluster, MINUTE};
 use super::levels::{even_cluster, with_threshold};
-use deedbook::planner::Strategy;
+use deedbook::planner::{Mode, Settings, Strategy};
 
 fn multiply_load(cluster: &mut Cluster, owner: usize, factor: f64) {
     cluster
@@ -58,4 +58,30 @@ fn lower_threshold_fills_a_new_broker_as_the_default_does() {
             assert!(scores[2] > 0.8 * 7.0, "{strategy} at {points}: {scores:?}");
         }
     }
+}
+
+#[test]
+fn lower_threshold_fills_a_new_broker_although_the_high_one_is_raised() {
+    let mut settings = Strategy::Avg.settings(Mode::Safe);
+    if let Settings::Avg(config) = &mut settings {
+        config.low_threshold_points = 12.0;
+        config.high_threshold_points = 50.0;
+    }
+    let mut cluster = even_cluster(Strategy::Avg, 2, 10.5, 24);
+    cluster.elect(settings.build().unwrap());
+    cluster.add(100.0, &[]);
+    cluster.run(30 * MINUTE);
+    assert!(cluster.scores()[2] > 0.8 * 7.0, "{:?}", cluster.scores());
+}
+
+#[test]
+fn avg_sits_out_a_spike_beside_a_broker_with_large_messages() {
+    let mut cluster = even_cluster(Strategy::Avg, 5, 10.0, 20);
+    for bundle in &mut cluster.bundles {
+        bundle.bytes_per_message = if bundle.owner == 1 { 8192.0 } else { 1024.0 };
+    }
+    cluster.run(30 * MINUTE);
+    multiply_load(&mut cluster, 0, 3.0);
+    cluster.run(3 * MINUTE);
+    assert_eq!(cluster.moved, 0.0);
 }

@@ -14,8 +14,8 @@ pub struct Config {
     /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
     pub mode: Mode,
     /// A difference of this many points between the two brokers of a pair counts as a low hit.
-    /// Default: 15. Unless a threshold is above its default, a leader in safe mode lowers both to
-    /// fill a broker of a lightly loaded cluster, and to relieve a saturated one.
+    /// Default: 15. If this threshold is lower, or neither is above its default, a leader in safe mode
+    /// lowers both to fill a broker of a lightly loaded cluster, and to relieve a saturated one.
     pub low_threshold_points: f64,
     /// A difference of this many points counts as a high hit too. Default: 40.
     pub high_threshold_points: f64,
@@ -59,8 +59,9 @@ impl Config {
     /// adapt, or it would tolerate more than the default does.
     pub(super) fn scales_thresholds(&self) -> bool {
         let default = Self::default();
-        self.low_threshold_points <= default.low_threshold_points
-            && self.high_threshold_points <= default.high_threshold_points
+        self.low_threshold_points < default.low_threshold_points
+            || self.low_threshold_points == default.low_threshold_points
+                && self.high_threshold_points <= default.high_threshold_points
     }
 }
 

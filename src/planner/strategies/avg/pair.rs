@@ -53,17 +53,16 @@ pub(super) fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weight
     let level = even_level(hottest, others, weights);
     let capacity_of = capacity_for(hottest, weights);
     let capacity_share = capacity_of(&coldest) / ranking.iter().map(&capacity_of).sum::<f64>();
-    let lacks_work = [Measure::Messages, Measure::Bytes]
-        .into_iter()
-        .any(|measure| {
-            let traffic_of = |broker: &RankedBroker<'_>| measure.of(&broker.state.load.traffic);
-            let sound = ranking
-                .iter()
-                .filter(|broker| broker.state.load.traffic.is_sound());
-            let fair_traffic = capacity_share * sound.map(traffic_of).sum::<f64>();
-            // A measure without traffic gives NaN, for which the comparison is false.
-            traffic_of(&coldest) / fair_traffic <= WORK_SHARE_MAX
-        });
+    let share = |measure: Measure| {
+        let traffic_of = |broker: &RankedBroker<'_>| measure.of(&broker.state.load.traffic);
+        let sound = ranking
+            .iter()
+            .filter(|broker| broker.state.load.traffic.is_sound());
+        traffic_of(&coldest) / (capacity_share * sound.map(traffic_of).sum::<f64>())
+    };
+    // Both measures must be low, because a broker with small messages does not lack work. A measure
+    // without traffic gives NaN, which `max` ignores.
+    let lacks_work = share(Measure::Messages).max(share(Measure::Bytes)) <= WORK_SHARE_MAX;
     for broker in ranking {
         broker.threshold_scale = thresholds::scale(broker.points, level, lacks_work);
     }

@@ -26,8 +26,9 @@ const HISTORY_BY_TIME: f64 = 0.9512;
 #[non_exhaustive]
 pub struct Config {
     /// The strategy acts while two brokers differ by more than this many points, and their lasting
-    /// load by more than 80 % of that. Default: 15. Unless this or `tolerance_points` is above its
-    /// default, a leader lowers both in a lightly loaded cluster, and for a saturated broker.
+    /// load by more than 80 % of that. Default: 15. If this is lower, or neither this nor
+    /// `tolerance_points` is above its default, a leader lowers both in a lightly loaded cluster, and
+    /// for a saturated broker.
     pub trigger_points: f64,
     /// The target distance from the even level, in points; at most a tenth of that level.
     /// Default: 5.
@@ -95,15 +96,17 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the settings with the thresholds adapted to the load of the cluster, unless one is
-    /// above its default.
+    /// Returns the settings with the thresholds adapted to the load of the cluster. Raised ones are
+    /// taken literally, but a lowered trigger must never tolerate more than the default.
     pub(super) fn for_round(&self, model: &Model<'_>, context: &Context) -> Cow<'_, Self> {
         let default = Self::default();
+        let adapts = self.trigger_points < default.trigger_points
+            || self.trigger_points == default.trigger_points
+                && self.tolerance_points <= default.tolerance_points;
         let mut config = Cow::Borrowed(self);
         let mut nodes = model.coldest_first().map(|index| model.node(index));
         if context.uses_level()
-            && self.trigger_points <= default.trigger_points
-            && self.tolerance_points <= default.tolerance_points
+            && adapts
             && let Some(coldest) = nodes.next()
             && let Some(hottest) = nodes.next_back()
         {
