@@ -17,7 +17,8 @@ pub enum Error {
     /// The table view cannot be rebuilt from the log.
     #[error(transparent)]
     Read(#[from] table::Error),
-    /// A write failed. Reopen the log to see whether the entry was stored.
+    /// A write failed. Reopen the log to see which steps were stored. If the disk is full, only the
+    /// first steps of a call may be, which leaves their bundle [in flight](table::Table::in_flight).
     #[error(transparent)]
     Append(#[from] AppendError),
     /// Compaction failed. No entry is lost.

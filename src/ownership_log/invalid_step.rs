@@ -42,6 +42,13 @@ impl fmt::Display for InvalidStep {
             }
         {
             write!(f, "{bundle} can be changed in this way only by {expected}")?;
+        } else if let Rejection::WrongAuthor {
+            bundle,
+            needed: By::Successor,
+        } = &self.rejection
+        {
+            // The rules allow a state to be repeated only by a broker that has restarted.
+            write!(f, "{bundle} is already {}", record.state())?;
         } else {
             self.rejection.fmt(f)?;
         }

@@ -5,6 +5,7 @@
 mod attempts;
 mod compaction;
 mod compactor;
+mod first_use;
 mod follower;
 mod indexes;
 mod model;
