@@ -5,7 +5,7 @@ use deedbook::{BundleId, Cuts, KeyRange};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let whole = BundleId::new("acme/chat".parse()?, KeyRange::FULL);
-    let cuts = Cuts::even(KeyRange::FULL, 3).ok_or("too few keys")?;
+    let cuts = Cuts::bundles(3).ok_or("too few keys")?;
     let sessions = whole.children(&cuts).zip([7.0, 4.0, 3.0]);
     let busy = LoadReport::new().amounts("sessions", sessions);
     let reports = [("a".parse()?, busy), ("b".parse()?, LoadReport::new())];

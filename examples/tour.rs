@@ -5,7 +5,7 @@ use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Switch};
 use deedbook::clock::{BootClock, Clock};
 use deedbook::state::Rejection;
 use deedbook::{AvgShedder, NextState, OwnershipLog, TableView};
-use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, KeyRange, Namespace};
+use deedbook::{BrokerId, BundleId, Channel, Cluster, Cuts, Namespace};
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::path::Path;
@@ -110,7 +110,7 @@ fn start_broker(cluster: &Cluster, name: &str) -> Result<Channel> {
 fn assign_all_bundles(broker: &Channel) -> Result<()> {
     // Divide the keys into 12 bundles. A bundle is the unit that a broker owns.
     let namespace = Namespace::new("acme/orders")?;
-    let cuts = Cuts::even(KeyRange::FULL, 12);
+    let cuts = Cuts::bundles(12);
     broker.ensure_namespace(&namespace, cuts).wait_result()?;
 
     // A bundle normally gets its owner at the first request. Assign all of them now, while there

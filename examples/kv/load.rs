@@ -4,7 +4,7 @@ use super::node::{Node, Refused};
 use super::storage::{Fences, Storage};
 use deedbook::channel::Cluster;
 use deedbook::clock::{BootClock, Clock};
-use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, Namespace};
+use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, Namespace};
 use deedbook::state::{Row, State};
 use std::error::Error;
 use std::sync::Arc;
@@ -94,9 +94,7 @@ pub(crate) fn keep_busy(
         return Err("at least one node is required".into());
     };
     // Another process may have been faster.
-    let created = first
-        .channel
-        .create_namespace(&namespace, Cuts::even(KeyRange::FULL, 8));
+    let created = first.channel.create_namespace(&namespace, Cuts::bundles(8));
     drop(created.wait()?);
     let counters = Counters::default();
     let began = BootClock.now();

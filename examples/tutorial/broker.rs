@@ -1,7 +1,7 @@
 //! The broker of the first steps of docs/tutorial.md. It keeps messages in its own memory.
 
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Cluster, Fence, HookError};
-use deedbook::{Cuts, KeyRange, Namespace, Route, Served, Topic};
+use deedbook::{Cuts, Namespace, Route, Served, Topic};
 use std::collections::HashMap;
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -48,7 +48,7 @@ pub(crate) async fn start(
         .start()?;
     channel.ready().await?;
 
-    let cuts = Cuts::even(KeyRange::FULL, 4);
+    let cuts = Cuts::bundles(4);
     channel.ensure_namespace(namespace, cuts).result().await?;
     Ok(channel)
 }

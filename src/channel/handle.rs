@@ -20,14 +20,14 @@ use std::sync::Arc;
 /// # Examples
 ///
 /// ```
-/// use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
+/// use deedbook::{Channel, Cluster, Cuts, Route};
 /// use std::time::Duration;
 ///
 /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
 /// assert!(broker.wait_ready(Duration::from_secs(10)));
 ///
 /// let namespace = "acme/orders".parse()?;
-/// broker.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 4)).wait_result()?;
+/// broker.ensure_namespace(&namespace, Cuts::bundles(4)).wait_result()?;
 /// let topic = "persistent://acme/orders/eu".parse()?;
 /// let route = broker.route_within(&topic, Duration::from_secs(5)).wait();
 /// assert!(matches!(route, Route::Here(_)));

@@ -3,7 +3,7 @@
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError, Served, Topic};
-use deedbook::{Cuts, KeyRange, Namespace};
+use deedbook::{Cuts, Namespace};
 use deedbook_tower::{RoutingLayer, Shutdown, topic_from_path};
 use std::collections::HashMap;
 use tokio::{net::TcpListener, runtime::Handle, sync::Mutex};
@@ -42,7 +42,7 @@ pub(crate) async fn main() -> Result<(), HookError> {
         .start()?;
     channel.ready().await?;
     let namespace = Namespace::new("shop/carts")?;
-    let cuts = Cuts::even(KeyRange::FULL, 64);
+    let cuts = Cuts::bundles(64);
     channel.ensure_namespace(&namespace, cuts).result().await?;
 
     let routing = RoutingLayer::new(channel, topic_from_path(namespace, "/carts"));

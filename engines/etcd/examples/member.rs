@@ -9,7 +9,7 @@
 //! The number is the CPU usage that it reports, in percent.
 
 use deedbook::channel::Channel;
-use deedbook::ids::{Cuts, KeyRange, Namespace};
+use deedbook::ids::{Cuts, Namespace};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Strategy, Traffic};
 use deedbook_etcd::{Address, Options};
 use std::error::Error;
@@ -62,7 +62,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     if !broker.wait_ready(LIMIT) {
         return Err("timed out waiting for the broker to become ready".into());
     }
-    let twelve = Cuts::even(KeyRange::FULL, 12);
+    let twelve = Cuts::bundles(12);
     broker.ensure_namespace(&namespace, twelve).wait_result()?;
     loop {
         // Clients would ask for all keys.

@@ -5,7 +5,7 @@
 //! sends the name of a room, and then lines, which the room numbers. Its connection is closed when
 //! the room moves, and it connects again.
 
-use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError, KeyRange};
+use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError};
 use deedbook::{Namespace, Origin, Route, ids::key_of};
 use deedbook_etcd::{EtcdCluster, Options};
 use parking_lot::Mutex;
@@ -108,7 +108,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
     let names = Namespace::new("game/rooms")?;
-    let cuts = Cuts::even(KeyRange::FULL, 16);
+    let cuts = Cuts::bundles(16);
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
     // Before it joins, so that a second copy fails without taking the name of the first.
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;

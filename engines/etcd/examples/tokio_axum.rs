@@ -4,7 +4,7 @@
 
 use axum::http::{StatusCode, Uri, header::RETRY_AFTER};
 use axum::response::{IntoResponse, Redirect, Response};
-use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError, KeyRange};
+use deedbook::{AsyncHandler, BundleId, Channel, Cuts, Fence, HookError};
 use deedbook::{Namespace, Route, Topic, balance::ByCount};
 use deedbook_etcd::{EtcdCluster, Options};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -60,7 +60,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         .balance(ByCount::default())
         .start()?;
     broker.ready().await?;
-    let parts = Cuts::even(KeyRange::FULL, 16);
+    let parts = Cuts::bundles(16);
     broker.ensure_namespace(&names, parts).result().await?;
 
     let serving = broker.clone();

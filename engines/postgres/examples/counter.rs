@@ -5,7 +5,7 @@
 
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::{Router, http::StatusCode, http::Uri, routing::post};
-use deedbook::{Channel, Cuts, HookError, KeyRange, Namespace, Route, Served};
+use deedbook::{Channel, Cuts, HookError, Namespace, Route, Served};
 use deedbook::{balance::ByCount, ids::key_of};
 use deedbook_postgres::{FencedStore, Options, tokio_postgres::types::Type};
 use std::{collections::HashMap, env, error::Error, time::Duration};
@@ -79,7 +79,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let builder = store.join(address.parse()?).await?.serves([names.clone()]);
     let broker = builder.balance(ByCount::default()).start()?;
     broker.ready().await?;
-    let cuts = Cuts::even(KeyRange::FULL, 16);
+    let cuts = Cuts::bundles(16);
     broker.ensure_namespace(&names, cuts).result().await?;
 
     store.connection().await?.batch_execute(CREATE).await?;

@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
 use axum::{Extension, Router};
-use deedbook::{Channel, Cuts, KeyRange, Namespace, Served};
+use deedbook::{Channel, Cuts, Namespace, Served};
 use deedbook_postgres::{FencedStore, Options};
 use deedbook_tower::{RoutingLayer, Shutdown, topic_from_path};
 use std::env;
@@ -61,7 +61,7 @@ async fn main() -> Result<(), Error> {
     let namespace = Namespace::new("postbox/topics")?;
     let channel: Channel = builder.serves([namespace.clone()]).start()?;
     channel.ready().await?;
-    let cuts = Cuts::even(KeyRange::FULL, 4);
+    let cuts = Cuts::bundles(4);
     channel.ensure_namespace(&namespace, cuts).result().await?;
 
     let routing = RoutingLayer::new(channel, topic_from_path(namespace, "/topics"));

@@ -8,7 +8,7 @@ use super::topics::Hooks;
 use deedbook::pending::Pending;
 use deedbook::planner::LoadReport;
 use deedbook::receive::MemoryLimit;
-use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace};
+use deedbook::{Channel, Cluster, Cuts, Namespace};
 use deedbook_tower::Shutdown;
 use std::io;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Broker {
 
         // The first broker creates the namespace. Each bundle gets an owner at its first request.
         app.channel.ready().await?;
-        let cuts = Cuts::even(KeyRange::FULL, BUNDLES);
+        let cuts = Cuts::bundles(BUNDLES);
         let created = app.channel.ensure_namespace(&namespace, cuts);
         created.result().await?;
 

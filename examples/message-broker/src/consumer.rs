@@ -157,7 +157,7 @@ mod tests {
     use super::*;
     use crate::store::{MemoryStore, Store};
     use crate::topics::{self, Hooks};
-    use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
+    use deedbook::{Channel, Cluster, Cuts, Route};
     use serde_json::Value;
     use std::sync::Arc;
     use std::time::Duration;
@@ -172,7 +172,7 @@ mod tests {
             .start()?;
         channel.ready().await?;
         let namespace = "demo/topics".parse()?;
-        let created = channel.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 1));
+        let created = channel.ensure_namespace(&namespace, Cuts::bundles(1));
         created.result().await?;
         let Route::Here(bundle) = channel.route_key_within(&namespace, 0, timeout).await else {
             panic!("the only broker does not serve the bundle");

@@ -95,7 +95,7 @@ impl<T> Channel<T> {
     /// let broker = Channel::join(Cluster::memory(), "a:8080".parse()?).start()?;
     /// assert!(broker.wait_ready(Duration::from_secs(10)));
     /// let namespace = "acme/orders".parse()?;
-    /// broker.create_namespace(&namespace, Cuts::even(KeyRange::FULL, 4)).wait_result()?;
+    /// broker.create_namespace(&namespace, Cuts::bundles(4)).wait_result()?;
     /// assert_eq!(broker.read(|table| table.row_count()), 4);
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```

@@ -20,13 +20,13 @@ pub type BulkResult = Vec<(BundleId, CommandResult)>;
 /// # Examples
 ///
 /// ```
-/// use deedbook::{Channel, Cluster, Cuts, KeyRange};
+/// use deedbook::{Channel, Cluster, Cuts};
 /// # use std::time::Duration;
 ///
 /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?).start()?;
 /// # assert!(broker.wait_ready(Duration::from_secs(10)));
 /// let namespace = "acme/orders".parse()?;
-/// broker.create_namespace(&namespace, Cuts::even(KeyRange::FULL, 5000)).wait_result()?;
+/// broker.create_namespace(&namespace, Cuts::bundles(5000)).wait_result()?;
 /// broker.place_namespace(&namespace).wait()?;
 /// let all = broker.owned();
 /// assert_eq!(all.len(), 5000);

@@ -3,7 +3,7 @@
 use super::curl::request;
 use axum::Router;
 use deedbook::protocol::Config;
-use deedbook::{BundleId, Channel, Cuts, KeyRange, Namespace, Topic};
+use deedbook::{BundleId, Channel, Cuts, Namespace, Topic};
 use deedbook_test_support::postgres::{Postgres, options};
 use deedbook_test_support::{TIMEOUT, free_address, until};
 use deedbook_tower::{RoutingLayer, Shutdown, topic_from_path};
@@ -42,7 +42,7 @@ fn brokers_that_still_serve_pass_their_probe_and_forward() {
     });
 
     let last = &channels[2];
-    last.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 2))
+    last.ensure_namespace(&namespace, Cuts::bundles(2))
         .wait_result()
         .unwrap();
     for (range, name) in ["0x00000000_0x80000000", "0x80000000_0xffffffff"]
