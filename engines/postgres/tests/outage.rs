@@ -4,15 +4,16 @@
 
 use deedbook_postgres::Options;
 use deedbook_test_support::outage::{self, DEFAULT_TTL, Fixture, SHORT_TTL, Writes};
-use deedbook_test_support::postgres::{Postgres, connect, url};
-use deedbook_test_support::{Proxy, sleep};
+use deedbook_test_support::postgres::{Postgres, connect, options, url};
+use deedbook_test_support::{Proxy, TIMEOUT, sleep};
 use std::time::Duration;
 
 #[test]
 #[ignore = "a process that other tests start"]
 fn broker_process() {
     outage::service::run::<Postgres>(|url, ttl| {
-        connect(url, Options::default().session_ttl(ttl)).into()
+        let options = Options::default().startup_timeout(TIMEOUT);
+        connect(url, options.session_ttl(ttl)).into()
     });
 }
 
@@ -43,7 +44,7 @@ fn broker_that_serves_while_it_is_cut_off_loses_no_stored_write() {
 /// leading to the old primary for another `delay`, as with a cached DNS record.
 fn promote(ttl: Duration, outage: Duration, late_broker: usize, delay: Duration) {
     let primary = Postgres::start();
-    primary.connect(Options::default());
+    primary.connect(options());
     primary.admin("select deedbook.declare_lossless()");
     let standby = primary.synchronous_standby();
     let [prompt, late] = [(); 2].map(|()| Proxy::start(primary.port));

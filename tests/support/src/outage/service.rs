@@ -124,7 +124,8 @@ pub fn run<E: Engine>(connect: impl FnOnce(&str, Duration) -> Cluster) {
     let data_url = env::var("DATA_URL").ok();
     let store = runtime.block_on(async {
         let url = data_url.as_ref().unwrap_or(&address);
-        let store = FencedStore::connect(url, Options::default()).await.unwrap();
+        let options = Options::default().startup_timeout(TIMEOUT);
+        let store = FencedStore::connect(url, options).await.unwrap();
         store
             .connection()
             .await
@@ -159,10 +160,16 @@ pub fn run<E: Engine>(connect: impl FnOnce(&str, Duration) -> Cluster) {
     let input = thread::spawn(|| io::read_to_string(io::stdin()));
     let mut bundles = BTreeSet::new();
     let mut is_ready = true;
+    let mut last_problems = Vec::new();
     while !input.is_finished() {
         if channel.is_ready() != is_ready {
             is_ready = !is_ready;
             record(if is_ready { "confirmed" } else { "in-doubt" }, "");
+        }
+        let problems = channel.status().problems;
+        if problems != last_problems {
+            eprintln!("problems of {}: {problems:?}", required_env("BROKER"));
+            last_problems = problems;
         }
         runtime.block_on(totals.increment_all(&channel, &mut bundles));
         sleep(WRITE_INTERVAL);
