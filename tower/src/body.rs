@@ -5,9 +5,11 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use std::future::ready;
+use std::mem;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tower::BoxError;
 
 /// How much of a request's body is held in memory.
@@ -50,9 +52,11 @@ impl Body {
     /// Reads the rest in the background. Closing a connection with unread data would reset it, and
     /// the sender might never see our response.
     pub(crate) fn discard(mut self) {
-        if !self.is_end_stream() {
+        if !self.is_end_stream()
+            && let Ok(runtime) = Handle::try_current()
+        {
             let read = async move { while let Some(Ok(_)) = self.frame().await {} };
-            tokio::spawn(tokio::time::timeout(DISCARD_TIMEOUT, read));
+            runtime.spawn(tokio::time::timeout(DISCARD_TIMEOUT, read));
         }
     }
 }
@@ -63,6 +67,37 @@ impl HttpBody for Body {
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
         Pin::new(&mut self.0).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
+    }
+}
+
+/// A body whose unread rest is [discarded](Body::discard).
+pub(crate) struct DiscardOnDrop(pub(crate) Body);
+
+impl Drop for DiscardOnDrop {
+    fn drop(&mut self) {
+        mem::take(&mut self.0).discard();
+    }
+}
+
+impl HttpBody for DiscardOnDrop {
+    type Data = Bytes;
+    type Error = BoxError;
+
+    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
+        let frame = Pin::new(&mut self.0).poll_frame(context);
+        // A body must not be polled after its end.
+        if matches!(frame, Poll::Ready(None)) {
+            self.0 = Body::default();
+        }
+        frame
     }
 
     fn is_end_stream(&self) -> bool {

@@ -6,7 +6,7 @@ use crate::replay::Recording;
 use crate::responses;
 use crate::watchdog::Watchdog;
 use http::request::Parts;
-use http::{Request, Response, StatusCode, Uri};
+use http::{Request, Response, StatusCode, Uri, Version};
 use http_body::Body as _;
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::client::legacy::{Client, ResponseFuture};
@@ -85,7 +85,8 @@ impl Forwarder {
             }
             Ok(mut response) => {
                 headers::remove_hop_by_hop(response.headers_mut());
-                *response.version_mut() = head.version;
+                // The server chooses the version, as it does for the response of a handler.
+                *response.version_mut() = Version::default();
                 Attempt::Final(response.map(|body| watchdog.watch(Body::new(body))))
             }
             Err(error) if error.is_connect() => {

@@ -57,9 +57,13 @@ pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
 
 /// Whether the client wants to use its connection for another protocol.
 pub(crate) fn is_upgrade(request: &Parts) -> bool {
-    // Some clients offer `h2c` with every request, and carry on if the offer is ignored.
+    // Some clients offer HTTP/2 or TLS by default, and carry on if the offer is ignored.
+    let is_optional = |token: &[u8]| {
+        let token = token.to_ascii_lowercase();
+        token == b"h2c" || token.starts_with(b"tls/")
+    };
     request.method == Method::CONNECT
-        || tokens(&request.headers, UPGRADE).any(|token| !token.eq_ignore_ascii_case(b"h2c"))
+        || tokens(&request.headers, UPGRADE).any(|token| !is_optional(token))
 }
 
 /// The items of a comma-separated header.

@@ -1,6 +1,6 @@
 //! Decides where each request runs.
 
-use crate::body::Body;
+use crate::body::{Body, DiscardOnDrop};
 use crate::forward::Attempt;
 use crate::headers::{self, FORWARDED};
 use crate::layer::RoutingLayer;
@@ -119,6 +119,9 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
                     return Decision::Respond(responses::text(StatusCode::BAD_REQUEST, error));
                 }
             };
+        } else if is_forwarded && !body.is_end_stream() {
+            // The handler may respond early, for example with 413, while the peer is still sending.
+            body = Body::new(DiscardOnDrop(body));
         }
         let decision = if let Route::Here(served) = self.channel.route(&topic) {
             Decision::Run(Some(served), body)
@@ -192,7 +195,8 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
             body.discard();
             return Attempt::Final(responses::redirect(&url));
         }
-        let watchdog = Watchdog::new(self.channel.clone(), topic.clone(), address, self.timeout);
+        let (channel, peer) = (self.channel.clone(), broker.clone());
+        let watchdog = Watchdog::new(channel, topic.clone(), peer, address, self.timeout);
         self.forwarder.send(url, head, body, watchdog).await
     }
 }

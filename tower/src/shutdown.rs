@@ -44,7 +44,7 @@ impl Default for Shutdown {
 
 impl Shutdown {
     /// Returns a future that waits for a signal. SIGTERM, which supervisors send, gives the default
-    /// timing. Ctrl-C gives the same without the [`delay`](Self::delay).
+    /// timing. Ctrl-C omits the [`delay`](Self::delay), and gives the last responses only 1 s.
     ///
     /// # Errors
     ///
@@ -66,7 +66,12 @@ impl Shutdown {
         Ok(async move {
             tokio::select! {
                 _ = terminated => Self::default(),
-                _ = interrupt.recv() => Self { delay: Duration::ZERO, ..Self::default() },
+                _ = interrupt.recv() => Self {
+                    delay: Duration::ZERO,
+                    // A stream that this broker forwards does not end with the handover.
+                    response_timeout: Duration::from_secs(1),
+                    ..Self::default()
+                },
             }
         })
     }

@@ -2,14 +2,14 @@
 //!
 //! A frozen process never closes its connections, and a fixed timeout would also end slow requests
 //! to healthy owners. `Location::moved` is too early a signal: it fires when a handover begins to
-//! wait for this very request. So the watchdog waits until another broker serves the topic. It
-//! polls, which costs a quick request only a timer.
+//! wait for this very request. So the watchdog waits until another broker serves the topic, and the
+//! peer has left the cluster. It polls, which costs a quick request only a timer.
 
 use crate::body::{Body, NextFrame};
 use crate::owner;
 use bytes::Bytes;
-use deedbook::{Channel, Route, Topic};
-use http_body::{Body as HttpBody, SizeHint};
+use deedbook::{BrokerId, Channel, Route, Topic};
+use http_body::Body as HttpBody;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -28,26 +28,37 @@ pub(crate) struct Watchdog {
 }
 
 impl Watchdog {
-    /// The peer at `address` has also lost its topic if nobody has served that for `timeout`.
+    /// A peer that is still a member, or has no successor, gets `timeout` to finish its request.
     pub(crate) fn new<T: Send + Sync + 'static>(
         channel: Channel<T>,
         topic: Topic,
+        peer: BrokerId,
         address: String,
         timeout: Duration,
     ) -> Self {
         let ownership = async move {
-            let mut unserved_since = None;
+            let is_member = || {
+                let members = channel.members();
+                members.session_of(&peer).is_some() && members.address_of(&peer) == address
+            };
+            let mut lost_since = None;
             loop {
                 sleep(POLL_INTERVAL).await;
-                let current = match channel.route(&topic) {
-                    Route::Here(_) => return,
-                    Route::Elsewhere { broker } => owner::address(&channel, &topic, &broker),
-                    Route::NotYet { .. } => None,
+                let has_successor = match channel.route(&topic) {
+                    Route::Here(_) => true,
+                    Route::Elsewhere { broker } => {
+                        let current = owner::address(&channel, &topic, &broker);
+                        if current.as_ref() == Some(&address) {
+                            lost_since = None;
+                            continue;
+                        }
+                        current.is_some()
+                    }
+                    Route::NotYet { .. } => false,
                 };
-                match current {
-                    Some(current) if current == address => unserved_since = None,
-                    None if unserved_since.get_or_insert(Instant::now()).elapsed() < timeout => {}
-                    _ => return,
+                let is_overdue = lost_since.get_or_insert(Instant::now()).elapsed() >= timeout;
+                if is_overdue || (has_successor && !is_member()) {
+                    return;
                 }
             }
         };
@@ -81,6 +92,8 @@ impl Future for Watchdog {
     }
 }
 
+/// It has no size hint, because the peer's headers state the length. From a hint, axum would add
+/// `Content-Length: 0` to the response to `HEAD`.
 struct Watched {
     body: Body,
     watchdog: Watchdog,
@@ -102,9 +115,5 @@ impl HttpBody for Watched {
 
     fn is_end_stream(&self) -> bool {
         self.body.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.body.size_hint()
     }
 }

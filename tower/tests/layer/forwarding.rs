@@ -166,6 +166,27 @@ async fn head_response_keeps_its_length() {
 }
 
 #[tokio::test]
+async fn head_response_of_a_stream_gains_no_length() {
+    let (owner, other) = pair().await;
+    let app = axum::Router::new().route("/carts/ann", axum::routing::get(async || pipe().1));
+    owner.serve(app.clone()).await;
+    other.serve(app).await;
+    let sent = send(other.request("/carts/ann").method("HEAD"), "");
+    assert_eq!(sent.response().await.headers().get("content-length"), None);
+}
+
+#[tokio::test]
+async fn http_1_0_client_can_keep_its_connection() {
+    let (owner, other) = pair().await;
+    owner.serve(echo()).await;
+    other.serve(echo()).await;
+    let requests = "GET /carts/ann HTTP/1.0\r\nconnection: keep-alive\r\n\r\n\
+                    GET /carts/ann HTTP/1.0\r\n\r\n";
+    let responses = other.exchange(requests).await;
+    assert_eq!(responses.matches("owner: ").count(), 2, "{responses}");
+}
+
+#[tokio::test]
 async fn connections_to_peers_are_reused() {
     let (owner, other) = pair().await;
     let accepted = Arc::new(AtomicUsize::new(0));
@@ -208,4 +229,20 @@ async fn own_client_reaches_a_plain_hyper_service_over_http2() {
     upload.send("chunked").unwrap();
     drop(upload);
     assert_eq!(other.post(body).text().await, "HTTP/2.0 chunked");
+}
+
+/// After a reset, the peer would answer 502 in place of the handler's response.
+#[tokio::test]
+async fn early_response_does_not_reset_the_connection_of_a_peer() {
+    let (owner, _other) = pair().await;
+    let deny = axum::Router::new().fallback(async || http::StatusCode::FORBIDDEN);
+    owner.serve(deny).await;
+    let body = "x".repeat(16 * MIB);
+    let request = format!(
+        "POST /carts/ann HTTP/1.1\r\ndeedbook-forwarded: 1\r\ncontent-length: {}\r\n\r\n{body}\
+         GET / HTTP/1.0\r\n\r\n",
+        body.len()
+    );
+    let responses = owner.exchange(&request).await;
+    assert_eq!(responses.matches("403 Forbidden").count(), 2, "{responses}");
 }

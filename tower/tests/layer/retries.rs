@@ -2,6 +2,9 @@
 
 use crate::setup::*;
 use axum::body::Body;
+use deedbook::Cluster;
+use deedbook::protocol::Config;
+use deedbook_test_support::TIMEOUT;
 use http::Response;
 use http_body_util::BodyExt;
 use std::time::Duration;
@@ -133,7 +136,37 @@ async fn silent_owner_causes_504_after_its_bundle_has_moved() {
     let sent = other.post("a");
     let _unanswered = calls.next().await;
     other.take_bundle().await;
+    skip_seconds(20).await;
     assert_eq!(sent.response().await.status(), 504);
+}
+
+#[tokio::test]
+async fn owner_that_has_left_causes_504_before_the_timeout() {
+    let (owner, mut other) = pair().await;
+    let (app, mut calls) = manual();
+    owner.serve_without_layer(app).await;
+    other.layer = other.layer.timeout(Duration::MAX);
+    other.serve(echo()).await;
+    let sent = other.post("a");
+    let _unanswered = calls.next().await;
+    owner.channel.close(TIMEOUT).await.unwrap();
+    assert_eq!(sent.response().await.status(), 504);
+}
+
+#[tokio::test]
+async fn healthy_owner_can_finish_a_request_that_outlasts_the_handover() {
+    let cluster = Cluster::memory();
+    let owner = Broker::join_with(&cluster, "owner", Config::default()).await;
+    let other = Broker::join(&cluster, "other").await;
+    let (app, mut calls) = manual();
+    owner.serve(app).await;
+    other.serve(echo()).await;
+    let sent = other.post("a");
+    let (_request, respond) = calls.next().await;
+    other.take_bundle().await;
+    skip_seconds(5).await;
+    let _ = respond.send(Response::new("done".into()));
+    assert_eq!(sent.text().await, "done");
 }
 
 #[tokio::test]
@@ -162,7 +195,7 @@ async fn response_of_a_former_owner_streams_until_it_stalls() {
     skip_seconds(3600).await;
 
     other.take_bundle().await;
-    for _ in 0..10 {
+    for _ in 0..30 {
         source.send("more").unwrap();
         assert_eq!(next_chunk(&mut download).await, "more");
         skip_seconds(1).await;

@@ -111,7 +111,7 @@ async fn redirect_keeps_the_path_and_the_query() {
 }
 
 #[tokio::test]
-async fn upgrades_are_redirected_except_for_an_offer_of_http2() {
+async fn upgrades_are_redirected_except_for_an_offer_of_http2_or_tls() {
     let (owner, other) = pair().await;
     owner.serve(echo()).await;
     other.serve(echo()).await;
@@ -119,6 +119,7 @@ async fn upgrades_are_redirected_except_for_an_offer_of_http2() {
         (&other, "websocket", 307),
         (&owner, "websocket", 200),
         (&other, "h2c", 200),
+        (&other, "TLS/1.2", 200),
     ] {
         let request = broker.request("/carts/ann").header("connection", "upgrade");
         let response = send(request.header("upgrade", protocol), "").response();
