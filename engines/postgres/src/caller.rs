@@ -27,7 +27,7 @@ pub(crate) struct Caller<'a, T> {
     served: Option<&'a Served<T>>,
     pub(crate) priority: Priority,
     /// Whether this may be the last chance to save cached writes.
-    is_flush: bool,
+    pub(crate) is_flush: bool,
 }
 
 impl<'a, T> Caller<'a, T> {
@@ -55,10 +55,18 @@ impl<'a, T> Caller<'a, T> {
             .map(|served| (served.fence(), served.bundle().clone()))
     }
 
-    /// A job's task is cancelled after `request_grace`, so waiting would only hide its failure.
-    pub(crate) fn waits_for_server(&self) -> bool {
+    /// The tasks of a job do not pile up as requests do, and a refusal would count against their worker.
+    pub(crate) fn may_be_refused(&self) -> bool {
         let is_job = |served: &Served<T>| served.bundle().namespace().job().is_some();
-        self.is_flush && !self.served.is_some_and(is_job)
+        self.priority == Priority::Request && !self.served.is_some_and(is_job)
+    }
+
+    /// Whether `release` has begun since this call did. It could now overwrite the last flush.
+    fn is_overtaken(&self) -> bool {
+        self.priority != Priority::Release
+            && self
+                .served
+                .is_some_and(|served| Ownership(served).is_released())
     }
 
     /// How long it waits without any progress.
@@ -96,17 +104,21 @@ impl<'a, T> Caller<'a, T> {
         let began = BootClock.now();
         let patience = self.patience(pool);
         let mut result = attempt().await;
-        if self.waits_for_server() {
+        if self.is_flush {
             // Time in a queue that was moving does not count.
             let deadline = began.max(pool.returned_at()).after(patience);
             let mut backoff = BACKOFF_MIN;
             while result.as_ref().is_err_and(Error::is_transient) && BootClock.now() < deadline {
                 sleep(backoff).await;
+                if self.is_overtaken() {
+                    break;
+                }
                 backoff = BACKOFF_MAX.min(backoff * 2);
                 result = attempt().await;
             }
         } else if matches!(result, Err(Error::Unknown { .. }))
             && BootClock.now().since(began) < patience
+            && !self.is_overtaken()
         {
             result = attempt().await;
         }

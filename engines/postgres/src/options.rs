@@ -75,7 +75,7 @@ impl Options {
     /// cancelled when you drop their connection. Default: 5 seconds.
     ///
     /// A caller that queues for a busy pool fails if no connection is returned for this long. A new
-    /// request is refused while the oldest caller in the queue has waited for longer.
+    /// request is refused while the oldest one in its queue has waited for longer.
     #[must_use]
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;

@@ -89,20 +89,27 @@ impl Pool {
         self: &Arc<Self>,
         caller: &Caller<'_, T>,
     ) -> Result<Connection, Error> {
-        if caller.priority == Priority::Request
-            && self.queue.longest_wait() > self.connector.timeout
+        let guard = caller.guard();
+        if caller.may_be_refused()
+            && self.queue.longest_wait(guard.is_some()) > self.connector.timeout
         {
             // A caller that retries in a loop must not keep the queued ones from running.
             tokio::task::yield_now().await;
             return Err(self.connector.refused(ErrorKind::TimedOut, OVERLOADED));
         }
         let began = BootClock.now();
-        let guard = caller.guard();
         let rollback = match guard {
             Some(_) => "rollback",
             None => ROLL_BACK_IF_OPEN,
         };
         let mut acquire = pin!(async {
+            if caller.priority == Priority::Release
+                && let Some(guard) = &guard
+            {
+                self.queue
+                    .wait_for_backlog(guard, self.connector.timeout)
+                    .await;
+            }
             let (ticket, admission) = self.queue.join(caller.priority, guard);
             if !self.connector.watch(caller.wait(&ticket, admission)).await {
                 // This kind is not transient, so the call is not repeated behind the flush.

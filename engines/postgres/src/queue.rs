@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 /// Who waits for a connection, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +48,8 @@ struct Waiter {
     guard: Option<(Fence, BundleId)>,
     since: Tick,
     admit: oneshot::Sender<()>,
+    /// Dropped when it leaves the queue.
+    watchers: Vec<oneshot::Sender<()>>,
 }
 
 /// A place in the queue, and then among the admitted callers. Dropping it gives the place up.
@@ -68,11 +71,43 @@ impl Queue {
         self.state.lock().admitted.len()
     }
 
-    /// How long the oldest waiter has waited.
-    pub(crate) fn longest_wait(&self) -> Duration {
+    /// How long the oldest guarded or unguarded request has waited. The two kinds take turns, so a
+    /// backlog of one is no reason to refuse the other.
+    pub(crate) fn longest_wait(&self, is_guarded: bool) -> Duration {
         let state = self.state.lock();
-        let oldest = state.waiters.values().next();
+        let order = if is_guarded {
+            &state.guarded
+        } else {
+            &state.unguarded
+        };
+        let oldest = order.range((Priority::Request, 0)..).next();
+        let oldest = oldest.and_then(|(_, number)| state.waiters.get(number));
         oldest.map_or(Duration::ZERO, |oldest| BootClock.now().since(oldest.since))
+    }
+
+    /// Waits until the queued transactions of an ownership are admitted, or the oldest has waited for
+    /// `age_max`. They may hold acknowledged writes, so only a lasting backlog is refused for a flush.
+    pub(crate) async fn wait_for_backlog(&self, guard: &(Fence, BundleId), age_max: Duration) {
+        while let Some((since, has_left)) = self.watch_backlog(guard) {
+            let left = age_max.saturating_sub(BootClock.now().since(since));
+            if timeout(left, has_left).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// If an ownership has several waiters, returns when the first one came, and a receiver that
+    /// fails when the last one leaves the queue.
+    fn watch_backlog(&self, guard: &(Fence, BundleId)) -> Option<(Tick, oneshot::Receiver<()>)> {
+        let mut state = self.state.lock();
+        let mut backlog = state
+            .waiters
+            .values_mut()
+            .filter(|waiter| waiter.precedes_flush_of(guard));
+        let since = backlog.next()?.since;
+        let (watcher, has_left) = oneshot::channel();
+        backlog.next_back()?.watchers.push(watcher);
+        Some((since, has_left))
     }
 
     pub(crate) fn join(
@@ -86,10 +121,13 @@ impl Queue {
             guard,
             since: BootClock.now(),
             admit,
+            watchers: Vec::new(),
         };
         let mut state = self.state.lock();
-        if priority == Priority::Release && waiter.guard.is_some() {
-            state.make_way_for(&waiter);
+        if priority == Priority::Release
+            && let Some(guard) = &waiter.guard
+        {
+            state.make_way_for_flush(guard);
         }
         let number = state.next_number;
         state.next_number += 1;
@@ -129,10 +167,11 @@ impl State {
     /// An earlier transaction of the same ownership must not begin after the last flush, which it
     /// could overwrite. The oldest stays ahead, because it may be a periodic flush that has taken
     /// its data out of the cache. Any backlog behind it is refused.
-    fn make_way_for(&mut self, flush: &Waiter) {
-        let overtaken = self.waiters.iter().filter(|(_, waiter)| {
-            waiter.priority != Priority::Release && waiter.guard == flush.guard
-        });
+    fn make_way_for_flush(&mut self, guard: &(Fence, BundleId)) {
+        let overtaken = self
+            .waiters
+            .iter()
+            .filter(|(_, waiter)| waiter.precedes_flush_of(guard));
         let overtaken = Vec::from_iter(overtaken.map(|(number, _)| *number));
         if let Some((oldest, backlog)) = overtaken.split_first() {
             self.promote(*oldest, Priority::Release);
@@ -162,6 +201,12 @@ impl State {
             // If the caller has given up, it is about to drop its ticket.
             let _ = waiter.admit.send(());
         }
+    }
+}
+
+impl Waiter {
+    fn precedes_flush_of(&self, guard: &(Fence, BundleId)) -> bool {
+        self.priority != Priority::Release && self.guard.as_ref() == Some(guard)
     }
 }
 

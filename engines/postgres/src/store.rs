@@ -188,13 +188,12 @@ impl FencedStore {
     /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
     /// them.
     ///
-    /// If the pool is busy, hooks go ahead of requests. A request is refused while the oldest caller
-    /// in the queue has waited for longer than [`Options::timeout`]. Once queued, it gives up if no
+    /// If the pool is busy, hooks go ahead of requests. A request is refused while the oldest one
+    /// in its queue has waited for longer than [`Options::timeout`]. Once queued, it gives up if no
     /// connection is returned for that long, or if the `release` of its bundle overtakes it.
     ///
     /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
-    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat. A
-    /// job's task does not wait for the server, so that its error is reported before it is cancelled.
+    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat.
     ///
     /// # Errors
     ///
@@ -208,12 +207,14 @@ impl FencedStore {
             Ownership(served).attach(self.ownerships.hold(bundle, fence));
         }
         let caller = Caller::identify(Some(served));
+        let flush = caller.is_flush.then(|| Ownership(served).begin_flush());
         let attempt = || self.try_begin(served, &caller);
         Ok(Transaction {
             connection: caller.retry(&self.pool, attempt).await?,
             ownerships: Arc::clone(&self.ownerships),
             bundle: bundle.clone(),
             fence,
+            _flush: flush,
         })
     }
 
@@ -274,7 +275,7 @@ impl FencedStore {
         let caller = Caller::<()>::identify(None);
         let attempt = || async {
             let mut connection = self.pool.lend(&caller).await?;
-            if caller.waits_for_server() {
+            if caller.is_flush {
                 // An idle connection may be broken, and the caller's statement cannot be repeated.
                 connection.send("select").await?;
             }

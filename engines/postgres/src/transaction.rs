@@ -22,6 +22,8 @@ pub struct Transaction {
     pub(crate) ownerships: Arc<Ownerships>,
     pub(crate) bundle: BundleId,
     pub(crate) fence: Fence,
+    /// Tells the broker that cancelling a job's task now would lose its last checkpoint.
+    pub(crate) _flush: Option<Arc<()>>,
 }
 
 impl Transaction {

@@ -110,6 +110,12 @@ impl Task {
         let Some(running) = self.running.take() else {
             return;
         };
+        // Other cancellations only make the next worker repeat an item. A task that has never asked
+        // whether it should stop makes no last checkpoint.
+        let opened = &running.served.0.opened;
+        if opened.is_watched() && opened.is_flushing() {
+            self.report_if_stopping("its last transaction outlasted `request_grace`");
+        }
         let _ = catch_unwind(AssertUnwindSafe(|| drop(running)));
         let error = self.may_run().then(|| error.to_owned());
         self.runner

@@ -10,7 +10,7 @@ use std::mem;
 use std::ops::Deref;
 use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 /// A bundle that this broker serves, with its fencing token. It dereferences to the value that
 /// [`acquire`](crate::channel::AsyncHandler::acquire) returned. Cheap to clone.
@@ -73,6 +73,8 @@ struct Waiters {
     split_cancelled: WaitList<()>,
     /// They wait for the ownership to be dropped.
     attachments: Vec<Attachment>,
+    /// Alive while a store has a flush in progress.
+    flush: Weak<()>,
 }
 
 /// Passes a rejected fence on to the protocol.
@@ -196,6 +198,16 @@ impl<T> Ownership<'_, T> {
         }
     }
 
+    /// Marks a flush as in progress, until the result is dropped.
+    #[must_use]
+    pub fn begin_flush(&self) -> Arc<()> {
+        let mut guard = self.opened().waiters.lock();
+        let waiters = guard.get_or_insert_default();
+        let flush = waiters.flush.upgrade().unwrap_or_default();
+        waiters.flush = Arc::downgrade(&flush);
+        flush
+    }
+
     /// Keeps a value until the last `Served` of this ownership is dropped.
     pub fn attach(&self, value: impl Send + Sync + 'static) {
         let mut waiters = self.opened().waiters.lock();
@@ -232,6 +244,13 @@ impl<T> Opened<T> {
 
     pub(crate) fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_flushing(&self) -> bool {
+        let waiters = self.waiters.lock();
+        waiters
+            .as_ref()
+            .is_some_and(|waiters| waiters.flush.strong_count() > 0)
     }
 
     pub(crate) fn is_watched(&self) -> bool {

@@ -196,19 +196,53 @@ fn request_that_a_release_waits_for_moves_up() {
 }
 
 #[test]
-fn queued_transaction_never_begins_after_the_flush_of_its_bundle() {
+fn queued_transactions_run_before_the_flush_of_their_bundle() {
     let server = Postgres::start();
     let service = Service::start(&server.url(), Flush::Begin, Duration::ZERO);
     let [staying, leaving] = ["shop/staying", "shop/leaving"].map(|name| service.serve(name));
     let busy = service.occupy_pool();
     service.request("staying", &staying);
     service.request("oldest", &leaving);
-    let backlog = service.request("backlog", &leaving);
+    service.request("backlog", &leaving);
     service.recorder.queue(|| service.delete("shop/leaving"));
     drop(busy);
-    service.assert_order(&["oldest", "release", "staying"]);
+    let order = &service.recorder.order;
+    until("all calls have had their turn", || order.lock().len() == 4);
+    order.lock().retain(|name| *name != "staying");
+    service.assert_order(&["oldest", "backlog", "release"]);
+}
+
+#[test]
+fn lasting_backlog_is_refused_for_the_flush_of_its_bundle() {
+    let server = Postgres::start();
+    let service = Service::start(&server.url(), Flush::Begin, Duration::from_secs(2));
+    let served = service.serve("shop/carts");
+    let busy = service.occupy_pool();
+    // Once the ownership has ended, calls wait for longer than the store's timeout.
+    service.delete("shop/carts");
+    served.lost().wait().unwrap();
+    service.request("oldest", &served);
+    let backlog = service.request("backlog", &served);
     let refused = service.runtime.block_on(backlog).unwrap().unwrap_err();
     assert!(refused.to_string().contains("was released"), "{refused}");
+    drop(busy);
+    service.assert_order(&["oldest", "release"]);
+}
+
+#[test]
+fn late_request_stops_waiting_for_the_server_when_release_begins() {
+    let server = Postgres::start();
+    let service = Service::start(&server.url(), Flush::Begin, Duration::from_secs(2));
+    let served = service.serve("shop/carts");
+    server.stop();
+    service.delete("shop/carts");
+    served.lost().wait().unwrap();
+    service
+        .runtime
+        .block_on(service.recorder.store.begin(&served))
+        .unwrap_err();
+    server.run();
+    service.assert_order(&["release"]);
 }
 
 #[test]
@@ -232,11 +266,16 @@ fn old_queue_refuses_new_requests_and_is_still_worked_off() {
         }
     };
     let probe = async {
-        // Reads take turns with the burst, until it is too old.
         for _ in 0..100 {
-            if let Err(refused) = store.connection().await {
+            // Reads take turns with the burst, however old that is.
+            drop(store.connection().await.unwrap());
+            let mut request = pin!(store.begin(served));
+            // A refusal yields once.
+            if poll_immediate(&mut request).await.is_none()
+                && let Some(Err(refused)) = poll_immediate(&mut request).await
+            {
                 assert!(refused.to_string().contains("overloaded"), "{refused}");
-                assert_eq!(store.begin(served).await.unwrap_err(), refused);
+                drop(store.connection().await.unwrap());
                 return is_slow.store(false, SeqCst);
             }
         }
@@ -318,9 +357,7 @@ fn last_checkpoint_without_a_server_is_reported() {
             Ok(store.begin(&served).await?.commit().await?)
         }
     };
-    let mut config = Config::default();
-    config.request_grace = TIMEOUT / 4;
-    let builder = Channel::join(Cluster::memory(), "a".parse().unwrap()).config(config);
+    let builder = Channel::join(Cluster::memory(), "a".parse().unwrap());
     let worker = builder
         .run("shop/ticks", 1, runtime.handle().clone(), task)
         .start()
