@@ -29,6 +29,8 @@ pub(crate) struct MemberList {
     current_from: u64,
     /// When the next periodic request is due. Earlier timers are left over from previous sessions.
     pub(crate) ask_at: Tick,
+    /// The periodic requests since the last list.
+    unanswered_polls: u64,
     /// The outstanding request that a membership change has triggered.
     urgent_request: Option<u64>,
     /// Whether the membership has changed again since then.
@@ -41,7 +43,7 @@ pub(crate) struct MemberList {
 pub(crate) struct ListUpdate {
     /// How far the table had read when the list was requested.
     pub(crate) read_to: Position,
-    /// Whether several requests before it went unanswered.
+    /// Whether several requests in a row got no answer in time.
     pub(crate) ends_outage: bool,
     /// Whether it differs from the list before.
     pub(crate) changed: bool,
@@ -123,6 +125,7 @@ impl MemberList {
         // If the answer to an urgent request was lost, this one replaces it.
         self.urgent_request = None;
         self.again = false;
+        self.unanswered_polls += 1;
         self.request(read_to, output);
     }
 
@@ -149,7 +152,9 @@ impl MemberList {
         }
         // Older requests that were never answered are useless from here on.
         self.read_to.retain(|open, _| *open > request);
-        let missed = (request - self.answered).saturating_sub(1);
+        // A frozen registry fails no request, but answers each after the next ones were due.
+        let polls = std::mem::take(&mut self.unanswered_polls);
+        let missed = (request - self.answered).max(polls).saturating_sub(1);
         let ends_outage = self.list.is_some() && missed >= MISSED_IN_OUTAGE;
         self.answered = request;
         let changed = self.list.as_ref() != Some(&list);
@@ -181,6 +186,25 @@ impl MemberList {
     pub(crate) fn apply_undrains(&mut self, table: &Table) {
         if let Some(list) = self.list.take() {
             self.set(apply_undrains(list, table));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn list_ends_an_outage_if_two_more_were_due_before_it_arrived() {
+        for (polls, is_outage) in [(1, false), (2, false), (3, true)] {
+            let mut members = MemberList::default();
+            let output = &mut Output::default();
+            members.set(Members::default());
+            for _ in 0..polls {
+                members.request_periodic(Position::ZERO, output);
+            }
+            let update = members.on_answer(1, Ok(Members::default()), Position::ZERO, output);
+            assert_eq!(update.unwrap().ends_outage, is_outage, "{polls}");
         }
     }
 }
