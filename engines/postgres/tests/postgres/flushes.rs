@@ -3,7 +3,7 @@
 use crate::data::Owner;
 use deedbook::protocol::Config;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Cluster, Fence, HookError, Served};
-use deedbook_postgres::FencedStore;
+use deedbook_postgres::{FencedStore, Options};
 use deedbook_test_support::postgres::{Postgres, options, url};
 use deedbook_test_support::{Proxy, TIMEOUT, eventually, until};
 use futures_util::future::{join_all, poll_immediate};
@@ -25,6 +25,9 @@ enum Flush {
 }
 
 const FLUSHES: [Flush; 3] = [Flush::Begin, Flush::BeginInTask, Flush::Connection];
+
+/// Leaves a test time for its calls between the end of an ownership and its `release`.
+const GRACE: Duration = Duration::from_secs(5);
 
 /// Records the order in which hooks and requests get the only connection of a store.
 #[derive(Clone)]
@@ -88,8 +91,12 @@ struct Service {
 
 impl Service {
     fn start(url: &str, flush: Flush, request_grace: Duration) -> Self {
+        Self::start_with(url, options(), flush, request_grace)
+    }
+
+    fn start_with(url: &str, options: Options, flush: Flush, request_grace: Duration) -> Self {
         let runtime = Runtime::new().unwrap();
-        let store = runtime.block_on(FencedStore::connect(url, options().connections(1)));
+        let store = runtime.block_on(FencedStore::connect(url, options.connections(1)));
         let recorder = Recorder {
             store: store.unwrap(),
             flush,
@@ -215,7 +222,7 @@ fn queued_transactions_run_before_the_flush_of_their_bundle() {
 #[test]
 fn lasting_backlog_is_refused_for_the_flush_of_its_bundle() {
     let server = Postgres::start();
-    let service = Service::start(&server.url(), Flush::Begin, Duration::from_secs(2));
+    let service = Service::start_with(&server.url(), Options::default(), Flush::Begin, GRACE);
     let served = service.serve("shop/carts");
     let busy = service.occupy_pool();
     // Once the ownership has ended, calls wait for longer than the store's timeout.
@@ -232,7 +239,7 @@ fn lasting_backlog_is_refused_for_the_flush_of_its_bundle() {
 #[test]
 fn late_request_stops_waiting_for_the_server_when_release_begins() {
     let server = Postgres::start();
-    let service = Service::start(&server.url(), Flush::Begin, Duration::from_secs(2));
+    let service = Service::start(&server.url(), Flush::Begin, GRACE);
     let served = service.serve("shop/carts");
     server.stop();
     service.delete("shop/carts");
