@@ -165,3 +165,18 @@ fn close_does_not_wait_for_bundles_of_a_lost_session() {
     cluster.advance(seconds(5)).unwrap();
     assert!(cluster.close_report(&broker("a")).is_some());
 }
+
+#[test]
+fn last_broker_does_not_wait_for_a_destination_that_has_closed() {
+    let mut cluster = cluster(&["b"]);
+    cluster.add_broker(&broker("a"));
+    cluster.advance(seconds(1)).unwrap();
+    let mut cluster = own(cluster, &["a"]);
+    slow_hooks(&mut cluster, "a", 5_000);
+    cluster.close(&broker("a"), seconds(60));
+    cluster.advance(seconds(1)).unwrap();
+    // It leads, so nobody is left to assign the bundle again.
+    cluster.close(&broker("b"), seconds(60));
+    assert!(cluster.advance_until(seconds(10), has_closed("a")).unwrap());
+    assert_eq!(cluster.close_report(&broker("a")).unwrap().left, []);
+}

@@ -42,10 +42,22 @@ fn is_in_transit(view: &BrokerView, bundle: &BundleId) -> bool {
         Some(Record::Assigning { destination }) => match Destination::from_name(destination) {
             // The last broker cannot wait for a successor.
             Destination::Unassigned { crashes: 0 } => !view.leaving.is_closing(),
+            _ if is_stranded(view, destination) => false,
             other => other != Destination::Suspended,
         },
         other => matches!(other, Some(Record::Releasing { .. })),
     }
+}
+
+/// Whether a destination has left while all other brokers close. None of those becomes the leader,
+/// so the bundle waits for the next broker to start.
+fn is_stranded(view: &BrokerView, destination: &BrokerId) -> bool {
+    let members = view.members.list();
+    view.leaving.is_closing()
+        && Destination::from_name(destination).broker().is_some()
+        && members.is_some_and(|list| list.session_of(destination).is_none())
+        && view.members.destinations().is_empty()
+        && view.standbys().next().is_none()
 }
 
 /// The bundles that a broker holds or is assigned, in order.
