@@ -181,6 +181,9 @@ impl Pool {
                 Checkout::Failed(error) => return Err(error),
                 Checkout::Wait(time) => _ = timeout(time, self.supply.changed.notified()).await,
             }
+            // A runtime that is shutting down drops each attempt to connect at once, which ends the
+            // wait. It can only cancel a task that yields.
+            tokio::task::yield_now().await;
         }
     }
 }

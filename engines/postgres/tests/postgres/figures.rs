@@ -79,11 +79,13 @@ fn pause_after_kill(program: Program, has_own_host: bool) -> Duration {
     let cluster = ProcessCluster::new(Postgres::start(), Duration::from_secs(10));
     let mut service = CounterService::new(cluster);
     for index in 0..BROKERS {
-        let mut command = program.command();
-        if has_own_host {
-            command.env("TMPDIR", service.cluster.temp_dir(&index.to_string()));
-        }
-        assert!(service.try_start(index, command));
+        until("the service listens", || {
+            let mut command = program.command();
+            if has_own_host {
+                command.env("TMPDIR", service.cluster.temp_dir(&index.to_string()));
+            }
+            service.try_start(index, command)
+        });
     }
     let counter = Counter::new("/apples");
     counter.add_client(&service.names, Duration::from_millis(10));

@@ -329,3 +329,29 @@ fn last_checkpoint_without_a_server_is_reported() {
     server.stop();
     assert!(worker.close(TIMEOUT).wait().unwrap().into_result().is_err());
 }
+
+#[test]
+fn runtime_shuts_down_while_a_request_needs_a_new_connection() {
+    let server = Postgres::start();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()
+        .unwrap();
+    let store = runtime
+        .block_on(FencedStore::connect(&server.url(), options()))
+        .unwrap();
+    let _busy = runtime.block_on(store.connection()).unwrap();
+    let idle_task = runtime.spawn(std::future::pending::<()>());
+    let (sender, started) = std::sync::mpsc::channel();
+    runtime.spawn(async move {
+        sender.send(()).unwrap();
+        until("the other worker cancels all tasks", || {
+            idle_task.is_finished()
+        });
+        store.connection().await
+    });
+    started.recv_timeout(TIMEOUT).unwrap();
+    let shutdown = std::thread::spawn(move || drop(runtime));
+    until("the runtime has shut down", || shutdown.is_finished());
+}
