@@ -12,12 +12,15 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     for bundle in &bundles {
         log.assign(bundle, &red)?;
     }
-    if let Err(error) = log.assign(&bundles[0], &blue) {
+    let [first, second, ..] = bundles.as_slice() else {
+        return Err("the namespace has too few bundles".into());
+    };
+    if let Err(error) = log.assign(first, &blue) {
         println!("rejected: {error}");
     }
-    log.transfer(&bundles[0], &blue)?;
-    log.unload(&bundles[0])?;
-    for child in log.split(&bundles[1], 2)? {
+    log.transfer(first, &blue)?;
+    log.unload(first)?;
+    for child in log.split(second, 2)? {
         println!("new bundle: {child}");
     }
 
