@@ -8,7 +8,7 @@ use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Some strategies have no cool-down.
+/// Without a minimum, a strategy that has no cool-down would cause a sweep for every entry.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The bundles that leaders have moved recently. Every broker that may lead keeps this, so that a

@@ -97,7 +97,8 @@ impl Queue {
     }
 
     /// If an ownership has several waiters, returns when the first one came, and a receiver that
-    /// fails when the last one leaves the queue.
+    /// fails when the last one leaves the queue. A single waiter is no backlog, because it always
+    /// stays ahead of the flush.
     fn watch_backlog(&self, guard: &(Fence, BundleId)) -> Option<(Tick, oneshot::Receiver<()>)> {
         let mut state = self.state.lock();
         let mut backlog = state

@@ -71,7 +71,7 @@ struct Waiters {
     /// Whether the last `split` hook is no longer needed.
     is_split_cancelled: bool,
     split_cancelled: WaitList<()>,
-    /// They wait for the ownership to be dropped.
+    /// Values that a store keeps alive until the ownership is dropped.
     attachments: Vec<Attachment>,
     /// Alive while a store has a flush in progress.
     flush: Weak<()>,

@@ -49,8 +49,8 @@ struct Stepper {
     trace: StateTrace,
     lease: Arc<Lease>,
     was_ready: bool,
-    /// The deadline of the lease after the last step, unless it was in doubt.
-    lease_until: Option<Tick>,
+    /// The serving deadline after the last step, unless it had passed.
+    serving_until: Option<Tick>,
     deferred: Deferred,
     keeper: Keeper,
     /// The epoch in which this broker acted as leader after the last step.
@@ -93,7 +93,7 @@ impl Driver {
             trace: StateTrace::new(core.broker.clone()),
             lease: Arc::clone(&lease),
             was_ready: false,
-            lease_until: None,
+            serving_until: None,
             deferred,
             keeper: Keeper::default(),
             acting_epoch: None,
@@ -259,13 +259,13 @@ impl Stepper {
     fn report_state(&mut self, core: &Arc<Core>, now: Tick, updates_health: bool) {
         let protocol = core.protocol.read();
         let is_ready = protocol.is_ready(now);
-        let lease_until = protocol.serving_deadline().filter(|until| now < *until);
+        let serving_until = protocol.serving_deadline().filter(|until| now < *until);
         let acting_epoch = protocol.acting_epoch();
         drop(protocol);
 
         self.was_ready = is_ready;
-        if lease_until != mem::replace(&mut self.lease_until, lease_until) {
-            self.lease.set(lease_until);
+        if serving_until != mem::replace(&mut self.serving_until, serving_until) {
+            self.lease.set(serving_until);
         }
         if updates_health {
             self.reporting.health.update(core, now);
@@ -391,7 +391,7 @@ impl Stepper {
         self.compaction.check(now, state, &core.failures);
         let retry = self.deferred.submit_due(now);
         let report = self.reporting.health.run(core, now);
-        [wake, self.lease_until, retry, report, backoff]
+        [wake, self.serving_until, retry, report, backoff]
             .into_iter()
             .chain(while_ready)
             .flatten()

@@ -416,6 +416,7 @@ impl Bundles {
 
     /// A `release` no longer waits for the requests of its bundle.
     pub(crate) fn on_grace_expired(&mut self, view: &BrokerView, id: HookId) {
+        // Without a cache, a late request cannot miss a flush.
         if !view.startup.caches_writes {
             return;
         }

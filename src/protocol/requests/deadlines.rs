@@ -24,7 +24,7 @@ use std::time::Duration;
 /// All moves start within this part of the timeout.
 const START_DIVISOR: u32 = 3;
 
-/// `release` and `acquire`.
+/// A move runs `release` and then `acquire`.
 const HOOKS_PER_MOVE: u32 = 2;
 
 /// This many of the oldest hooks are assumed to run, and not to wait in a queue. Connection pools

@@ -42,7 +42,7 @@ fn is_in_transit(view: &BrokerView, bundle: &BundleId) -> bool {
         Some(Record::Assigning { destination }) => match Destination::from_name(destination) {
             // The last broker cannot wait for a successor.
             Destination::Unassigned { crashes: 0 } => !view.leaving.is_closing(),
-            _ if is_stranded(view, destination) => false,
+            _ if has_no_successor(view, destination) => false,
             other => other != Destination::Suspended,
         },
         other => matches!(other, Some(Record::Releasing { .. })),
@@ -51,7 +51,7 @@ fn is_in_transit(view: &BrokerView, bundle: &BundleId) -> bool {
 
 /// Whether a destination has left while all other brokers close. None of those becomes the leader,
 /// so the bundle waits for the next broker to start.
-fn is_stranded(view: &BrokerView, destination: &BrokerId) -> bool {
+fn has_no_successor(view: &BrokerView, destination: &BrokerId) -> bool {
     let members = view.members.list();
     view.leaving.is_closing()
         && Destination::from_name(destination).broker().is_some()

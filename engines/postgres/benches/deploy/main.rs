@@ -106,7 +106,7 @@ fn drain(server: &Postgres, url: &str, name: &str, journal: &Path) -> bool {
     thread::scope(|scope| {
         let drain = scope.spawn(|| deedbook_cli::run(command, &mut io::sink(), &mut io::stderr()));
         if has_flag("--restart") {
-            until("the drain is under way", || {
+            until("the drain is in progress", || {
                 count(journal, "served") >= restart_at
             });
             let stopped_at = BootClock.now();

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// The coldest broker lacks work if it has at most this share of the mean traffic for its size.
 /// Compared with the hot broker instead, it would seem to lack work during every spike.
-const WORK_SHARE_MAX: f64 = 0.5;
+const SHARE_OF_MEAN_MAX: f64 = 0.5;
 
 /// A broker that takes part in the round, with its score.
 #[derive(Clone, Copy, Debug)]
@@ -62,7 +62,7 @@ pub(super) fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weight
     };
     // Both measures must be low, because a broker with small messages does not lack work. A measure
     // without traffic gives NaN, which `max` ignores.
-    let lacks_work = share(Measure::Messages).max(share(Measure::Bytes)) <= WORK_SHARE_MAX;
+    let lacks_work = share(Measure::Messages).max(share(Measure::Bytes)) <= SHARE_OF_MEAN_MAX;
     for broker in ranking {
         broker.threshold_scale = thresholds::scale(broker.points, level, lacks_work);
     }

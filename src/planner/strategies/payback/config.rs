@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Bundles explain a difference if the coldest broker has at most this share of the hottest one's work.
-const WORK_SHARE_MAX: f64 = 0.75;
+const SHARE_OF_HOTTEST_MAX: f64 = 0.75;
 
 /// The default of `history_ratio`: what the shared memory keeps after one minute. The released
 /// field is not optional, so one value has to stand for "not set". This one is harmless if a user
@@ -112,7 +112,7 @@ impl Config {
         {
             let dimension = hottest.fullest();
             let work_share = coldest.bundle_points(dimension) / hottest.bundle_points(dimension);
-            let lacks_work = work_share <= WORK_SHARE_MAX;
+            let lacks_work = work_share <= SHARE_OF_HOTTEST_MAX;
             let scale = thresholds::scale(hottest.score(), model.level(), lacks_work);
             config.to_mut().trigger_points *= scale;
             config.to_mut().tolerance_points *= scale;

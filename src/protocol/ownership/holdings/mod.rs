@@ -170,7 +170,7 @@ impl Publisher {
         }
     }
 
-    /// Publishes the added and removed bundles, the broker's session and the end of its lease.
+    /// Publishes the added and removed bundles, the broker's session and its serving deadline.
     #[inline]
     pub(crate) fn end_step(&mut self, session: SessionToken, serving_deadline: Tick) {
         if !self.reshaped.is_empty() {
