@@ -25,7 +25,7 @@ jobs:
       options: --shm-size=4g
     timeout-minutes: 360
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v5
         with:
           # scripts/released builds the programs of earlier commits.
           fetch-depth: 0
