@@ -5,9 +5,11 @@
 //!   certificates come from the variables of `etcdctl`: `ETCDCTL_USER` (`name` or `name:password`),
 //!   `ETCDCTL_PASSWORD`, `ETCDCTL_CACERT`, `ETCDCTL_CERT` and `ETCDCTL_KEY`.
 
+mod inspected;
 mod postgres;
 
-pub(crate) use postgres::{Inspected, schema_sql};
+pub(crate) use inspected::{Inspected, Server, WriteRefusal};
+pub(crate) use postgres::schema_sql;
 
 use crate::Error;
 use deedbook::channel::Cluster;
@@ -128,7 +130,7 @@ pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
 /// The cluster at an address, for reading; none if the path is a directory.
 pub(crate) fn inspect(place: &Path) -> Result<Option<Inspected>, Error> {
     let inspect = || match Engine::from_address(place)? {
-        Engine::Etcd => etcd::join(place).map(Inspected::on_other_engine),
+        Engine::Etcd => etcd::inspect(place),
         Engine::Postgres => postgres::inspect(place),
     };
     is_address(place).then(inspect).transpose()
@@ -164,7 +166,12 @@ pub(crate) fn create(address: &Path, after: Position) -> Result<Arc<dyn MemberLo
 
 #[cfg(not(feature = "etcd"))]
 mod etcd {
-    use super::{Arc, Cluster, Error, EventLog, MemberLog, Path, Position};
+    use super::{Arc, Cluster, Error, EventLog, Inspected, MemberLog, Path, Position};
+
+    pub(super) fn inspect(address: &Path) -> Result<Inspected, Error> {
+        let address = address.to_owned();
+        Err(Error::NoEngine { address })
+    }
 
     pub(super) fn join(address: &Path) -> Result<Cluster, Error> {
         let address = address.to_owned();
@@ -185,13 +192,39 @@ mod etcd {
 #[cfg(feature = "etcd")]
 mod etcd {
     use super::{Arc, Cluster, Duration, Error, EventLog, MemberLog, Path, Position, TIMEOUT};
+    use super::{Inspected, Server, WriteRefusal};
     use deedbook::log::TailItem;
+    use deedbook_etcd::internal::{Alarm, alarm};
     use deedbook_etcd::{Address, EtcdCluster, Options, Tls};
     use std::env::var;
     use std::io::ErrorKind;
 
     /// The simulated cluster keeps its own leases; those of etcd only have to outlast it.
     const SESSION_TTL: Duration = Duration::from_secs(86_400);
+
+    impl Server for EtcdCluster {
+        fn write_refusal(&self) -> Result<Option<WriteRefusal>, Error> {
+            Ok(alarm(self)?.map(|alarm| match alarm {
+                Alarm::NoSpace => WriteRefusal {
+                    cause: "etcd has reached its quota (alarm NOSPACE)",
+                    advice: "Compact and defragment etcd, and then run `etcdctl alarm disarm`. See \
+                             \"Disk space\" in docs/etcd.md.",
+                },
+                Alarm::Corrupt => WriteRefusal {
+                    cause: "etcd has found corrupt data (alarm CORRUPT)",
+                    advice: "Replace the damaged server, and then run `etcdctl alarm disarm`.",
+                },
+            }))
+        }
+    }
+
+    pub(super) fn inspect(address: &Path) -> Result<Inspected, Error> {
+        let etcd = connect(address, Options::default().existing())?;
+        Ok(Inspected {
+            cluster: etcd.clone().into(),
+            server: Box::new(etcd),
+        })
+    }
 
     pub(super) fn join(address: &Path) -> Result<Cluster, Error> {
         Ok(connect(address, Options::default().existing())?.into())

@@ -1,10 +1,12 @@
 //! Logs on PostgreSQL.
 
+use super::{Inspected, Server, WriteRefusal};
 use crate::Error;
 use deedbook::channel::Cluster;
 use deedbook::ids::Position;
 use deedbook::log::{EventLog, MemberLog};
-use deedbook_postgres::{Address, Options, PostgresCluster, internal};
+use deedbook_postgres::internal::{self, ReadOnly};
+use deedbook_postgres::{Address, Options, PostgresCluster};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -41,32 +43,36 @@ pub(super) fn inspect(address: &Path) -> Result<Inspected, Error> {
     let postgres = connect(address, Options::default().read_only())?;
     Ok(Inspected {
         cluster: postgres.clone().into(),
-        postgres: Some(postgres),
+        server: Box::new(postgres),
     })
 }
 
-/// A cluster on a server, opened only for reading.
-pub(crate) struct Inspected {
-    pub(crate) cluster: Cluster,
-    postgres: Option<PostgresCluster>,
-}
-
-impl Inspected {
-    pub(super) const fn on_other_engine(cluster: Cluster) -> Self {
-        let postgres = None;
-        Self { cluster, postgres }
+impl Server for PostgresCluster {
+    fn write_refusal(&self) -> Result<Option<WriteRefusal>, Error> {
+        Ok(internal::read_only(self)?.map(|cause| match cause {
+            ReadOnly::Standby => WriteRefusal {
+                cause: "This PostgreSQL server is a standby that does not stream from a primary",
+                advice: "If the primary is lost, promote a standby. Otherwise check the \
+                         replication, and add the primary to the address, here and in the brokers.",
+            },
+            ReadOnly::NoSynchronousStandby => WriteRefusal {
+                cause: "PostgreSQL cannot commit, because no synchronous standby is connected",
+                advice: "Restore a standby that `synchronous_standby_names` lists.",
+            },
+            ReadOnly::Setting => WriteRefusal {
+                cause: "The PostgreSQL database is read-only",
+                advice: "Find out why `default_transaction_read_only` is on for the server or the \
+                         database, check its free disk space, and turn the setting off.",
+            },
+        }))
     }
 
-    /// The other schemas of its database that hold a cluster.
-    pub(crate) fn other_schemas(&self) -> Result<Vec<String>, Error> {
-        let postgres = self.postgres.as_ref();
-        Ok(postgres.map_or(Ok(Vec::new()), internal::other_schemas)?)
+    fn other_schemas(&self) -> Result<Vec<String>, Error> {
+        Ok(internal::other_schemas(self)?)
     }
 
-    /// Whether its server may have lost commits, and no broker has rejoined since.
-    pub(crate) fn is_recovering(&self) -> Result<bool, Error> {
-        let postgres = self.postgres.as_ref();
-        Ok(postgres.map_or(Ok(false), PostgresCluster::is_recovering)?)
+    fn is_in_recovery(&self) -> Result<bool, Error> {
+        Ok(self.is_recovering()?)
     }
 }
 

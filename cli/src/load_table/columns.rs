@@ -1,7 +1,9 @@
 //! Decides which columns hold the time, the shards and the load.
 
-use super::header::{EXPECTED, Header};
-use super::headings::{Match, Role, has_word, words};
+use super::contradictions::{better_shard, better_time};
+use super::header::{EXPECTED, Header, SINGLE_SERIES, is_single_series};
+use super::headings::{Match, RATE_WORDS, Role, has_word, words};
+use super::loads::UNFORMATTED;
 use super::preview::{Column, Kind, Preview};
 use super::times::is_unix_time;
 use super::{at_line, quoted};
@@ -15,6 +17,19 @@ const LISTED_MAX: usize = 6;
 
 /// A column that changes this many times less often than another may be a setting.
 const SETTING_CHANGE_RATIO: usize = 10;
+
+/// As in `rate_limit`.
+const LIMIT_WORDS: &[&str] = &["limit", "limited", "quota", "capacity"];
+
+/// As in `messages_ready`.
+const BACKLOG_WORDS: &[&str] = &[
+    "backlog",
+    "lag",
+    "pending",
+    "ready",
+    "unacked",
+    "unacknowledged",
+];
 
 /// Where the values of a table are.
 #[derive(Debug)]
@@ -37,9 +52,13 @@ impl Columns {
     /// Infers the columns from the start of a table, unless the user has `named` them.
     pub(super) fn find(head: &[u8], header: &Header, named: Option<&str>) -> Result<Self, String> {
         let preview = Preview::new(head, header);
-        let table = Table { header, preview };
+        let mut table = Table { header, preview };
+        table.resolve_unknown_units();
         let columns = match named {
             Some(names) => table.named(names),
+            None if header.headings.is_empty() && is_single_series(head) => {
+                Err(SINGLE_SERIES.to_owned())
+            }
             None if header.headings.is_empty() => table.without_header(),
             None => table.inferred(),
         };
@@ -86,6 +105,23 @@ struct Table<'a> {
 }
 
 impl Table<'_> {
+    /// Takes cells such as `250m` for numbers if their heading says so, or if the table has no other
+    /// load. Otherwise they are names, or spare.
+    fn resolve_unknown_units(&mut self) {
+        let Ok(time) = self.time() else { return };
+        let has_load = self.beside(time).into_iter().any(|column| {
+            let is_shard = self.is_named(column, Role::Shard) && column.recurs();
+            column.kind == Kind::Number && !is_shard && !column.is_idle()
+        });
+        let columns = self.preview.columns.iter_mut();
+        for column in columns.filter(|column| column.has_unknown_unit) {
+            let heading = self.header.heading(column.index);
+            if Role::Load.matches(heading) >= Match::Synonym || !has_load {
+                column.kind = Kind::Number;
+            }
+        }
+    }
+
     fn named(&self, names: &str) -> Result<Columns, String> {
         match *Vec::from_iter(names.split(',')) {
             [time] => {
@@ -146,7 +182,9 @@ impl Table<'_> {
 
     fn inferred(&self) -> Result<Columns, String> {
         let time = self.time()?;
-        let layout = match self.shard(time)? {
+        let shard = self.shard(time)?;
+        self.check_cells(time, shard)?;
+        let layout = match shard {
             Some(shard) => Layout::Long {
                 shard: vec![shard.index],
                 load: self.load(time, shard)?.index,
@@ -154,6 +192,32 @@ impl Table<'_> {
             None => self.wide(time)?,
         };
         Ok(self.columns(time, layout))
+    }
+
+    fn check_cells(&self, time: &Column, shard: Option<&Column>) -> Result<(), String> {
+        let question = |chosen: &Column, better: &Column, role: Role| {
+            format!(
+                "the headings suggest {} as the {}, but the cells of {} fit better; {ADVICE}",
+                self.header.label(chosen.index),
+                role.name(),
+                self.header.label(better.index)
+            )
+        };
+        if let Some(better) = better_time(&self.preview, time, shard) {
+            return Err(question(time, better, Role::Time));
+        }
+        if let Some(shard) = shard
+            && self.matches(shard, Role::Shard) < Match::Synonym
+            && let Some(better) = better_shard(&self.preview, &self.moment(time), shard)
+        {
+            return Err(question(shard, better, Role::Shard));
+        }
+        Ok(())
+    }
+
+    /// The columns that together give the time.
+    fn moment<'c>(&'c self, time: &'c Column) -> Vec<&'c Column> {
+        self.date(time).into_iter().chain([time]).collect()
     }
 
     fn columns(&self, time: &Column, layout: Layout) -> Columns {
@@ -166,7 +230,20 @@ impl Table<'_> {
 
     fn time(&self) -> Result<&Column, String> {
         let dates = self.select(|column| column.kind == Kind::Date);
-        let has_only_days = dates.iter().all(|date| !date.first().contains(':'));
+        let is_any_named = |role| !self.select(|column| self.is_named(column, role)).is_empty();
+        let names_shard_and_load = is_any_named(Role::Shard) && is_any_named(Role::Load);
+        let has_named_date = dates.iter().any(|date| self.is_named(date, Role::Time));
+        let is_timestamp = |column: &Column| {
+            let is_shared = names_shard_and_load
+                && column.kind == Kind::Number
+                && column.recurs()
+                && !has_named_date;
+            self.is_named(column, Role::Time) && (is_shared || is_unix_time(column.first()))
+        };
+        // Unless it completes a date, `00:01:00` is a duration.
+        let needs_time_of_day = !dates.is_empty()
+            && dates.iter().all(|date| !date.first().contains(':'))
+            && !self.preview.columns.iter().any(is_timestamp);
         let instants = self.select(|column| {
             let is_unix = is_unix_time(column.first()) && !self.has_other_role(column);
             column.kind == Kind::Date || is_unix
@@ -176,7 +253,9 @@ impl Table<'_> {
             Match::Exact | Match::Synonym => true,
             // After a column of times, `time-service` is a shard.
             Match::FirstWord if column.index <= first_instant => true,
-            _ => column.kind == Kind::Date || (column.kind == Kind::TimeOfDay && has_only_days),
+            Match::FirstWord if names_shard_and_load && is_timestamp(column) => column.varies(),
+            _ if column.kind == Kind::TimeOfDay => needs_time_of_day && column.varies(),
+            _ => column.kind == Kind::Date,
         });
         prefer(&mut candidates, |column| {
             self.matches(column, Role::Time) == Match::Exact
@@ -194,6 +273,9 @@ impl Table<'_> {
             });
             prefer(&mut candidates, |column| {
                 self.is_index(column) || is_unix_time(column.first())
+            });
+            prefer(&mut candidates, |column| {
+                column.kind == Kind::TimeOfDay && column.varies()
             });
             candidates.truncate(1);
         }
@@ -213,12 +295,11 @@ impl Table<'_> {
     /// The column that names the shards; none if each shard has its own.
     fn shard(&self, time: &Column) -> Result<Option<&Column>, String> {
         let rows = self.preview.rows;
-        let moment = Vec::from_iter(self.date(time).into_iter().chain([time]));
+        let moment = self.moment(time);
         let times_repeat = self.preview.combinations(&moment) * 3 <= rows * 2;
-        // A few duplicates do not count here, so that they are reported with their lines.
         let is_key = |column: &Column| {
-            let key = [moment.as_slice(), &[column]].concat();
-            self.preview.combinations(&key) * 10 >= rows * 9
+            self.preview
+                .is_key(&[moment.as_slice(), &[column]].concat())
         };
         let others = self.beside(time);
         let numbers = others
@@ -257,6 +338,18 @@ impl Table<'_> {
                 _ => is_id || (times_repeat && is_key(column)),
             }
         });
+        let is_measurement = |column: &&Column| {
+            column.has_unknown_unit && !column.recurs() && !self.is_named(column, Role::Shard)
+        };
+        if let Some(first) = candidates.first()
+            && !times_repeat
+            && candidates.iter().all(is_measurement)
+        {
+            return Err(format!(
+                "{} and another column have different units; remove one of them, or {UNFORMATTED}",
+                self.header.label(first.index)
+            ));
+        }
         let is_convincing =
             |column: &&Column| column.varies() || self.is_named(column, Role::Shard);
         if !times_repeat && numbers >= 2 && !candidates.iter().any(is_convincing) {
@@ -307,23 +400,37 @@ impl Table<'_> {
         prefer(&mut candidates, |column| {
             self.matches(column, Role::Load) == Match::Exact
         });
+        let with_unit = candidates.iter().copied().find(|column| {
+            column.kind == Kind::Text
+                && column.has_unknown_unit
+                && self.is_named(column, Role::Load)
+        });
         prefer(&mut candidates, |column| {
             column.kind == Kind::Number || self.matches(column, Role::Load) == Match::Synonym
         });
+        // `restarts` must not win over `cpu_usage` only because that is in millicores.
+        if let (Some(rival), [column]) = (with_unit, candidates.as_slice())
+            && self.matches(column, Role::Load) == Match::None
+            && !has_word(self.heading(column), RATE_WORDS)
+        {
+            return self.only(&[rival, column], Role::Load);
+        }
 
         let mut named = candidates.clone();
         named.retain(|column| self.is_named(column, Role::Load));
         if let [column] = *named {
             // A heading can mislead: `rate_limit` is no rate, and `cpu` may be a number of cores.
-            let is_limit = has_word(
-                self.heading(column),
-                &["limit", "limited", "quota", "capacity"],
-            );
+            let heading = self.heading(column);
+            let has_rival = candidates
+                .iter()
+                .any(|other| other.index != column.index && other.varies());
+            let is_misleading =
+                has_word(heading, LIMIT_WORDS) || (has_rival && has_word(heading, BACKLOG_WORDS));
             let changes_max = column.changes_within(shard) * SETTING_CHANGE_RATIO;
             let is_setting = candidates
                 .iter()
                 .any(|other| other.changes_within(shard) > changes_max);
-            if !is_limit && !is_setting {
+            if !is_misleading && !is_setting {
                 return Ok(column);
             }
         }
@@ -332,6 +439,9 @@ impl Table<'_> {
 
     fn wide(&self, time: &Column) -> Result<Layout, String> {
         let mut shards = self.beside(time);
+        if matches!(*shards, [only] if only.kind == Kind::Number) {
+            return Err(SINGLE_SERIES.to_owned());
+        }
         shards.retain(|column| matches!(column.kind, Kind::Number | Kind::Missing));
         if shards.len() < 2 {
             return Err(format!("found fewer than two columns of load; {ADVICE}"));

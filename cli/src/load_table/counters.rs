@@ -1,6 +1,7 @@
 //! Recognises running totals, and converts them to rates.
 
-use super::headings::has_word;
+use super::headings::{RATE_WORDS, has_word};
+use super::loads::UNFORMATTED;
 use super::samples::{Samples, Series};
 use super::some_shards;
 use crate::text::count;
@@ -15,9 +16,9 @@ const LONG_RISE: usize = 200;
 /// A fall to below this share of the previous value looks like the restart of a counter.
 const RESTART_SHARE: f64 = 0.1;
 
-const RATE_WORDS: &[&str] = &[
-    "load", "rate", "irate", "per", "qps", "rps", "tps", "percent",
-];
+/// Rounding gets a note if its step exceeds this share of a counter's increase per sample.
+const NOTABLE_ROUNDING: f64 = 0.1;
+
 const COUNTER_WORDS: &[&str] = &["total", "counter", "cumulative", "offset"];
 
 /// What the values of a table are.
@@ -33,6 +34,8 @@ struct Trend {
     rises: usize,
     falls: usize,
     restarts: bool,
+    /// The sum of the rises.
+    increase: f64,
 }
 
 impl Values {
@@ -53,10 +56,20 @@ impl Trend {
                 trend.rises += usize::from(sample.load > previous);
                 trend.falls += usize::from(sample.load < previous);
                 trend.restarts |= sample.load < previous * RESTART_SHARE;
+                trend.increase += (sample.load - previous).max(0.0);
                 previous = sample.load;
             }
         }
         trend
+    }
+
+    fn sum(trends: &[Self]) -> Self {
+        Self {
+            rises: trends.iter().map(|trend| trend.rises).sum(),
+            falls: trends.iter().map(|trend| trend.falls).sum(),
+            restarts: trends.iter().any(|trend| trend.restarts),
+            increase: trends.iter().map(|trend| trend.increase).sum(),
+        }
     }
 
     fn is_counter(&self) -> bool {
@@ -70,10 +83,28 @@ impl Trend {
 }
 
 /// Converts the table if it is `stated` to hold counters, or clearly does. Doubt gets a note.
-pub(super) fn convert(samples: &mut Samples, stated: Option<Values>, load_heading: &str) {
-    let values = stated.unwrap_or_else(|| infer(samples, load_heading));
+pub(super) fn convert(
+    samples: &mut Samples,
+    stated: Option<Values>,
+    load_heading: &str,
+) -> Result<(), String> {
+    let trends = Vec::from_iter(samples.shards.iter().map(Trend::of));
+    let values = stated.unwrap_or_else(|| infer(samples, &trends, load_heading));
     if values == Values::Rates {
-        return;
+        return Ok(());
+    }
+    let increase = Trend::sum(&trends).increase;
+    if samples.rounding > increase {
+        return Err(format!(
+            "the values look like counters, but are rounded to so few digits that their \
+             differences would be zeros and bursts; export rates, or {UNFORMATTED}; --values rates \
+             reads them as they are"
+        ));
+    }
+    if samples.rounding > increase * NOTABLE_ROUNDING {
+        samples.notes.push(format!(
+            "the counters are rounded, which adds noise to their rates; {UNFORMATTED}"
+        ));
     }
     let resets: usize = samples.shards.iter_mut().map(differentiate).sum();
     samples.is_continuous = true;
@@ -82,15 +113,11 @@ pub(super) fn convert(samples: &mut Samples, stated: Option<Values>, load_headin
          them as they are",
         count(resets, "reset")
     ));
+    Ok(())
 }
 
-fn infer(samples: &mut Samples, load_heading: &str) -> Values {
-    let trends = Vec::from_iter(samples.shards.iter().map(Trend::of));
-    let overall = Trend {
-        rises: trends.iter().map(|trend| trend.rises).sum(),
-        falls: trends.iter().map(|trend| trend.falls).sum(),
-        restarts: trends.iter().any(|trend| trend.restarts),
-    };
+fn infer(samples: &mut Samples, trends: &[Trend], load_heading: &str) -> Values {
+    let overall = Trend::sum(trends);
     let keeps_rising = overall.is_counter()
         && trends.iter().any(Trend::is_counter)
         && !trends.iter().any(Trend::is_rate);
@@ -105,15 +132,22 @@ fn infer(samples: &mut Samples, load_heading: &str) -> Values {
     let is_confirmed = is_called(COUNTER_WORDS)
         || overall.restarts
         || trends.iter().any(|trend| trend.rises >= LONG_RISE);
-    if keeps_rising && is_confirmed && !is_called_rate {
+    // This also covers short tables, and counters that are reset often.
+    let mostly_rises = overall.rises >= overall.falls * 3;
+    // Rounding can hide most or all rises of a counter.
+    let may_hide_rises = mostly_rises && samples.rounding > overall.increase;
+    if (keeps_rising || may_hide_rises) && is_confirmed && !is_called_rate {
         return Values::Counters;
     }
 
-    // This also covers short tables, and counters that are reset often.
-    let mostly_rises = overall.rises >= overall.falls * 3;
+    let rises_min = if may_hide_rises && !is_called_rate {
+        1
+    } else {
+        3
+    };
     let mut suspects = Vec::new();
     for (series, trend) in samples.shards.iter().zip(trends) {
-        if trend.is_counter() || (mostly_rises && trend.rises >= 3 && !trend.is_rate()) {
+        if trend.is_counter() || (mostly_rises && trend.rises >= rises_min && !trend.is_rate()) {
             suspects.push(&series.name);
         }
     }

@@ -1,7 +1,7 @@
 //! Finds the delimiter and the header, among titles and other rows above the data.
 
 use super::headings::{Match, Role};
-use super::loads::is_missing;
+use super::loads::{is_missing, with_suffix};
 use super::preview::Kind;
 use super::quoted;
 use super::records::{Record, Records};
@@ -17,6 +17,9 @@ const COLUMNS_MIN: usize = 3;
 
 pub(super) const EXPECTED: &str = "expected a header, and then rows of time, shard and load, or \
     of a time and the load of each shard, separated by commas, tabs or semicolons";
+
+pub(super) const SINGLE_SERIES: &str = "it has only one series, but balancing needs the load of \
+    several shards over time; export all of them (in Grafana, choose \"Series joined by time\")";
 
 /// How a table begins.
 #[derive(Debug)]
@@ -52,7 +55,13 @@ impl Header {
                 .sum::<usize>()
         });
         best.and_then(|(delimiter, rows)| Self::among(rows, *delimiter))
-            .ok_or_else(|| format!("it has no row with a load; {EXPECTED}"))
+            .ok_or_else(|| {
+                if is_single_series(head) {
+                    SINGLE_SERIES.to_owned()
+                } else {
+                    format!("it has no row with a load; {EXPECTED}")
+                }
+            })
     }
 
     fn among(rows: &[Row], delimiter: u8) -> Option<Self> {
@@ -73,7 +82,11 @@ impl Header {
         let first = &first?.record;
 
         let body = rows.iter().filter(|row| row.record.line >= first.line);
-        let regular = body.clone().filter(|row| row.resembles(model)).count();
+        let is_regular = |row: &&Row| {
+            row.resembles(model)
+                || (row.kinds.len() == model.kinds.len() && row.has_time_and_load())
+        };
+        let regular = body.clone().filter(is_regular).count();
         let top = header.unwrap_or(first);
         let headings = header.iter().flat_map(|record| record.cells());
         let mut headings = Vec::from_iter(headings.map(String::from));
@@ -90,7 +103,7 @@ impl Header {
             headings,
             line: top.line,
             width: top.width().max(COLUMNS_MIN),
-            has_regular_rows: model.values >= 2 && regular * 2 > body.count(),
+            has_regular_rows: model.has_time_and_load() && regular * 2 > body.count(),
             first_data_line: first.line,
         })
     }
@@ -149,6 +162,12 @@ impl Row {
         self.record.cell(0).starts_with('#')
     }
 
+    /// The load may have an unknown unit.
+    fn has_time_and_load(&self) -> bool {
+        let is_load = |cell: &str| Kind::of(cell) == Kind::Text && with_suffix(cell).is_some();
+        self.values >= 2 || (self.values == 1 && self.record.cells().any(|cell| is_load(&cell)))
+    }
+
     fn may_be_data(&self) -> bool {
         self.values > 0 && self.record.has_cell(COLUMNS_MIN - 1)
     }
@@ -180,6 +199,17 @@ impl Row {
         let is_label = |column: &usize| *column == 0 || self.kind(*column) == Kind::Text;
         model.value_columns().filter(is_label).count()
     }
+}
+
+/// Whether most rows have only a time and a load.
+pub(super) fn is_single_series(head: &[u8]) -> bool {
+    DELIMITERS.into_iter().any(|delimiter| {
+        let rows = first_rows(head, delimiter);
+        let pairs = rows
+            .iter()
+            .filter(|row| row.kinds.len() == 2 && row.has_time_and_load());
+        pairs.count() * 2 > rows.len()
+    })
 }
 
 /// The row above the data that labels most of its values.

@@ -1,5 +1,10 @@
 //! Conventional headings. They choose among the columns that the cells leave possible.
 
+/// Words that mark a rate.
+pub(super) const RATE_WORDS: &[&str] = &[
+    "load", "rate", "irate", "per", "qps", "rps", "tps", "percent",
+];
+
 /// What a column is for.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {

@@ -1,10 +1,15 @@
 //! The cells that hold load: numbers, also with a prefix and a unit as in `1.42 kB/s`.
+//!
+//! Only the ratios between loads matter, so an unknown unit is accepted if all loads have it.
 
 use super::notation::{Evidence, NUMBER_AMBIGUITY, Notation, Readings, number};
 use super::quoted;
 
 /// The largest load. It leaves room below the limit of `f32`.
 const LOAD_MAX: f64 = 1e30;
+
+pub(super) const UNFORMATTED: &str =
+    "export the values unformatted (in Grafana, turn \"Formatted data\" off)";
 
 /// How exports write that there is no value.
 const MISSING: &[&str] = &[
@@ -28,6 +33,7 @@ const PREFIXES: &[(&str, f64)] = &[
     ("Mi", (1_u64 << 20) as f64),
     ("Gi", (1_u64 << 30) as f64),
     ("Ti", (1_u64 << 40) as f64),
+    ("Pi", (1_u64 << 50) as f64),
     ("Mil", 1e6),
     ("Bil", 1e9),
     ("Tri", 1e12),
@@ -37,6 +43,7 @@ const PREFIXES: &[(&str, f64)] = &[
     ("B ", 1e9),
     ("G", 1e9),
     ("T", 1e12),
+    ("P", 1e15),
     ("", 1.0),
 ];
 
@@ -54,6 +61,11 @@ pub(super) struct Loads {
     evidence: Evidence,
     /// The first unit, and its cell.
     unit: Option<(String, String)>,
+    /// The unknown unit of the first load above zero, which is empty if it has none, and its cell.
+    unknown_unit: Option<(String, String)>,
+    /// See [`Self::rounding`].
+    american_rounding: f64,
+    european_rounding: f64,
     has_percent: bool,
     has_point: bool,
     has_comma: bool,
@@ -76,10 +88,13 @@ impl Separator {
 impl Loads {
     /// Reads a cell, in the American notation if both are possible. A missing load is NaN.
     pub(super) fn add(&mut self, text: &str, line: u32) -> Result<(f64, Separator), String> {
-        let Some((readings, unit)) = quantity(text) else {
-            if is_missing(text) {
-                return Ok((f64::NAN, Separator::Unambiguous));
-            }
+        let (readings, unit, unknown_unit) = if let Some((readings, unit)) = quantity(text) {
+            (readings, unit, "")
+        } else if let Some((readings, suffix)) = with_suffix(text) {
+            (readings, None, suffix)
+        } else if is_missing(text) {
+            return Ok((f64::NAN, Separator::Unambiguous));
+        } else {
             return Err(format!("the load {} is not a number", quoted(text)));
         };
         let (load, separator) = match (readings.american, readings.european) {
@@ -94,14 +109,13 @@ impl Loads {
             ));
         }
         if let Some(unit) = unit {
-            let (first, cell) = self
-                .unit
-                .get_or_insert_with(|| (unit.to_owned(), quoted(text)));
-            if first != unit {
-                return Err(format!(
-                    "{} and {cell} have different units; export the values unformatted",
-                    quoted(text)
-                ));
+            check_unit(&mut self.unit, unit, text)?;
+        }
+        if load > 0.0 {
+            check_unit(&mut self.unknown_unit, unknown_unit, text)?;
+            if let Some(digits) = rounded_digits(text, unit) {
+                self.american_rounding += readings.get(Notation::American) / digits;
+                self.european_rounding += readings.get(Notation::European) / digits;
             }
         }
         self.has_percent |= text.ends_with('%');
@@ -114,6 +128,14 @@ impl Loads {
             self.has_trailing_zero |= text.ends_with('0');
         }
         Ok((load, separator))
+    }
+
+    /// The sum of the steps to which the loads were rounded, such as 10 for `1.42 K`.
+    pub(super) const fn rounding(&self, notation: Notation) -> f64 {
+        match notation {
+            Notation::American => self.american_rounding,
+            Notation::European => self.european_rounding,
+        }
     }
 
     /// Whether the unit rules out counters. Of the known units, only bytes can be counted.
@@ -150,6 +172,31 @@ impl Loads {
     }
 }
 
+/// Remembers the first unit with its cell, and fails if a later one differs.
+fn check_unit(first: &mut Option<(String, String)>, unit: &str, text: &str) -> Result<(), String> {
+    let (first, cell) = first.get_or_insert_with(|| (unit.to_owned(), quoted(text)));
+    if first == unit {
+        return Ok(());
+    }
+    Err(format!(
+        "the load {} and the earlier {cell} have different units; {UNFORMATTED}",
+        quoted(text)
+    ))
+}
+
+/// The digits of a load that was shortened for display: 331 for `3.31 TB`, `3.31 days`, or a
+/// spreadsheet's `3.31E+12`. Programs that write `3.31e+12` omit only zeros.
+fn rounded_digits(text: &str, known_unit: Option<&str>) -> Option<f64> {
+    let (number, suffix) = text.split_at(text.find(char::is_alphabetic)?);
+    let is_shortened = match known_unit {
+        Some(unit) => suffix != unit,
+        None if suffix.ends_with(char::is_alphabetic) => true,
+        None => suffix.starts_with("E+") && number.contains(['.', ',']),
+    };
+    let digits = number.chars().filter_map(|c| c.to_digit(10));
+    is_shortened.then(|| digits.fold(0.0, |sum, digit| sum * 10.0 + f64::from(digit)))
+}
+
 pub(super) fn is_missing(text: &str) -> bool {
     MISSING.iter().any(|word| text.eq_ignore_ascii_case(word))
 }
@@ -159,18 +206,33 @@ pub(super) fn quantity(text: &str) -> Option<(Readings, Option<&str>)> {
     if !text.as_bytes().last()?.is_ascii_alphabetic() {
         return Some((number(text)?, None));
     }
-    let (digits, suffix) = text.split_at(text.rfind(|c: char| c.is_ascii_digit())? + 1);
-    let suffix = suffix.trim_start();
-    let (factor, unit) = PREFIXES.iter().find_map(|(prefix, factor)| {
-        let unit = suffix.strip_prefix(prefix)?.trim_start();
-        is_unit(unit).then_some((factor, unit))
-    })?;
-    let Readings { american, european } = number(digits)?;
+    let (Readings { american, european }, suffix) = with_suffix(text)?;
+    let (factor, unit) = match suffix {
+        // Grafana writes these for a nearly idle shard.
+        "mB/s" => (1e-3, "B/s"),
+        "mb/s" => (1e-3, "b/s"),
+        "µB/s" => (1e-6, "B/s"),
+        _ => PREFIXES.iter().find_map(|(prefix, factor)| {
+            let unit = suffix.strip_prefix(prefix)?.trim_start();
+            is_unit(unit).then_some((*factor, unit))
+        })?,
+    };
     let scale = |value: f64| value * factor;
     Some((
         Readings::new(american.map(scale), european.map(scale))?,
         Some(unit),
     ))
+}
+
+/// Reads a number before anything that could be a unit, as in `250m` or `1.42 cores`.
+pub(super) fn with_suffix(text: &str) -> Option<(Readings, &str)> {
+    let digits =
+        text.trim_end_matches(|c: char| c.is_alphabetic() || c.is_whitespace() || c == '/');
+    let suffix = text.strip_prefix(digits)?.trim_start();
+    if suffix.is_empty() || !digits.ends_with(|c: char| c.is_ascii_digit()) {
+        return None;
+    }
+    Some((number(digits)?, suffix))
 }
 
 /// Bytes, bits, or anything per second or minute.

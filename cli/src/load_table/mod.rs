@@ -1,12 +1,13 @@
 //! Reads a table of load, as monitoring systems and spreadsheets export it.
 //!
 //! The file is streamed, because a week of minutes has millions of rows. Its start shows the
-//! delimiter and the header (`header`), and what the columns mean (`preview`, `columns`). The rows
-//! then become a time series for each shard (`samples`, `counters`, `missing`), and those become
-//! rounds (`resample`, `totals`). Each step reports what it assumed in a note, and refuses a table
-//! that can be read in two ways.
+//! delimiter and the header (`header`), and what the columns mean (`preview`, `columns`,
+//! `contradictions`). The rows then become a time series for each shard (`samples`, `counters`,
+//! `missing`), and those become rounds (`resample`, `totals`). Each step reports what it assumed in
+//! a note, and refuses a table that can be read in two ways.
 
 mod columns;
+mod contradictions;
 mod counters;
 mod header;
 mod headings;
@@ -96,7 +97,10 @@ pub(crate) fn has_table(input: &Input<'_>, is_expected: bool) -> bool {
     if is_expected {
         return true;
     }
-    let is_tabular = Header::find(input.head()).is_ok_and(|header| header.has_regular_rows);
+    let is_tabular = match Header::find(input.head()) {
+        Ok(header) => header.has_regular_rows,
+        Err(_) => header::is_single_series(input.head()),
+    };
     is_tabular && parse_toml::<toml::Table>(&start).is_err()
 }
 
@@ -142,7 +146,7 @@ pub(crate) fn parse(
         added.map_err(|reason| at_line(record.line, reason))?;
     }
     let mut samples = collector.finish()?;
-    counters::convert(&mut samples, flags.values, columns.load_heading(&header));
+    counters::convert(&mut samples, flags.values, columns.load_heading(&header))?;
     missing::fill(&mut samples);
     let mut table = resample::to_rounds(samples, interval)?;
     totals::check(&mut table);

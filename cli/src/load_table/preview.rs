@@ -2,7 +2,7 @@
 
 use super::HEAD_BYTES;
 use super::header::Header;
-use super::loads::{is_missing, quantity};
+use super::loads::{is_missing, quantity, with_suffix};
 use super::records::Records;
 use super::times::{date, is_time_of_day};
 use std::collections::{HashMap, HashSet};
@@ -35,6 +35,8 @@ pub(super) struct Preview {
 pub(super) struct Column {
     pub(super) index: usize,
     pub(super) kind: Kind,
+    /// Whether most cells are like `250m` or `1a`, which may be loads or names.
+    pub(super) has_unknown_unit: bool,
     /// The different cells, in order of their first appearance.
     pub(super) distinct: Vec<String>,
     /// For each row, an index into `distinct`.
@@ -97,6 +99,12 @@ impl Preview {
         let key = |row: usize| Vec::from_iter(columns.iter().map(|column| column.cells.get(row)));
         (0..self.rows).map(key).collect::<HashSet<_>>().len()
     }
+
+    /// Whether these columns together identify the rows. A few duplicates do not count here, so
+    /// that they are reported with their lines.
+    pub(super) fn is_key(&self, columns: &[&Column]) -> bool {
+        self.combinations(columns) * 10 >= self.rows * 9
+    }
 }
 
 impl Column {
@@ -116,8 +124,14 @@ impl Column {
             .into_iter()
             .filter(|kind| votes.contains(kind))
             .max_by_key(|kind| votes.iter().filter(|vote| *vote == kind).count());
+        let voters = distinct
+            .iter()
+            .take(VOTES_MAX)
+            .filter(|text| !is_missing(text));
+        let suffixed = voters.clone().filter_map(|text| with_suffix(text));
         Self {
             index,
+            has_unknown_unit: kind == Some(Kind::Text) && suffixed.count() * 2 > voters.count(),
             kind: kind.unwrap_or(Kind::Missing),
             distinct,
             cells,
@@ -126,6 +140,18 @@ impl Column {
 
     pub(super) fn first(&self) -> &str {
         self.distinct.first().map_or("", String::as_str)
+    }
+
+    /// For each row, its number or its date in seconds, or else NaN.
+    pub(super) fn values(&self) -> Vec<f64> {
+        let values = Vec::from_iter(self.distinct.iter().map(|text| value(text)));
+        let rows = self.cells.iter().map(|cell| *values.get(*cell)?);
+        rows.map(|value| value.unwrap_or(f64::NAN)).collect()
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        let mut values = self.distinct.iter().filter_map(|text| value(text));
+        values.all(|value| value == 0.0)
     }
 
     pub(super) const fn varies(&self) -> bool {
@@ -159,4 +185,13 @@ impl Column {
         rows.filter(|(shard, cell)| latest.insert(*shard, *cell).is_some_and(|old| old != *cell))
             .count()
     }
+}
+
+/// A number or a date, in the American notation if both are possible.
+fn value(text: &str) -> Option<f64> {
+    let readings = match quantity(text) {
+        Some((readings, _)) => readings,
+        None => date(text)?.1,
+    };
+    readings.american.or(readings.european)
 }

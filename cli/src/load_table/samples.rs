@@ -31,6 +31,8 @@ pub(super) struct Samples {
     pub(super) is_continuous: bool,
     /// Whether the cells have a unit such as `req/s` or `%`.
     pub(super) has_rate_unit: bool,
+    /// The sum of the steps to which the cells were rounded.
+    pub(super) rounding: f64,
     pub(super) notes: Vec<String>,
 }
 
@@ -260,6 +262,7 @@ impl<'a> Collector<'a> {
             times,
             is_continuous: false,
             has_rate_unit: self.loads.has_rate_unit(),
+            rounding: self.loads.rounding(notation),
             notes,
         })
     }

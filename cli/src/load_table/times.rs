@@ -265,6 +265,11 @@ pub(super) fn date(text: &str) -> Option<(Kind, Readings)> {
     let seconds = |time: Timestamp| time.as_duration().as_secs_f64();
     let zoned = text.parse::<Timestamp>();
     let zoned = zoned.or_else(|_| Timestamp::strptime("%Y-%m-%d %H:%M:%S%.f %z", text));
+    let zoned = zoned.or_else(|_| {
+        // JavaScript appends the name of the time zone.
+        let text = text.split_once(" (").map_or(text, |(time, _)| time);
+        Timestamp::strptime("%a %b %d %Y %H:%M:%S GMT%z", text)
+    });
     if let Ok(time) = zoned {
         let time = Some(seconds(time));
         return Some((Kind::ZonedDate, Readings::new(time, time)?));
@@ -303,6 +308,6 @@ fn split_time_of_day(text: &str) -> Option<(&str, Time)> {
     let mut times = TIMES_OF_DAY
         .iter()
         .map(|format| Time::strptime(format, &time));
-    let day = day.trim_end().trim_end_matches(['T', ',']);
+    let day = day.trim_end().trim_end_matches(['T', ',', '@']).trim_end();
     Some((day, times.find_map(Result::ok)?))
 }

@@ -44,6 +44,7 @@ const CONNECT_RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// ```
 #[derive(Clone, Debug)]
 pub struct EtcdCluster {
+    pub(crate) connection: Arc<Connection>,
     log: Arc<EtcdLog>,
     registry: Arc<EtcdRegistry>,
     failures: Arc<Failures>,
@@ -165,6 +166,7 @@ impl EtcdCluster {
             }
             let loads = EtcdLoads::new(shared.clone(), keys.clone());
             Ok(Self {
+                connection: Arc::clone(&shared),
                 log: Arc::new(EtcdLog::new(shared.clone(), keys.clone(), id)),
                 registry: Arc::new(EtcdRegistry::new(shared.clone(), keys)),
                 failures: Arc::clone(&loads.failures),

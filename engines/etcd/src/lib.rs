@@ -12,6 +12,7 @@
 #![deny(missing_docs)]
 
 mod address;
+mod alarms;
 mod cluster;
 mod connection;
 mod credentials;
@@ -33,6 +34,12 @@ pub use address::{Address, NotAnAddress};
 pub use cluster::{Error, EtcdCluster};
 pub use options::Options;
 pub use tls::{Tls, TlsFault};
+
+/// Internals that the command of the same release needs. Not part of the API.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::alarms::{Alarm, alarm};
+}
 
 /// The example in the manual is a test.
 #[cfg(doctest)]

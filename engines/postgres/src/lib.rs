@@ -58,7 +58,7 @@ pub use transaction::Transaction;
 /// Internals that the command of the same release needs. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::tools::other_schemas;
+    pub use crate::tools::{ReadOnly, other_schemas, read_only};
 }
 
 /// The example in the manual is a test.

@@ -63,6 +63,45 @@ pub fn other_schemas(cluster: &PostgresCluster) -> Result<Vec<String>, Error> {
     Ok(names.map(str::to_owned).collect())
 }
 
+/// Why a server refuses the writes of brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadOnly {
+    /// It is a standby that does not stream from a primary.
+    Standby,
+    /// Its commits wait for a synchronous standby, and none is connected.
+    NoSynchronousStandby,
+    /// `default_transaction_read_only` is on for the server or the database.
+    Setting,
+}
+
+/// Whether brokers cannot write, as far as the catalog shows it to this role.
+///
+/// A reader may use a standby of a healthy primary, or have a role that is itself read-only. Neither
+/// counts. Nor does a default that some role overrides, because that role may be the brokers'.
+pub fn read_only(cluster: &PostgresCluster) -> Result<Option<ReadOnly>, Error> {
+    // `sync_state` is null for a role that may not see it. `pg_settings` has a database's setting as
+    // it was when this connection was opened.
+    let query = "select pg_is_in_recovery() and not exists (select from pg_stat_wal_receiver), \
+         not pg_is_in_recovery() and current_setting('synchronous_standby_names') <> '' \
+             and not exists ( \
+                 select from pg_stat_replication where sync_state is distinct from 'async'), \
+         bool_and(split_part(entry, '=', 2)::boolean) is not false \
+             and (bool_or(setrole = 0) or not pg_is_in_recovery() and exists ( \
+                 select from pg_settings where name = 'default_transaction_read_only' \
+                 and setting = 'on' and source in ('configuration file', 'command line'))) \
+         from pg_db_role_setting, unnest(setconfig) entry \
+         where split_part(entry, '=', 1) = 'default_transaction_read_only' \
+         and setdatabase in (0, (select oid from pg_database where datname = current_database()))";
+    match cluster.log.link.one(Lane::Quick, query.to_owned()) {
+        Ok(row) if row.is_true(0) => Ok(Some(ReadOnly::Standby)),
+        Ok(row) if row.is_true(1) => Ok(Some(ReadOnly::NoSynchronousStandby)),
+        Ok(row) => Ok(row.is_true(2).then_some(ReadOnly::Setting)),
+        // A hardened server may withhold these views.
+        Err(Error::Refused { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 fn write_member(registry: &PostgresRegistry, member: Member) -> Result<Position, AppendError> {
     let position = match member {
         Member::Opened => return Err(AppendRefused::ReadOnly.into()),

@@ -23,7 +23,9 @@ const HOT: f64 = 90.0;
 
 /// Adds the problems and the verdict to a state.
 pub(super) fn judge(mut overview: Overview) -> Overview {
-    overview.problems = find_problems(&overview);
+    // This comes first, because it may cause the other problems, and keeps them from healing.
+    let refused = writes_refused(&overview).into_iter();
+    overview.problems = refused.chain(find_problems(&overview)).collect();
     overview.verdict = summarize(&overview);
     overview
 }
@@ -40,7 +42,16 @@ pub(super) fn command(address: &str, arguments: &[&str]) -> String {
     format!("`{}`", shlex::try_join(words).unwrap_or_default())
 }
 
-/// What is wrong, the worst first.
+fn writes_refused(overview: &Overview) -> Option<Problem> {
+    let refusal = overview.write_refusal?;
+    let text = format!(
+        "{}. While writes are refused, no bundle can move and no broker can join.",
+        refusal.cause
+    );
+    Some(problem("writes_refused", text, refusal.advice))
+}
+
+/// What is wrong with the brokers and bundles, the worst first.
 fn find_problems(overview: &Overview) -> Vec<Problem> {
     if overview.is_abandoned {
         let text = "No process has this log open, so nothing is served.";

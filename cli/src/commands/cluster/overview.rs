@@ -8,6 +8,7 @@ use crate::commands::live::members::guest;
 use crate::commands::live::moves::{Move, Outcome};
 use crate::commands::live::reason::Reason;
 use crate::commands::offers::is_probe;
+use crate::engine::WriteRefusal;
 use crate::moment::as_stamp;
 use deedbook::balance::Reported;
 use deedbook::clock::UnixTime;
@@ -70,6 +71,8 @@ pub(super) struct Overview {
     /// Whether the database may have lost commits, and no broker has rejoined since.
     #[serde(skip)]
     pub(super) is_recovering: bool,
+    #[serde(skip)]
+    pub(super) write_refusal: Option<WriteRefusal>,
     /// The other schemas of the database that hold a cluster. One may be a typing error.
     #[serde(skip)]
     pub(super) other_schemas: Vec<String>,
@@ -244,6 +247,7 @@ impl Overview {
             workers: workers(&members, namespaces.clone()),
             is_abandoned,
             is_recovering: connection.is_recovering()?,
+            write_refusal: connection.write_refusal()?,
             other_schemas: connection.other_schemas()?,
             verdict: String::new(),
             problems: Vec::new(),

@@ -1,7 +1,8 @@
 //! The cluster to inspect: on a server, or the directory of a log that one process writes.
 
+use super::disk;
 use crate::Error;
-use crate::engine::{self, Inspected};
+use crate::engine::{self, Inspected, WriteRefusal};
 use deedbook::balance::Reported;
 use deedbook::channel::{Cluster, Health};
 use deedbook::ids::BrokerId;
@@ -52,12 +53,19 @@ impl Connection {
     pub(crate) fn is_recovering(&self) -> Result<bool, Error> {
         self.shared
             .as_ref()
-            .map_or(Ok(false), Inspected::is_recovering)
+            .map_or(Ok(false), |shared| shared.server.is_in_recovery())
     }
 
     pub(crate) fn other_schemas(&self) -> Result<Vec<String>, Error> {
         let shared = self.shared.as_ref();
-        shared.map_or(Ok(Vec::new()), Inspected::other_schemas)
+        shared.map_or(Ok(Vec::new()), |shared| shared.server.other_schemas())
+    }
+
+    pub(crate) fn write_refusal(&self) -> Result<Option<WriteRefusal>, Error> {
+        match &self.shared {
+            Some(shared) => shared.server.write_refusal(),
+            None => Ok(disk::write_refusal(&self.address)),
+        }
     }
 
     /// The members, if the brokers share them.

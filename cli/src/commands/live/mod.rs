@@ -2,6 +2,7 @@
 //! `deedbook cluster` and `deedbook plan` build on this.
 
 pub(super) mod connection;
+mod disk;
 pub(super) mod event;
 pub(super) mod history;
 pub(super) mod load;

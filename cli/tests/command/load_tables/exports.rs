@@ -14,7 +14,7 @@ fn simulate(text: &str, flags: &[&str]) -> Value {
 }
 
 #[track_caller]
-fn assert_note(text: &str, flags: &[&str], expected: &str) {
+pub(super) fn assert_note(text: &str, flags: &[&str], expected: &str) {
     let notes: Vec<String> = serde_json::from_value(simulate(text, flags)["notes"].take()).unwrap();
     assert!(
         notes.iter().any(|note| note.contains(expected)),
@@ -24,13 +24,13 @@ fn assert_note(text: &str, flags: &[&str], expected: &str) {
 
 /// The load of one shard in each round.
 #[track_caller]
-fn series(text: &str, shard: usize) -> Vec<f32> {
+pub(super) fn series(text: &str, shard: usize) -> Vec<f32> {
     let rounds = load_table(text.as_bytes()).unwrap();
     rounds.iter().map(|round| round[shard]).collect()
 }
 
 /// A table with a row for each minute.
-fn wide(headings: &str, rows: impl IntoIterator<Item = String>) -> String {
+pub(super) fn wide(headings: &str, rows: impl IntoIterator<Item = String>) -> String {
     let rows = rows
         .into_iter()
         .enumerate()

@@ -1,9 +1,11 @@
 //! `simulate` and `tune` on a table of time, shard and load.
 
 mod exports;
+mod formatted;
 #[cfg(unix)]
 mod recipes;
 mod round_trip;
+mod spare_columns;
 
 use crate::log::{json, refused};
 use crate::number;

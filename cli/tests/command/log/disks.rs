@@ -121,6 +121,31 @@ fn partial_write_is_reported_and_leaves_no_file() {
 }
 
 #[test]
+#[ignore = "mounts a file system; part of scripts/verify disks"]
+fn status_reports_a_disk_without_room_for_the_next_segment() {
+    let script = format!(
+        r#"cd "{}"{LOG}
+        command=$1 log=$2/log
+        check() {{ echo "$1: $("$command" cluster "$log" --json | grep -c writes_refused)"; }}
+        rm -f "$log"/spare.*
+        # By default, a segment of 1 MiB is followed by one of 4 MiB.
+        mount -o remount,size=8m "$2" || exit 99
+        check room
+        dd if=/dev/zero of="$2/ballast" bs=1k 2>/dev/null
+        check full
+        truncate -s -64K "$2/ballast"
+        check "nearly full"
+        rm "$2/ballast"
+        mount -o remount,bind,ro "$2" && check "mounted read-only""#,
+        root()
+    );
+    assert_eq!(
+        on_a_small_disk(&script),
+        "simulated\nroom: 0\nfull: 1\nnearly full: 1\nmounted read-only: 0\n"
+    );
+}
+
+#[test]
 fn log_of_another_user_can_be_read_but_not_written() {
     let script = format!(
         r#"cd "{}"{LOG}

@@ -36,7 +36,7 @@ fn tls_fault(options: Options, endpoints: Vec<String>) -> TlsFault {
 }
 
 /// Makes the servers accept known users only. `root` has the password `secret`.
-fn enable_auth(etcd: &Etcd) {
+pub(crate) fn enable_auth(etcd: &Etcd) {
     etcd.operate(0, |mut client| async move {
         client.user_add("root", "secret", None).await?;
         client.role_add("root").await?;
@@ -46,7 +46,7 @@ fn enable_auth(etcd: &Etcd) {
 }
 
 /// Adds a user with the password `secret`, who has this permission for all keys.
-fn add_user(etcd: &Etcd, name: &str, permission: PermissionType) {
+pub(crate) fn add_user(etcd: &Etcd, name: &str, permission: PermissionType) {
     etcd.operate(0, |mut client| async move {
         client.user_add(name, "secret", None).await?;
         client.role_add(name).await?;

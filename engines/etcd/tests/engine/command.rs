@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Runs the command. Returns its JSON output and its status.
-fn run(args: &[&str]) -> (Value, Status) {
+pub(crate) fn run(args: &[&str]) -> (Value, Status) {
     let (mut out, mut err) = (Vec::new(), Vec::new());
     let args = ["deedbook", "--json"].iter().chain(args);
     let status = deedbook_cli::run(args, &mut out, &mut err);

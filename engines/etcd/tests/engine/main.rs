@@ -15,6 +15,7 @@ mod members;
 mod outages;
 mod provider;
 mod recipes;
+mod refused_writes;
 mod registry;
 mod restore_backup;
 mod rooms_example;

@@ -11,7 +11,7 @@ use serde_json::{Deserializer, Value};
 use std::time::Duration;
 
 /// The exit status of `status --json`, and the rules of its problems.
-fn problems(url: &str) -> (Status, Vec<String>) {
+pub(crate) fn problems(url: &str) -> (Status, Vec<String>) {
     let (status, text) = run(&["--json", "cluster", url]);
     let output = Deserializer::from_str(&text).into_iter::<Value>().next();
     let output = output.unwrap().expect(&text);
@@ -21,7 +21,7 @@ fn problems(url: &str) -> (Status, Vec<String>) {
 }
 
 /// Creates a role that may only read, and returns its URL.
-fn monitor(server: &Postgres) -> String {
+pub(crate) fn monitor(server: &Postgres) -> String {
     server.admin(&format!(
         "create role monitor login password '{PASSWORD}'; grant usage on schema deedbook to monitor;
          grant select on all tables in schema deedbook to monitor"

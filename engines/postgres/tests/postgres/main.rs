@@ -27,6 +27,7 @@ mod outbox;
 mod problems;
 mod reading;
 mod recovery;
+mod refused_writes;
 mod roles;
 mod store_brokers;
 mod switchover;

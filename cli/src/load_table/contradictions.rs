@@ -1,0 +1,62 @@
+//! Checks the columns that headings have suggested against the cells.
+//!
+//! A column that fits better is never taken silently; the user is asked.
+
+use super::preview::{Column, Kind, Preview};
+use super::times::is_unix_time;
+
+/// A column of instants that contradicts the plain numbers in `time`, which may be durations.
+pub(super) fn better_time<'a>(
+    preview: &'a Preview,
+    time: &Column,
+    shard: Option<&Column>,
+) -> Option<&'a Column> {
+    if time.kind != Kind::Number || is_unix_time(time.first()) {
+        return None;
+    }
+    preview.columns.iter().find(|other| {
+        let is_instant = other.kind == Kind::Date || is_unix_time(other.first());
+        let key = Vec::from_iter(shard.into_iter().chain([*other]));
+        if !is_instant || !preview.is_key(&key) {
+            return false;
+        }
+        let instants = other.values();
+        let is_regular = recurs_more(other, time) || instants.is_sorted();
+        is_regular && disagree(instants, time.values())
+    })
+}
+
+/// A column that tells the rows of each `moment` apart with far fewer values than `shard`, which
+/// may be a measurement.
+pub(super) fn better_shard<'a>(
+    preview: &'a Preview,
+    moment: &[&Column],
+    shard: &Column,
+) -> Option<&'a Column> {
+    // If each row has its own time, any column tells them apart.
+    if preview.combinations(moment) * 2 > preview.rows {
+        return None;
+    }
+    preview.columns.iter().find(|other| {
+        // A table of the ten busiest shards has more names than ranks, but its names recur.
+        let is_likelier = match other.kind {
+            Kind::Text => shard.kind == Kind::Number || !shard.recurs(),
+            _ => other.cycles() && !shard.recurs(),
+        };
+        is_likelier && recurs_more(other, shard) && preview.is_key(&[moment, &[*other]].concat())
+    })
+}
+
+const fn recurs_more(column: &Column, than: &Column) -> bool {
+    column.distinct.len() * 2 <= than.distinct.len()
+}
+
+/// Whether the numbers often fall while the instants advance. Two forms of one time do not.
+fn disagree(instants: Vec<f64>, numbers: Vec<f64>) -> bool {
+    let mut rows = Vec::from_iter(instants.into_iter().zip(numbers));
+    rows.sort_by(|a, b| a.0.total_cmp(&b.0));
+    rows.dedup_by_key(|(instant, _)| instant.to_bits());
+    let steps = rows.iter().zip(rows.iter().skip(1));
+    let falls = steps.filter(|(earlier, later)| later.1 < earlier.1).count();
+    falls * 5 > rows.len()
+}
