@@ -547,6 +547,8 @@ fn events() -> BTreeSet<[String; 3]> {
         let (level, rest) = call.split_once(',').unwrap();
         let (_, rest) = rest.split_once('"').unwrap();
         let (name, rest) = rest.split_once('"').unwrap();
+        let message = rest.split('"').nth(1).unwrap_or_default();
+        assert!(message.contains([' ', '{']), "{name} has no message");
         let words: Vec<&str> = rest.split_whitespace().collect();
         let pairs = words.windows(2);
         let fields = pairs.filter(|pair| pair[1] == "=").map(|pair| pair[0]);
@@ -561,6 +563,49 @@ fn events_table_matches_the_code() {
     let rows = rows_of("docs/metrics.md", "\n## Events\n").into_iter();
     let rows = rows.map(|row| [row[0].clone(), row[1].clone(), row[2].clone()]);
     assert_eq!(rows.collect::<BTreeSet<_>>(), events());
+}
+
+/// `emit!` requires a message, and the table above is compared with its calls.
+#[test]
+fn all_events_are_emitted_through_one_macro() {
+    let packages = [
+        "src",
+        "engines/etcd/src",
+        "engines/postgres/src",
+        "tower/src",
+    ];
+    let sources = packages
+        .map(|package| sources(&root().join(package)))
+        .concat();
+    let trace = read(&root().join("src/channel/observe/trace.rs"));
+    let uses = |source: &str| source.matches("tracing::").count();
+    assert_eq!(uses(&sources), 2, "use `emit!` in trace.rs");
+    assert_eq!(uses(&trace), 2);
+}
+
+#[test]
+fn alerts_have_known_metrics_a_runbook_and_a_test() {
+    let rules = read(&root().join("docs/alerts.yml"));
+    let tests = read(&root().join("tests/alerts.yml"));
+    let sections = anchors(&read(&root().join("docs/troubleshooting.md")));
+    let mut names = Vec::new();
+    for rule in rules.split("- alert: ").skip(1) {
+        let name = rule.lines().next().unwrap();
+        let (_, link) = rule
+            .split_once("runbook_url: docs/troubleshooting.md#")
+            .expect(name);
+        let section = link.lines().next().unwrap().to_owned();
+        assert!(sections.contains(&section), "{name}: no #{section}");
+        assert!(tests.contains(name), "{name} has no test");
+        names.push(format!("`{name}`"));
+    }
+    let rows = rows_of("docs/operations.md", "\n## Monitor\n");
+    assert_eq!(Vec::from_iter(rows.iter().map(|row| row[0].clone())), names);
+
+    let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');
+    for word in words.filter(|word| word.starts_with("deedbook_") && *word != "deedbook_cluster") {
+        assert!(METRICS.iter().any(|metric| metric.name == word), "{word}");
+    }
 }
 
 #[test]

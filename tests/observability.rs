@@ -148,6 +148,7 @@ fn compare_with_metrics(status: &Status) {
     let number = |name: &str| numbers.get(&format!("{name} broker=b:1")).copied();
     assert_eq!(number("deedbook_ready"), Some(1.0));
     assert_eq!(number("deedbook_owned_bundles"), Some(2.0));
+    assert_eq!(number("deedbook_unreleased_bundles_total"), Some(0.0));
     let next = status.next.get() as f64;
     assert_eq!(number("deedbook_log_position"), Some(next));
     assert!(number("deedbook_log_lag_seconds").is_some_and(|lag| lag < 5.0));
@@ -225,6 +226,12 @@ fn events_report_changes_and_metrics_report_state() {
     assert_eq!(report.left, []);
     drop((a, b));
     let events = collector.0.lock().unwrap().clone();
+    let mut names_by_message = BTreeMap::new();
+    for (name, fields) in &events {
+        let message = fields.get("message").expect(name);
+        assert!(message.contains(' '), "{name}: {message}");
+        assert_eq!(*names_by_message.entry(message).or_insert(name), name);
+    }
     let was_emitted = |name: &str, field: &str, value: &str| {
         let mut events = events.iter();
         let is_it = |(event, fields): &Event| {
@@ -241,6 +248,7 @@ fn events_report_changes_and_metrics_report_state() {
     was_emitted("deedbook.hook.began", "kind", "acquire");
     was_emitted("deedbook.hook.began", "kind", "release");
     was_emitted("deedbook.question.answered", "outcome", "conflict");
+    was_emitted("deedbook.broker.bundles", "released", "1");
     was_emitted("deedbook.broker.closed", "left", "0");
     let names: BTreeSet<&str> = events.iter().map(|(name, _)| *name).collect();
     assert!(names.contains("deedbook.entry.rejected"), "{names:?}");

@@ -16,7 +16,7 @@ pub use log_registry::LogRegistry;
 pub(crate) use witness::WitnessRegistry;
 
 use crate::ids::{BrokerId, Epoch, SessionToken};
-use crate::log::{AppendError, Members};
+use crate::log::{AppendError, AppendRefused, Members};
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ pub enum Error {
         epoch: Epoch,
     },
     /// The registry is unreachable or cannot write. The change may or may not have taken effect.
-    #[error("the registry is unreachable: {0}")]
+    #[error("the registry is unreachable: {}", cause(.0))]
     Unavailable(#[from] AppendError),
     /// The request was not sent, because the broker's
     /// [health check](crate::channel::Builder::health_check) failed. No registry returns this.
@@ -46,6 +46,16 @@ pub enum Error {
         /// The error of the check.
         reason: String,
     },
+}
+
+/// The request may have been a read, so an outage is not described as a refused entry.
+fn cause(error: &AppendError) -> String {
+    match error {
+        AppendError::Refused(AppendRefused::Unavailable { path, kind }) => {
+            format!("{}: {kind}", path.display())
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// What a broker announces when it starts a session.

@@ -291,6 +291,9 @@ fn wanted_bundle_that_no_live_broker_serves_is_reported() {
     advance_until(&shop.clock, &[&worker], || {
         worker.status().problems == [problem.as_str()]
     });
+    let mut samples = worker.status().samples();
+    samples.retain(|sample| sample.metric.name == "deedbook_unassignable_bundles");
+    assert_eq!(samples[0].value, 1.0);
     let found = worker.find_owner(whole().namespace(), 7, Duration::ZERO);
     assert_eq!(found.wait_result().unwrap_err(), NotServed::NoBroker);
 }

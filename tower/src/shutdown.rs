@@ -16,6 +16,9 @@ use tokio::time::{Instant, sleep, timeout};
 /// clients that they have just redirected.
 const LINGER: Duration = Duration::from_secs(1);
 
+/// How long the server keeps listening after a loss of writes. It covers a usual scrape interval.
+const LAST_SCRAPE: Duration = Duration::from_secs(30);
+
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timing of [`RoutingLayer::shutdown`], which takes at most the sum of these three durations
@@ -119,7 +122,9 @@ impl<T> RoutingLayer<T> {
     ///
     /// 1. It fails the [readiness probe](Self::readiness), and keeps answering until the load
     ///    balancer has noticed.
-    /// 2. It hands its bundles over.
+    /// 2. It hands its bundles over. If that [may have lost writes](deedbook::Status::may_have_lost_writes),
+    ///    it keeps answering for the rest of the handover timeout, up to 30 s, so that its metrics
+    ///    are scraped once more. A [`delay`](Shutdown::delay) of zero omits that wait.
     /// 3. It completes [`stopped`](Self::stopped), and waits for the task `server` to finish.
     /// 4. It returns the report of [`close`](deedbook::Channel::close). Check that with
     ///    [`into_result`](CloseReport::into_result).
@@ -141,9 +146,15 @@ impl<T> RoutingLayer<T> {
         let time_left = || timing.handover_timeout.saturating_sub(start.elapsed());
         let drained = timeout(timing.handover_timeout / 3, self.drain(time_left)).await;
         let close_timeout = time_left();
-        if drained != Ok(true) {
+        let needs_scrape = || !timing.delay.is_zero() && self.channel.status().may_have_lost_writes;
+        if drained != Ok(true) || needs_scrape() {
             // The call below returns the same report.
-            let _ = self.channel.close(close_timeout).await;
+            let report = self.channel.close(close_timeout).await;
+            // Only this process knows of a failed `release`, so no alert would fire if it exited
+            // now. A loss from before the shutdown is not in the report, and needs no wait.
+            if report.is_ok_and(|report| !report.left.is_empty()) && needs_scrape() {
+                sleep(LAST_SCRAPE.min(time_left())).await;
+            }
         }
 
         sleep(LINGER.min(timing.delay)).await;

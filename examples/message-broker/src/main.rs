@@ -14,11 +14,12 @@
 //!
 //! Read `broker.rs` first, which joins and leaves the cluster. `http.rs` routes requests,
 //! `topics.rs` opens bundles and appends to their topics, `consumer.rs` delivers messages, and
-//! `store` keeps them safe from stale owners.
+//! `store` keeps them safe from stale owners. `logging.rs` and `metrics.rs` are for operators.
 
 mod broker;
 mod consumer;
 mod http;
+mod logging;
 mod metrics;
 mod settings;
 mod store;
@@ -50,6 +51,7 @@ async fn main() -> ExitCode {
 
 /// Serves until the process is asked to stop.
 async fn run(settings: Settings) -> Result<(), Error> {
+    let _log = logging::init()?;
     let mut stop_requested = Box::pin(Shutdown::on_signal()?);
     let start = async {
         match &settings.database {
@@ -72,6 +74,7 @@ async fn run(settings: Settings) -> Result<(), Error> {
     if settings.database.is_none() {
         shutdown.delay = Duration::ZERO;
     }
+    tracing::info!(delay = ?shutdown.delay, "received a signal; shutting down");
     for broker in brokers {
         broker.stop(shutdown).await?;
     }

@@ -109,6 +109,12 @@ define! {
     MOVES = Counter "deedbook_balance_moves_total" by "outcome": "completed moves";
     SPLITS = Counter "deedbook_own_splits_total" by "outcome":
         "completed automatic splits of this broker's bundles";
+    LOST_WRITES = Gauge "deedbook_writes_may_be_lost":
+        "1 for ten minutes after this broker gave up a bundle without a complete `release`";
+    UNRELEASED = Counter "deedbook_unreleased_bundles_total":
+        "bundles of any broker that were taken over, or whose `release` timed out";
+    UNASSIGNABLE = Gauge "deedbook_unassignable_bundles":
+        "wanted bundles that no live broker may take; counted by the leader";
 }
 
 impl Status {
@@ -135,33 +141,45 @@ impl Status {
         samples.add_hook_metrics(self);
         samples.add_log_and_leader_metrics(self);
         samples.add_balancing_metrics(self);
+        samples.add_failure_metrics(self);
         samples.0
     }
 
-    /// Sends the samples to the installed recorder of the `metrics` crate, with the broker's name
-    /// as the label `broker`. Call it whenever the values should be refreshed.
+    /// Sends the samples to the installed recorder of the `metrics` crate, version 0.24 or 0.25,
+    /// with the broker's name as the label `broker`. Call it whenever the values should be
+    /// refreshed.
     #[cfg(feature = "metrics")]
     pub fn record(&self) {
+        let mut samples = Samples(self.samples());
         if self.session_age.is_none() {
             // A recorder keeps the last value of a gauge.
-            metrics::gauge!(SESSION_AGE.name, "broker" => self.broker.to_string()).set(0.0);
+            samples.add(&SESSION_AGE, 0.0);
         }
         for Sample {
             metric,
             label,
             value,
-        } in self.samples()
+        } in samples.0
         {
-            let mut labels = vec![metrics::Label::new("broker", self.broker.to_string())];
-            if let Some((key, label)) = metric.label.zip(label) {
-                labels.push(metrics::Label::new(key, label));
+            let mut labels = vec![("broker", self.broker.to_string())];
+            labels.extend(metric.label.zip(label));
+            // Each version of the crate has its own recorder, which does nothing unless installed.
+            macro_rules! record_with {
+                ($metrics:ident) => {
+                    match metric.kind {
+                        MetricKind::Counter => {
+                            $metrics::describe_counter!(metric.name, metric.help);
+                            $metrics::counter!(metric.name, &labels).absolute(value as u64);
+                        }
+                        MetricKind::Gauge => {
+                            $metrics::describe_gauge!(metric.name, metric.help);
+                            $metrics::gauge!(metric.name, &labels).set(value);
+                        }
+                    }
+                };
             }
-            match metric.kind {
-                MetricKind::Counter => {
-                    metrics::counter!(metric.name, labels).absolute(value as u64);
-                }
-                MetricKind::Gauge => metrics::gauge!(metric.name, labels).set(value),
-            }
+            record_with!(metrics);
+            record_with!(metrics_025);
         }
     }
 }
@@ -256,6 +274,15 @@ impl Samples {
         if let Some(age) = status.session_age {
             self.add(&SESSION_AGE, age.as_secs_f64());
         }
+    }
+
+    fn add_failure_metrics(&mut self, status: &Status) {
+        self.add(
+            &LOST_WRITES,
+            f64::from(u8::from(status.may_have_lost_writes)),
+        );
+        self.add(&UNRELEASED, status.counters.unreleased_bundles as f64);
+        self.add(&UNASSIGNABLE, status.unassignable as f64);
     }
 
     fn add_balancing_metrics(&mut self, status: &Status) {

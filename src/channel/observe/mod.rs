@@ -9,3 +9,4 @@ pub(super) mod problems;
 pub(super) mod status;
 pub(super) mod subscription;
 pub(super) mod trace;
+mod unassignable;

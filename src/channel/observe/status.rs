@@ -4,14 +4,13 @@ use crate::channel::handle::Channel;
 use crate::channel::hooks::failed_hooks::FailedHook;
 use crate::channel::load::balancing::Balancing;
 use crate::channel::load::splitting::Splitting;
-use crate::channel::routing::outages::lacks_broker;
+use crate::channel::observe::unassignable::Unassignable;
 use crate::ids::{BrokerId, BundleId, Epoch, Position, SessionToken};
 use crate::log::Members;
 use crate::planner::Avoided;
-use crate::protocol::{Counters, OverdueHook, Protocol, UnservedBundle, Wait};
-use crate::state::{Record, State};
+use crate::protocol::{Counters, OverdueHook, UnservedBundle, Wait};
+use crate::state::State;
 use crate::table;
-use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,6 +29,9 @@ pub struct Status {
     /// unserved, and background work that has stopped or keeps failing, such as compaction or the
     /// tasks of a job.
     pub problems: Vec<String>,
+    /// Whether it gave up a bundle without a complete `release` in the last ten minutes.
+    /// [`problems`](Self::problems) has the cause.
+    pub may_have_lost_writes: bool,
     /// The partitions of its [jobs](crate::channel::Builder::run) that do not run: no broker serves
     /// them, or their task is waiting here to be restarted.
     pub idle_partitions: Vec<BundleId>,
@@ -53,6 +55,8 @@ pub struct Status {
     /// first: those that this broker is opening or releasing, and those that brokers have failed to
     /// open.
     pub unserved: Vec<UnservedBundle>,
+    /// How many wanted bundles no live broker may take. Only the leader counts them.
+    pub unassignable: usize,
     /// How many bundles of the whole cluster are in flight, by state.
     pub in_flight: BTreeMap<State, usize>,
     /// The state of its balancer, if it has one. While a round is being planned, this is the state
@@ -94,13 +98,14 @@ impl Status {
         let mut problems = core.list_problems(&protocol);
         // Health reports omit these, because `deedbook cluster` has its own rules for them.
         problems.extend(core.problems.describe_unserved(&protocol, now));
-        problems.extend(describe_missing_broker(&protocol));
-        problems.extend(describe_forbidden(&protocol));
+        let unassignable = Unassignable::find(&protocol);
+        problems.extend(unassignable.problems);
         Self {
             broker: protocol.broker().clone(),
             session: protocol.session().map(|holder| holder.session),
             ready,
             problems,
+            may_have_lost_writes: protocol.loss_problem(now).is_some(),
             idle_partitions: core.jobs.idle(now, is_served),
             epoch: protocol.epoch(),
             next,
@@ -111,6 +116,7 @@ impl Status {
             splitting: channel.splitting(),
             held: protocol.held().count(),
             unserved: protocol.unserved(now),
+            unassignable: unassignable.count,
             in_flight: protocol.in_flight(),
             failed_hooks: core.failed_hooks.list(now),
             overdue_hooks: protocol.overdue_hooks(now),
@@ -125,41 +131,4 @@ impl Status {
             poisoned: core.is_poisoned(),
         }
     }
-}
-
-/// Describes the wanted bundles that no live broker serves. Only the leader does, so that each is
-/// reported once.
-fn describe_missing_broker(protocol: &Protocol) -> Option<String> {
-    protocol.epoch()?;
-    let wanted = protocol.table().in_flight();
-    let mut waiting = wanted.filter(|wanted| lacks_broker(protocol, *wanted));
-    let (first, _) = waiting.next()?;
-    Some(match waiting.count() {
-        0 => format!("no live broker serves the namespace of {first}"),
-        others => format!("no live broker serves the namespaces of {first} and {others} more"),
-    })
-}
-
-/// Like [`describe_missing_broker`], for bundles whose brokers are alive but may not take them.
-fn describe_forbidden(protocol: &Protocol) -> Option<String> {
-    protocol.epoch()?;
-    let waits_for_broker = |record: &Record| {
-        record.holder().is_none()
-            && record.destination().map(Destination::from_name) != Some(Destination::Suspended)
-    };
-    let mut refusals = protocol
-        .table()
-        .in_flight()
-        .filter(|&(bundle, row)| {
-            waits_for_broker(&row.record) && !lacks_broker(protocol, (bundle, row))
-        })
-        .filter_map(|(bundle, _)| protocol.check_any_destination(bundle).err());
-    let first = refusals.next()?;
-    Some(match refusals.count() {
-        0 => format!("a wanted bundle is not served, because {first}"),
-        others => format!(
-            "{} wanted bundles are not served; for example, {first}",
-            others + 1
-        ),
-    })
 }

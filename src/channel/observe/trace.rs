@@ -1,27 +1,39 @@
 //! Events of a channel for the crate `tracing` (feature `tracing`). Without the feature none is
 //! emitted.
 //!
-//! The names are stable; docs/metrics.md lists them with their fields. The channel's own
-//! threads emit them. Changes of the session, leadership and readiness are emitted under the
-//! protocol's lock, and the others outside it.
+//! Names, levels and fields are stable, and docs/metrics.md lists them. Programs count these
+//! events, so limiting their rate is left to the subscriber.
+//!
+//! The channel's own threads emit them: those of [`StateTrace`] under the protocol's lock, and the
+//! others outside it.
 
 use crate::channel::hooks::failed_hooks::FailedHooks;
+use crate::channel::observe::unassignable::Unassignable;
+use crate::clock::Tick;
 use crate::compactor;
-use crate::ids::{BrokerId, BundleId, Epoch, SessionToken};
+use crate::ids::{BrokerId, BundleId, Epoch, Holder, SessionToken};
+use crate::log::{Members, SessionEnd};
 use crate::protocol::{Answer, Command, Event, Preparation, Protocol, RegistryAnswer};
 use crate::registry;
 use crate::state::Row;
 use crate::table::{Error, RowChange};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-/// Emits an event: its level, its name, and its fields, formatted with `Display`.
+/// The shortest time between two summaries of acquired and released bundles.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Emits an event: its level, its name, its message, and its fields, formatted with `Display`.
+/// The usual subscribers do not print the name, so the message must say what happened.
 #[cfg(feature = "tracing")]
 macro_rules! emit {
-    ($level:ident, $name:literal $(, $field:ident = $value:expr)* $(,)?) => {
+    ($level:ident, $name:literal, $message:literal $(, $field:ident = $value:expr)* $(,)?) => {
         tracing::event!(
             name: $name,
             target: "deedbook",
             tracing::Level::$level
-            $(, $field = %$value)*
+            $(, $field = %$value)*,
+            $message
         )
     };
 }
@@ -29,7 +41,8 @@ macro_rules! emit {
 /// Uses the values, so that the compiler does not warn that they are unused.
 #[cfg(not(feature = "tracing"))]
 macro_rules! emit {
-    ($level:ident, $name:literal $(, $field:ident = $value:expr)* $(,)?) => {{
+    ($level:ident, $name:literal, $message:literal $(, $field:ident = $value:expr)* $(,)?) => {{
+        let _ = format_args!($message);
         $(let _ = &$value;)*
     }};
 }
@@ -44,6 +57,7 @@ struct BrokerState {
     leads: Option<Epoch>,
     acts: Option<Epoch>,
     ready: bool,
+    is_in_outage: bool,
     stopped: Option<Error>,
 }
 
@@ -52,12 +66,106 @@ struct BrokerState {
 pub(crate) struct StateTrace {
     broker: BrokerId,
     last: BrokerState,
+    /// The brokers of the last member list, and whether each was draining.
+    members: Option<BTreeMap<Holder, bool>>,
+    /// The numbers of successful `acquire` and `release` hooks at the last summary.
+    summarized: [u64; 2],
+    next_summary: Option<Tick>,
+    /// Why bundles could not be assigned at the last summary.
+    unassignable: Vec<String>,
 }
 
 impl StateTrace {
     pub(crate) fn new(broker: BrokerId) -> Self {
-        let last = BrokerState::default();
-        Self { broker, last }
+        Self {
+            broker,
+            last: BrokerState::default(),
+            members: None,
+            summarized: [0; 2],
+            next_summary: None,
+            unassignable: Vec::new(),
+        }
+    }
+
+    /// Emits the events that are too costly to check at every step. The registry answers every few
+    /// seconds.
+    pub(crate) fn after_registry_answer(&mut self, protocol: &Protocol, now: Tick) {
+        if let Some(members) = protocol.members() {
+            self.update_members(protocol, members);
+        }
+        if self.next_summary.is_none_or(|due| due <= now) {
+            self.next_summary = Some(now.after(SUMMARY_INTERVAL));
+            self.summarize_bundles(protocol);
+            self.update_unassignable(protocol);
+        }
+    }
+
+    fn update_unassignable(&mut self, protocol: &Protocol) {
+        let current = Unassignable::find(protocol).problems;
+        for text in &current {
+            if !self.unassignable.contains(text) {
+                problem(&self.broker, text);
+            }
+        }
+        self.unassignable = current;
+    }
+
+    /// Emits one event for all bundles that were acquired or released since the last one.
+    pub(crate) fn summarize_bundles(&mut self, protocol: &Protocol) {
+        let totals = ["acquire", "release"].map(|kind| {
+            let times = protocol.counters().hooks.get(kind);
+            times.map_or(0, |times| times.count - times.failed)
+        });
+        let before = std::mem::replace(&mut self.summarized, totals);
+        if before != totals {
+            emit!(
+                INFO,
+                "deedbook.broker.bundles",
+                "this broker's bundles changed",
+                broker = self.broker,
+                acquired = totals[0] - before[0],
+                released = totals[1] - before[1],
+                owned = protocol.held().count()
+            );
+        }
+    }
+
+    fn update_members(&mut self, protocol: &Protocol, members: &Members) {
+        let broker = &self.broker;
+        let current: BTreeMap<_, _> = members
+            .sessions()
+            .iter()
+            .filter(|(_, info)| !members.is_guest(&info.broker))
+            .map(|(session, info)| (Holder::new(info.broker.clone(), *session), info.draining))
+            .collect();
+        // The first list is not a change.
+        let before = self.members.as_ref().unwrap_or(&current);
+        for holder in before.keys() {
+            if !current.contains_key(holder) && holder.broker != *broker {
+                member_left(protocol, holder, members.end_of(holder));
+            }
+        }
+        for (holder, &is_draining) in &current {
+            let member = &holder.broker;
+            match before.get(holder) {
+                None if member != broker => emit!(
+                    INFO,
+                    "deedbook.member.joined",
+                    "a broker joined",
+                    broker = broker,
+                    member = member
+                ),
+                Some(false) if is_draining => emit!(
+                    INFO,
+                    "deedbook.member.draining",
+                    "a broker is handing its bundles over",
+                    broker = broker,
+                    member = member
+                ),
+                _ => {}
+            }
+        }
+        self.members = Some(current);
     }
 
     /// Emits an event for each part that has changed since the last call.
@@ -67,6 +175,7 @@ impl StateTrace {
             leads: protocol.epoch(),
             acts: protocol.acting_epoch(),
             ready,
+            is_in_outage: protocol.is_in_outage(),
             stopped: protocol.stopped().cloned(),
         };
         if now == self.last {
@@ -75,11 +184,20 @@ impl StateTrace {
         let broker = &self.broker;
         let before = std::mem::replace(&mut self.last, now);
         let now = &self.last;
+        if before.is_in_outage && !now.is_in_outage {
+            emit!(
+                INFO,
+                "deedbook.registry.recovered",
+                "the registry is reachable again",
+                broker = broker
+            );
+        }
         if before.session != now.session {
             if let Some(session) = before.session {
                 emit!(
                     WARN,
                     "deedbook.session.ended",
+                    "the session has ended; this broker serves nothing until it has a new one",
                     broker = broker,
                     session = session
                 );
@@ -88,6 +206,7 @@ impl StateTrace {
                 emit!(
                     INFO,
                     "deedbook.session.began",
+                    "joined the cluster with a new session",
                     broker = broker,
                     session = session
                 );
@@ -95,19 +214,39 @@ impl StateTrace {
         }
         if before.leads != now.leads {
             if let Some(epoch) = before.leads {
-                emit!(INFO, "deedbook.lead.ended", broker = broker, epoch = epoch);
+                emit!(
+                    INFO,
+                    "deedbook.lead.ended",
+                    "no longer the leader",
+                    broker = broker,
+                    epoch = epoch
+                );
             }
             if let Some(epoch) = now.leads {
-                emit!(INFO, "deedbook.lead.began", broker = broker, epoch = epoch);
+                emit!(
+                    INFO,
+                    "deedbook.lead.began",
+                    "elected as leader",
+                    broker = broker,
+                    epoch = epoch
+                );
             }
         }
         if let Some(epoch) = now.acts.filter(|_| before.acts != now.acts) {
-            emit!(INFO, "deedbook.lead.acts", broker = broker, epoch = epoch);
+            emit!(
+                INFO,
+                "deedbook.lead.acts",
+                "the new leader is starting takeovers and balancing",
+                broker = broker,
+                epoch = epoch
+            );
         }
         if before.ready != now.ready {
+            let readiness = describe_readiness(protocol, now);
             emit!(
                 INFO,
                 "deedbook.broker.ready",
+                "{readiness}",
                 broker = broker,
                 ready = now.ready
             );
@@ -116,11 +255,43 @@ impl StateTrace {
             emit!(
                 ERROR,
                 "deedbook.table.stopped",
+                "cannot apply the ownership log; this broker serves nothing",
                 broker = broker,
                 error = error
             );
         }
     }
+}
+
+fn describe_readiness(protocol: &Protocol, state: &BrokerState) -> &'static str {
+    if state.ready {
+        "ready to serve"
+    } else if state.session.is_none() {
+        "not ready: this broker has no session"
+    } else if protocol.serving_deadline().is_none() || protocol.log_problem().is_some() {
+        "not ready: this broker cannot use the ownership log"
+    } else if protocol.is_stepping_aside() {
+        "not ready: this broker is giving up its session"
+    } else {
+        "not ready: the lease was not renewed in time"
+    }
+}
+
+fn member_left(protocol: &Protocol, holder: &Holder, end: SessionEnd) {
+    let cause = match end {
+        SessionEnd::Closed => "it closed its session",
+        SessionEnd::Expired => "its process died, its lease expired or the engine failed over",
+        SessionEnd::Replaced => "a new session took its name",
+        SessionEnd::Unknown => "its session ended",
+    };
+    emit!(
+        INFO,
+        "deedbook.member.left",
+        "a broker is gone: {cause}",
+        broker = protocol.broker(),
+        member = holder.broker,
+        bundles = protocol.table().held_by(holder).count()
+    );
 }
 
 /// Traces an input event whose outcome no command shows.
@@ -129,15 +300,22 @@ pub(crate) fn on_event(event: &Event, failed_hooks: &FailedHooks) {
         Event::Appended {
             id,
             result: Err(error),
-        } => emit!(WARN, "deedbook.append.failed", entry = id, error = error),
+        } => emit!(
+            WARN,
+            "deedbook.append.failed",
+            "a write to the ownership log failed",
+            entry = id,
+            error = error
+        ),
         Event::Registry(answer) => on_registry_answer(answer),
         Event::HookDone { id, end } => match end {
-            Ok(()) => emit!(DEBUG, "deedbook.hook.done", hook = id.0),
+            Ok(()) => emit!(DEBUG, "deedbook.hook.done", "a hook completed", hook = id.0),
             Err(_) => {
                 if let Some(failure) = failed_hooks.find(*id) {
                     emit!(
                         WARN,
                         "deedbook.hook.failed",
+                        "a hook failed",
                         hook = id.0,
                         kind = failure.kind,
                         bundle = failure.bundle,
@@ -151,24 +329,25 @@ pub(crate) fn on_event(event: &Event, failed_hooks: &FailedHooks) {
 }
 
 fn on_registry_answer(answer: &RegistryAnswer) {
-    let (asked, error): (_, &registry::Error) = match answer {
+    let (asked, action, error): (_, _, &registry::Error) = match answer {
         RegistryAnswer::Registered {
             result: Err(error), ..
-        } => ("register", error),
+        } => ("register", "start a session", error),
         RegistryAnswer::Renewed {
             result: Err(error), ..
-        } => ("renew", error),
+        } => ("renew", "renew the lease", error),
         RegistryAnswer::Members {
             result: Err(error), ..
-        } => ("members", error),
+        } => ("members", "list the brokers", error),
         RegistryAnswer::Campaigned {
             result: Err(error), ..
-        } => ("campaign", error),
+        } => ("campaign", "run for leader", error),
         _ => return,
     };
     emit!(
         WARN,
         "deedbook.registry.failed",
+        "cannot {action}",
         asked = asked,
         error = error
     );
@@ -188,6 +367,7 @@ pub(crate) fn on_command(command: &Command) {
                     emit!(
                         DEBUG,
                         "deedbook.bundle.changed",
+                        "a bundle changed state",
                         bundle = bundle,
                         position = applied.position,
                         before = Row::state_of(before.as_ref()),
@@ -198,6 +378,7 @@ pub(crate) fn on_command(command: &Command) {
             Err(rejection) => emit!(
                 DEBUG,
                 "deedbook.entry.rejected",
+                "an entry of the ownership log was rejected",
                 position = applied.position,
                 reason = rejection,
             ),
@@ -205,12 +386,14 @@ pub(crate) fn on_command(command: &Command) {
         Command::Jumped { horizon, changes } => emit!(
             INFO,
             "deedbook.table.jumped",
+            "loaded a snapshot of the ownership log",
             horizon = horizon,
             changes = changes.len(),
         ),
         Command::RunHook { id, hook } => emit!(
             DEBUG,
             "deedbook.hook.began",
+            "calling a hook",
             hook = id.0,
             kind = hook.kind(),
             bundle = hook.bundle(),
@@ -218,6 +401,7 @@ pub(crate) fn on_command(command: &Command) {
         Command::Prepare(Preparation::Begin { id, bundle, .. }) => emit!(
             DEBUG,
             "deedbook.hook.began",
+            "calling a hook",
             hook = id.0,
             kind = "prepare",
             bundle = bundle,
@@ -225,11 +409,22 @@ pub(crate) fn on_command(command: &Command) {
         Command::Answer { ticket, answer } => emit!(
             TRACE,
             "deedbook.question.answered",
+            "a command or lookup completed",
             ticket = ticket.0,
             outcome = answer.outcome(),
         ),
         Command::Closed(report) => {
-            emit!(INFO, "deedbook.broker.closed", left = report.left.len());
+            let caveat = if report.left.is_empty() {
+                ""
+            } else {
+                ", but some bundles were not handed over or may have lost writes"
+            };
+            emit!(
+                INFO,
+                "deedbook.broker.closed",
+                "left the cluster{caveat}",
+                left = report.left.len()
+            );
         }
         _ => {}
     }
@@ -237,7 +432,12 @@ pub(crate) fn on_command(command: &Command) {
 
 /// A broker starts without a cluster that others could join.
 pub(crate) fn standalone(broker: &BrokerId) {
-    emit!(WARN, "deedbook.broker.alone", broker = broker);
+    emit!(
+        WARN,
+        "deedbook.broker.alone",
+        "started without a cluster; no other broker can join this one",
+        broker = broker
+    );
 }
 
 /// The status lists a new problem.
@@ -245,6 +445,7 @@ pub(crate) fn problem(broker: &BrokerId, text: &str) {
     emit!(
         WARN,
         "deedbook.broker.problem",
+        "this broker has a problem",
         broker = broker,
         text = text
     );
@@ -252,12 +453,22 @@ pub(crate) fn problem(broker: &BrokerId, text: &str) {
 
 /// Reading the log has failed permanently.
 pub(crate) fn read_failed(error: &Error) {
-    emit!(ERROR, "deedbook.log.unreadable", error = error);
+    emit!(
+        ERROR,
+        "deedbook.log.unreadable",
+        "cannot read the ownership log any more; this broker serves nothing",
+        error = error
+    );
 }
 
 /// A step of the protocol has panicked.
 pub(crate) fn panicked(broker: &BrokerId) {
-    emit!(ERROR, "deedbook.core.panicked", broker = broker);
+    emit!(
+        ERROR,
+        "deedbook.core.panicked",
+        "a thread of deedbook panicked; this broker serves nothing until it is restarted",
+        broker = broker
+    );
 }
 
 /// An attempt to compact has ended.
@@ -266,10 +477,16 @@ pub(crate) fn compacted(result: &Result<compactor::Report, compactor::Error>) {
         Ok(report) => emit!(
             INFO,
             "deedbook.compaction.done",
+            "compacted the ownership log",
             horizon = report.horizon_after,
             rows = report.rows_after,
         ),
-        Err(error) => emit!(WARN, "deedbook.compaction.failed", error = error),
+        Err(error) => emit!(
+            WARN,
+            "deedbook.compaction.failed",
+            "cannot compact the ownership log; will retry",
+            error = error
+        ),
     }
 }
 
@@ -278,6 +495,7 @@ pub(crate) fn planned(epoch: Epoch, moves: usize) {
     emit!(
         INFO,
         "deedbook.balance.planned",
+        "planned a balancing round",
         epoch = epoch,
         moves = moves
     );
@@ -288,6 +506,7 @@ pub(crate) fn moved(bundle: &BundleId, answer: &Answer) {
     emit!(
         INFO,
         "deedbook.balance.moved",
+        "a balancing move ended",
         bundle = bundle,
         outcome = answer.outcome(),
     );
@@ -298,6 +517,7 @@ pub(crate) fn split(bundle: &BundleId, answer: &Answer) {
     emit!(
         INFO,
         "deedbook.split.ended",
+        "an automatic split ended",
         bundle = bundle,
         outcome = answer.outcome(),
     );
@@ -305,7 +525,12 @@ pub(crate) fn split(bundle: &BundleId, answer: &Answer) {
 
 /// The embedder's placement has panicked.
 pub(crate) fn placement_panicked(reason: &str) {
-    emit!(ERROR, "deedbook.placement.panicked", reason = reason);
+    emit!(
+        ERROR,
+        "deedbook.placement.panicked",
+        "the placement panicked; choosing a broker at random",
+        reason = reason
+    );
 }
 
 /// The strategy has panicked or timed out.
@@ -313,6 +538,7 @@ pub(crate) fn strategy_failed(broker: &BrokerId, reason: &str) {
     emit!(
         ERROR,
         "deedbook.balance.panicked",
+        "the balancing strategy failed; skipping this round",
         broker = broker,
         reason = reason
     );

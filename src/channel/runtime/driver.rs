@@ -252,6 +252,9 @@ impl Stepper {
         if !is_frequent {
             self.report_state(core, now, is_from_registry || changes_report);
         }
+        if trace::IS_ENABLED && is_from_registry {
+            self.trace.after_registry_answer(&core.protocol.read(), now);
+        }
         ControlFlow::Continue(())
     }
 
@@ -293,6 +296,9 @@ impl Stepper {
     /// Starts the commands of a step in order, until the broker closes.
     fn start_commands(&mut self, core: &Arc<Core>) -> ControlFlow<End> {
         for command in self.commands.drain(..) {
+            if trace::IS_ENABLED && matches!(command, Command::Closed(_)) {
+                self.trace.summarize_bundles(&core.protocol.read());
+            }
             trace::on_command(&command);
             match command {
                 Command::Append { entry, guard } => {

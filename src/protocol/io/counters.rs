@@ -1,7 +1,9 @@
 //! What a broker has counted since it started: the numbers behind its metrics.
 
+use crate::ids::SessionToken;
 use crate::protocol::io::answer::Answer;
-use crate::state::Rejection;
+use crate::state::{Rejection, Row};
+use crate::table::RowChange;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +26,9 @@ pub struct Counters {
     /// Rows that this broker, as leader, removed from the table.
     #[doc(alias = "cleanups")]
     pub clean_ups: u64,
+    /// Bundles that any broker lost before its `release` ended: they were taken over, or the hook
+    /// timed out. This is read from the log, so it includes brokers whose process has exited.
+    pub unreleased_bundles: u64,
     /// Completed hooks, by kind: prepare, acquire, release, split.
     pub hooks: BTreeMap<&'static str, HookTimes>,
 }
@@ -53,6 +58,16 @@ impl Counters {
 
     pub(crate) fn count_rejection(&mut self, rejection: &Rejection) {
         *self.conflicts.entry(rejection.name()).or_default() += 1;
+    }
+
+    /// Counts the bundles that an entry takes from another session. In a handover, the holder
+    /// writes that entry itself.
+    pub(crate) fn count_takeovers(&mut self, author: SessionToken, changes: &[RowChange]) {
+        let holder = |row: &Option<Row>| Some(row.as_ref()?.record.holder()?.session);
+        for change in changes {
+            let other = holder(&change.before).filter(|session| *session != author);
+            self.unreleased_bundles += u64::from(other.is_some() && other != holder(&change.after));
+        }
     }
 
     /// Counts an accepted forced change, as a cleanup if it `removes` its row.

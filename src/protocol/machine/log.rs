@@ -31,6 +31,12 @@ impl Machine {
         let class = EntryClass::of(entry, &applied);
         let resolution = match &applied.outcome {
             Ok(changes) => {
+                // A broker that starts must not raise an alert for the history that it replays.
+                if self.view.caught_up {
+                    self.output
+                        .counters
+                        .count_takeovers(entry.author.session, changes);
+                }
                 self.on_changes(Some(entry), changes);
                 Resolution::Accepted { position }
             }
@@ -72,6 +78,7 @@ impl Machine {
 
         let notice = change.next.as_ref().and_then(Notice::from_record);
         if let Some((Notice::Unreleased, owner)) = notice {
+            self.output.counters.unreleased_bundles += u64::from(view.caught_up);
             if *owner == view.me {
                 self.bundles.on_unreleased(bundle);
             }

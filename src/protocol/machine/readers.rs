@@ -233,6 +233,11 @@ impl Protocol {
         self.machine.view.outage.is_ongoing
     }
 
+    /// Whether this broker has stopped serving in order to end its session.
+    pub(crate) fn is_stepping_aside(&self) -> bool {
+        self.machine.view.leaving.stops_serving()
+    }
+
     /// Why this broker cannot use the log, if it cannot.
     pub(crate) fn log_problem(&self) -> Option<String> {
         self.machine.view.log.problem()

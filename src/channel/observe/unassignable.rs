@@ -1,0 +1,64 @@
+//! Wanted bundles that no live broker may take.
+
+use crate::channel::routing::outages::lacks_broker;
+use crate::protocol::Protocol;
+use crate::state::Record;
+use crate::table::Destination;
+
+#[derive(Debug, Default)]
+pub(super) struct Unassignable {
+    pub(super) count: usize,
+    /// One sentence for each cause.
+    pub(super) problems: Vec<String>,
+}
+
+impl Unassignable {
+    /// Only the leader finds any, so that each is reported once.
+    pub(super) fn find(protocol: &Protocol) -> Self {
+        let mut found = Self::default();
+        if protocol.epoch().is_some() {
+            found.add_without_broker(protocol);
+            found.add_forbidden(protocol);
+        }
+        found
+    }
+
+    /// Adds the bundles whose namespace no live broker serves.
+    fn add_without_broker(&mut self, protocol: &Protocol) {
+        let wanted = protocol.table().in_flight();
+        let mut waiting = wanted.filter(|wanted| lacks_broker(protocol, *wanted));
+        let Some((first, _)) = waiting.next() else {
+            return;
+        };
+        let others = waiting.count();
+        self.count += 1 + others;
+        self.problems.push(match others {
+            0 => format!("no live broker serves the namespace of {first}"),
+            _ => format!("no live broker serves the namespaces of {first} and {others} more"),
+        });
+    }
+
+    /// Adds the bundles whose brokers are alive but may not take them.
+    fn add_forbidden(&mut self, protocol: &Protocol) {
+        let waits_for_broker = |record: &Record| {
+            record.holder().is_none()
+                && record.destination().map(Destination::from_name) != Some(Destination::Suspended)
+        };
+        let mut refusals = protocol
+            .table()
+            .in_flight()
+            .filter(|&(bundle, row)| {
+                waits_for_broker(&row.record) && !lacks_broker(protocol, (bundle, row))
+            })
+            .filter_map(|(bundle, _)| protocol.check_any_destination(bundle).err());
+        let Some(first) = refusals.next() else {
+            return;
+        };
+        let count = 1 + refusals.count();
+        self.count += count;
+        self.problems.push(match count {
+            1 => format!("a wanted bundle is not served, because {first}"),
+            _ => format!("{count} wanted bundles are not served; for example, {first}"),
+        });
+    }
+}
