@@ -404,6 +404,8 @@ impl Table<'_> {
             column.kind == Kind::Text
                 && column.has_unknown_unit
                 && self.is_named(column, Role::Load)
+                // `load_time` is a duration.
+                && !has_word(self.heading(column), &["time"])
         });
         prefer(&mut candidates, |column| {
             column.kind == Kind::Number || self.matches(column, Role::Load) == Match::Synonym

@@ -128,15 +128,18 @@ fn infer(samples: &mut Samples, trends: &[Trend], load_heading: &str) -> Values 
     };
     let is_called_rate =
         samples.has_rate_unit || load_heading.contains(['%', '/']) || is_called(RATE_WORDS);
+    let is_called_counter = is_called(COUNTER_WORDS);
     // A growing load keeps rising too, so a conversion needs a second sign.
-    let is_confirmed = is_called(COUNTER_WORDS)
+    let is_confirmed = is_called_counter
         || overall.restarts
         || trends.iter().any(|trend| trend.rises >= LONG_RISE);
     // This also covers short tables, and counters that are reset often.
     let mostly_rises = overall.rises >= overall.falls * 3;
-    // Rounding can hide most or all rises of a counter.
+    // Rounding can hide most or all rises of a counter. Only its name then distinguishes it from a
+    // steady load, which can also fall to zero.
     let may_hide_rises = mostly_rises && samples.rounding > overall.increase;
-    if (keeps_rising || may_hide_rises) && is_confirmed && !is_called_rate {
+    let is_counter = (keeps_rising && is_confirmed) || (may_hide_rises && is_called_counter);
+    if is_counter && !is_called_rate {
         return Values::Counters;
     }
 

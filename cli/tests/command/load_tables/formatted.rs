@@ -41,6 +41,17 @@ fn counters_with_too_few_digits_are_refused() {
 }
 
 #[test]
+fn steady_rounded_load_that_falls_to_zero_is_not_a_counter() {
+    let rows = (0..20).map(|minute| {
+        let stopping = if minute < 15 { "2.5 K" } else { "0" };
+        format!("1.{} K,{stopping}", minute / 5)
+    });
+    let rounds = load_table(wide("a,b", rows).as_bytes()).unwrap();
+    assert_eq!(rounds[0], [1_000.0, 2_500.0]);
+    assert_eq!(rounds[19], [1_300.0, 0.0]);
+}
+
+#[test]
 fn counters_with_enough_digits_are_read() {
     let fast = counters("a_total,b_total", 6e10, terabytes);
     assert_eq!(series(&fast, 0), [1e9; 60]);

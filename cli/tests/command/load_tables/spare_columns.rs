@@ -68,6 +68,7 @@ fn harmless_spare_columns_are_ignored() {
         ("time,tenant,requests_pending,replicas", "DATE,NAME,LOAD,3"),
         ("time,tenant,value,at", "SECONDS,NAME,LOAD,DATE"),
         ("time,partition_id,value,host", "DATE,NUMBER,LOAD,NAME"),
+        ("time,tenant,hits,load_time", "DATE,NAME,LOAD,LATENCY"),
         ("time,queue,qps,latency,step", "DATE,NAME,LOAD,LATENCY,1m"),
     ] {
         let rounds = load_table(table(header, template).as_bytes());
