@@ -117,7 +117,13 @@ impl<'a> Outages<'a> {
             .filter(is_wanted)
             .filter(|bundle| !self.is_served(bundle))
             .count();
-        let allowed = balance::Config::default().moves_at_once_max;
+        // The first moves to a broker that confirms before `acquire` look successful (docs/outages.md).
+        let nodes = self.cluster.world.running_nodes();
+        let confirming_first = nodes
+            .iter()
+            .filter(|node| node.protocol.machine.confirms_first())
+            .count();
+        let allowed = balance::Config::default().moves_at_once_max * (1 + confirming_first);
         if unserved > allowed {
             let violation = Violation::OutageSpread { unserved, allowed };
             return Err(Box::new(self.cluster.failure(violation)));
