@@ -110,7 +110,8 @@ impl Ownership<'_> {
         if let Some(moving) = &mut work.moving
             && moving.version != Row::version_of(row)
         {
-            moving.slot.on_entry(self.view.now);
+            let pace = &mut self.preparations.pace;
+            pace.on_entry(self.view.now, &mut moving.slot);
         }
         if let Some(expected) = work.command.as_ref().map(|queued| queued.change.expected) {
             // If the row has changed, the log rejects the command, which answers it.
@@ -169,7 +170,10 @@ impl Ownership<'_> {
             let probes = &mut self.preparations.drain_probes;
             probes.end(self.bundles, bundle, &ended.slot.source, probed);
         }
-        self.preparations.pace.end(self.view.now, ended.slot);
+        // One entry starts the release, and one ends it. A new owner confirms with a third.
+        let entries = if ended.destination.is_some() { 3 } else { 2 };
+        let pace = &mut self.preparations.pace;
+        pace.end(self.view.now, ended.slot, entries);
     }
 }
 

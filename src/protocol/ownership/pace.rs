@@ -28,8 +28,9 @@ const SHORT_PAUSE: Duration = Duration::from_millis(250);
 /// Slower hooks may take this multiple of their time in the quickest round.
 const SLOWDOWN_MAX: f64 = 1.5;
 
-/// `Releasing`, `Assigning` and `Owned`.
-const ENTRIES_PER_MOVE: u32 = 3;
+/// The later entries of a move are assumed to take at most this multiple of its first one. A longer
+/// round trip is probably a stall, which delays only one of its entries.
+const LOG_SLOWDOWN_MAX: u32 = 2;
 
 /// The moves that this broker has started, by their old owner. An owner with slow hooks blocks no
 /// other.
@@ -38,6 +39,8 @@ pub(crate) struct Pace {
     sources: IdMap<BrokerId, Source>,
     /// The sources at which a move has ended in this step.
     freed: Vec<BrokerId>,
+    /// The most recent [`Slot::round_trip`] of any move.
+    latest_round_trip: Duration,
 }
 
 /// A move's place within the limit.
@@ -116,9 +119,24 @@ impl Pace {
         }
     }
 
-    pub(super) fn end(&mut self, now: Tick, slot: Slot) {
+    /// An entry of the move has been read.
+    pub(super) fn on_entry(&mut self, now: Tick, slot: &mut Slot) {
+        if slot.round_trip.is_none() {
+            self.latest_round_trip = now.since(slot.since);
+            slot.round_trip = Some(self.latest_round_trip);
+        }
+    }
+
+    /// Ends a move that consists of this many log entries.
+    pub(super) fn end(&mut self, now: Tick, slot: Slot, entries: u32) {
+        // Only a move's first entry can be timed, because the others also wait for hooks. If the log
+        // was congested then, that time would explain the whole pause, and hooks would seem instant.
+        // So the most recent measurement applies.
+        let first = slot.round_trip.unwrap_or_default();
+        let in_log_max = first + first * LOG_SLOWDOWN_MAX * (entries - 1);
+        let in_log = in_log_max.min(self.latest_round_trip * entries);
         if let Some(source) = self.sources.get_mut(&slot.source) {
-            source.end(now, &slot);
+            source.end(now, &slot, in_log);
         }
         if self.freed.last() != Some(&slot.source) {
             self.freed.push(slot.source);
@@ -146,13 +164,6 @@ impl Pace {
     }
 }
 
-impl Slot {
-    /// An entry of the move has been read.
-    pub(super) fn on_entry(&mut self, now: Tick) {
-        self.round_trip.get_or_insert(now.since(self.since));
-    }
-}
-
 impl Source {
     fn new(now: Tick, limit: usize) -> Self {
         Self {
@@ -171,11 +182,11 @@ impl Source {
         }
     }
 
-    fn end(&mut self, now: Tick, slot: &Slot) {
+    fn end(&mut self, now: Tick, slot: &Slot, in_log: Duration) {
         self.moving -= 1;
         self.progress_at = now;
         if slot.number < self.round.end {
-            self.round.add(now, slot);
+            self.round.add(now.since(slot.since), in_log);
         }
         if self.round.ended == self.round.size {
             self.begin_round();
@@ -219,12 +230,50 @@ impl Round {
         self.in_hooks_squared / self.in_hooks
     }
 
-    fn add(&mut self, now: Tick, slot: &Slot) {
-        let in_log = slot.round_trip.unwrap_or_default() * ENTRIES_PER_MOVE;
-        let in_hooks = now.since(slot.since).saturating_sub(in_log).as_secs_f64();
+    fn add(&mut self, pause: Duration, in_log: Duration) {
+        let in_hooks = pause.saturating_sub(in_log).as_secs_f64();
         self.ended += 1;
         self.in_log += in_log.as_secs_f64();
         self.in_hooks += in_hooks;
         self.in_hooks_squared += in_hooks * in_hooks;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The limit after a round of pauses of 900 ms. The arguments are the times of their first entries,
+    /// and of the entry of a move that starts in between, in milliseconds.
+    fn limit_after(round_trip: u64, later_round_trip: u64) -> usize {
+        let at = |millis| Tick::ZERO.after(Duration::from_millis(millis));
+        let owner = BrokerId::new("owner").unwrap();
+        let mut pace = Pace::default();
+        let mut slots = [(); MOVES_MIN].map(|()| pace.start(at(0), &owner, || MOVES_MIN));
+        for slot in &mut slots {
+            pace.on_entry(at(round_trip), slot);
+        }
+        let mut later = pace.start(at(400), &owner, || MOVES_MIN);
+        pace.on_entry(at(400 + later_round_trip), &mut later);
+        for slot in slots {
+            pace.end(at(900), slot, 3);
+        }
+        pace.sources.get(&owner).unwrap().limit
+    }
+
+    #[test]
+    fn log_that_stays_slow_raises_the_limit_at_full_speed() {
+        assert_eq!(limit_after(300, 300), MOVES_MIN * GROWTH_MAX as usize);
+    }
+
+    #[test]
+    fn congestion_that_has_ended_does_not_make_hooks_seem_instant() {
+        // The hooks took more than half a second, so their time may only grow by half.
+        assert_eq!(limit_after(300, 10), MOVES_MIN * 3 / 2);
+    }
+
+    #[test]
+    fn stall_of_the_log_does_not_make_hooks_seem_instant() {
+        assert_eq!(limit_after(10, 300), MOVES_MIN * 3 / 2);
     }
 }
