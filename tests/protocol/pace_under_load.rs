@@ -146,6 +146,8 @@ fn close_flushes_every_bundle() {
     let pause = loaded.close(seconds(30));
     loaded.assert_paced(pause);
     assert!(loaded.reported().is_empty());
+    // The old owner can read the last confirmation a few milliseconds before its author does.
+    loaded.cluster.advance(SAMPLE_INTERVAL).unwrap();
     assert_eq!(loaded.served_by("b"), 256);
 }
 
