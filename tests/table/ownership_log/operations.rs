@@ -6,6 +6,7 @@ use deedbook::log::file::PENDING_APPENDS_MAX;
 use deedbook::ownership_log::{Error, Step};
 use deedbook::state::PARTS_MAX;
 use deedbook::{BundleId, Channel, Cluster, Cuts, NextState, OwnershipLog, Partitions};
+use deedbook_test_support::until;
 use std::fs;
 
 /// A log in memory with one bundle, which `red` owns.
@@ -88,6 +89,9 @@ fn assign_takes_what_brokers_left_but_makes_no_offer() {
         .locate_key(&orders, 0, TIMEOUT)
         .wait_result()
         .unwrap();
+    until("the log allows offers", || {
+        channel.status().rules_version >= 2
+    });
     channel.close(TIMEOUT).wait().unwrap();
     drop(channel);
 
