@@ -389,3 +389,16 @@ fn one_slow_flush_does_not_start_all_others() {
     // Starting all would make a queue of more than 6 s.
     assert!(pause < PAUSE_MAX * 2, "a bundle paused for {pause:?}");
 }
+
+/// The flushes take 14 s. If they start evenly over 10 s, the last one waits for 4 s, which the pool
+/// just allows.
+#[test]
+fn ordinary_flushes_start_over_a_full_third_of_the_timeout() {
+    let pool = HookPool {
+        release: Span::millis(550, 550),
+        ..POOL
+    };
+    let mut loaded = Loaded::with_pool(&["a", "b"], pool);
+    loaded.close(seconds(30));
+    loaded.assert_no_loss();
+}

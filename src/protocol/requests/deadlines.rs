@@ -4,8 +4,8 @@
 //! in the table, and names those that can wait no longer:
 //!
 //! - Moves start at least at the even rate that starts them all in a third of the timeout.
-//! - That third is shortened by twice the longest time for which a `release` or `acquire` has run,
-//!   because each remaining move may need as long for both hooks. Only a hook's time among the oldest
+//! - That third shrinks gradually once a `release` or `acquire` has run for a twentieth of the timeout,
+//!   because each remaining move may need the rest of the time. Only a hook's time among the oldest
 //!   few counts: before that it may be waiting for a connection, and starting more would lengthen
 //!   that queue.
 
@@ -24,8 +24,13 @@ use std::time::Duration;
 /// All moves start within this part of the timeout.
 const START_DIVISOR: u32 = 3;
 
-/// A move runs `release` and then `acquire`.
-const HOOKS_PER_MOVE: u32 = 2;
+/// A hook is slow if it lasts for this part of the timeout. Quicker ones easily meet the deadline, so
+/// starting them sooner would only make them wait longer for a connection.
+const SLOW_DIVISOR: u32 = 20;
+
+/// The period in which moves start shrinks by this multiple of the time for which a hook has been
+/// slow. If the first hooks do not end, all moves start after about a tenth of the timeout.
+const SHRINK_FACTOR: u32 = 4;
 
 /// This many of the oldest hooks are assumed to run, and not to wait in a queue. Connection pools
 /// commonly have ten connections.
@@ -179,10 +184,12 @@ impl Batch {
 
     /// How many moves may wait for the next check.
     fn waiting_max(&self, now: Tick) -> usize {
-        let period =
-            (self.timeout / START_DIVISOR).saturating_sub(self.longest_hook * HOOKS_PER_MOVE);
-        let left = period.saturating_sub(now.since(self.began) + self.interval);
-        if left.is_zero() {
+        let slow_for = self
+            .longest_hook
+            .saturating_sub(self.timeout / SLOW_DIVISOR);
+        let period = (self.timeout / START_DIVISOR).saturating_sub(slow_for * SHRINK_FACTOR);
+        let left = period.saturating_sub(now.since(self.began));
+        if left < self.interval {
             return 0;
         }
         (self.total as f64 * left.div_duration_f64(period)) as usize
