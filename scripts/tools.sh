@@ -1,5 +1,6 @@
 # shellcheck shell=bash disable=SC2034
-# Where scripts/install-tools puts what Debian does not package. Sourced from the repository's root.
+# Where scripts/install-tools puts what Debian does not package, and what else the scripts share. Sourced from the
+# repository's root.
 
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/deedbook
 export PATH=$PATH:$tools/bin:${CARGO_HOME:-$HOME/.cargo}/bin:/usr/sbin
@@ -10,3 +11,6 @@ minimum_rust=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 cross_rust=1.90
 macos=aarch64-apple-darwin
 windows=x86_64-pc-windows-msvc
+
+# The released commits, oldest first. One leaves this list only with a release that breaks programs on purpose.
+RELEASES=(b90ac8f 62aacae 28f374c 91942a4 5b1de900 cd462000 2fe83f47)
