@@ -3,7 +3,7 @@
 use deedbook::clock::UnixTime;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use serde::{Serialize, Serializer};
 use std::str::FromStr;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use std::time::Duration;
 pub(crate) struct Moment(pub(crate) UnixTime);
 
 /// A time in the time zone of this machine.
-fn local(time: UnixTime) -> Option<Zoned> {
+fn local(time: UnixTime) -> Option<ZonedDateTime> {
     let seconds = i64::try_from(time.seconds()).ok()?;
     let timestamp = Timestamp::from_second(seconds).ok()?;
-    Some(timestamp.to_zoned(TimeZone::system()))
+    Some(timestamp.to_zoned_datetime(TimeZone::system()))
 }
 
 /// A time as people read it: `14:03:12`, with the date if that is another day.
@@ -60,14 +60,19 @@ impl Moment {
         }
         // Before the time alone, which would ignore the date.
         if let Ok(local) = text.parse::<DateTime>() {
-            return from(local.to_zoned(TimeZone::system()).ok()?.timestamp());
+            return from(
+                local
+                    .to_zoned_datetime(TimeZone::system())
+                    .ok()?
+                    .timestamp(),
+            );
         }
         let time: Time = text.parse().ok()?;
         let today = local(now)?.date();
         let on = |date: jiff::civil::Date| {
             from(
                 date.to_datetime(time)
-                    .to_zoned(TimeZone::system())
+                    .to_zoned_datetime(TimeZone::system())
                     .ok()?
                     .timestamp(),
             )

@@ -70,7 +70,7 @@ fn pack(report: &LoadReport) -> Option<Vec<u8>> {
     if report.profile != Profile::default() {
         rmp_serde::encode::write_named(&mut encoded, &report.profile).ok()?;
     }
-    Some(lz4_flex::compress_prepend_size(&encoded))
+    Some(lz4_flex::block::compress_prepend_size(&encoded))
 }
 
 /// The largest uncompressed report. A larger one is not valid.
@@ -81,7 +81,7 @@ fn unpack(packed: &[u8]) -> Option<LoadReport> {
     if u32::from_le_bytes(*size) > REPORT_BYTES_MAX {
         return None;
     }
-    let encoded = lz4_flex::decompress_size_prepended(packed).ok()?;
+    let encoded = lz4_flex::block::decompress_size_prepended(packed).ok()?;
     let mut rest = encoded.as_slice();
     let load: BrokerLoad = rmp_serde::from_read(&mut rest).ok()?;
     let mut report = LoadReport::from(load);
@@ -223,12 +223,13 @@ mod tests {
             .amounts("sessions", [(bundle, 7.0)]);
         let new = pack(&report).unwrap();
         assert_eq!(unpack(&new).as_ref(), Some(&report));
-        let encoded = lz4_flex::decompress_size_prepended(&new).unwrap();
+        let encoded = lz4_flex_011::decompress_size_prepended(&new).unwrap();
         assert_eq!(
             rmp_serde::from_slice::<BrokerLoad>(&encoded).unwrap(),
             report.load
         );
-        let old = lz4_flex::compress_prepend_size(&rmp_serde::to_vec_named(&report.load).unwrap());
+        let old =
+            lz4_flex_011::compress_prepend_size(&rmp_serde::to_vec_named(&report.load).unwrap());
         assert_eq!(unpack(&old), Some(report.load.into()));
     }
 
