@@ -76,6 +76,11 @@ impl Gain {
     pub(crate) fn is_clear(&self) -> bool {
         self.is_significant() && self.mean >= GAIN_MIN
     }
+
+    /// Whether it is too small to matter, even if chance has hidden some of it.
+    pub(crate) fn is_negligible(&self) -> bool {
+        self.mean.abs() + 2.0 * self.error < GAIN_MIN
+    }
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use std::fmt;
 pub(super) struct Compared {
     /// Which strategy does best, in a sentence or two.
     pub(super) verdict: String,
-    /// The best strategy; none if several do equally well.
+    /// The best strategy; none if no strategy is clearly the best.
     pub(super) best: Option<String>,
     pub(super) scenario: String,
     pub(super) about: String,

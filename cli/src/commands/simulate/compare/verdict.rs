@@ -5,7 +5,7 @@ use super::performance::Performance;
 use crate::judge::Gain;
 use crate::measures::shown;
 
-/// The verdict, and the index of the best strategy; none if several do equally well.
+/// The verdict, and the index of the best strategy; none if no strategy is clearly the best.
 pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     let mut order: Vec<(usize, &VariantOutput)> = variants.iter().enumerate().collect();
     order.sort_by(|(_, one), (_, other)| one.standing.cost().total_cmp(&other.standing.cost()));
@@ -13,8 +13,9 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
         return (String::new(), None);
     };
     let order = order.into_iter().map(|(_, performance)| performance);
-    let (beaten, level): (Vec<_>, Vec<_>) = order
-        .partition(|other| Gain::new(&other.standing.costs, &leader.standing.costs).is_clear());
+    let gain_over =
+        |other: &VariantOutput| Gain::new(&other.standing.costs, &leader.standing.costs);
+    let (beaten, level): (Vec<_>, Vec<_>) = order.partition(|other| gain_over(other).is_clear());
     let [spread, moved] = figures(&level);
     let moves = |moved: &str| match moved {
         "0" => "nothing moves".to_owned(),
@@ -41,7 +42,17 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
         [best] => (format!("{best} does best: {result}.{next}"), Some(first)),
         [names @ .., last] => {
             let names = names.join(", ");
-            let verdict = format!("{names} and {last} do equally well: {result}.{next}");
+            let verdict = if level.iter().all(|other| gain_over(other).is_negligible()) {
+                format!("{names} and {last} do equally well: {result}.{next}")
+            } else {
+                let seeds = leader.standing.costs.len();
+                // Four times the seeds halve the standard error.
+                let more = 4 * seeds;
+                format!(
+                    "{seeds} seeds cannot tell {names} and {last} apart; try --seeds {more}. \
+                     With these strategies {result}.{next}"
+                )
+            };
             (verdict, None)
         }
         [] => (String::new(), None),
@@ -104,14 +115,27 @@ mod tests {
 
     #[test]
     fn tie_has_no_winner() {
-        // The first one is ahead by less than anyone would see, the second one only by chance.
+        // The first one is ahead by less than anyone would see.
         let a = variant("a", &[4.0, 4.0, 4.0], 0.0);
         let b = variant("b", &[4.1, 4.1, 4.1], 0.0);
-        let c = variant("c", &[1.0, 4.0, 9.0], 0.0);
+        let c = variant("c", &[4.2, 3.9, 4.1], 0.0);
         let (verdict, best) = judge(&[a, b, c]);
-        let expected = "a, b and c do equally well: the brokers are 2 to 8.2 points apart on \
+        let expected = "a, c and b do equally well: the brokers are 8 to 8.4 points apart on \
                         average, and nothing moves.";
         assert_eq!((verdict.as_str(), best), (expected, None));
+    }
+
+    #[test]
+    fn difference_that_varies_between_seeds_is_no_tie() {
+        // The mean gains are 6 and 0 points, with standard errors of 5.5 and 2.1.
+        for costs in [[5.0, 4.0, 21.0], [5.0, 0.0, 7.0]] {
+            let steady = variant("a", &[4.0, 4.0, 4.0], 0.0);
+            let (verdict, best) = judge(&[steady, variant("b", &costs, 0.0)]);
+            let expected = "3 seeds cannot tell a and b apart; try --seeds 12. With these \
+                            strategies the brokers are 8 to 10 points apart on average, and \
+                            nothing moves.";
+            assert_eq!((verdict.as_str(), best), (expected, None));
+        }
     }
 
     #[test]
