@@ -171,6 +171,20 @@ fn lookup_that_outlasts_the_lease_still_assigns_its_bundle() {
 }
 
 #[test]
+fn refusal_names_the_missing_namespace_of_a_bundle() {
+    let mut cluster = owned_by(&["a"], &["a"]);
+    let bundle = "t/other/0x00000000_0xffffffff".parse().unwrap();
+    let Answer::Refused(refused) = answer(&mut cluster, "a", Request::Owner { bundle }) else {
+        panic!("the lookup was not refused");
+    };
+    let message = refused.to_string();
+    assert!(
+        message.ends_with("the namespace t/other does not exist"),
+        "{message}"
+    );
+}
+
+#[test]
 fn lookup_reports_absent_bundles_and_namespaces() {
     let mut cluster = owned_by(&["a", "b"], &["a", "b"]);
     let whole = bundle(0, 1);

@@ -163,7 +163,11 @@ pub enum Refused {
         rule: Option<Barred>,
     },
     /// There is no such bundle.
-    #[error("there is no {bundle}; its keys belong to {covering:?}")]
+    #[error("there is no {bundle}; {}", match .covering.as_slice() {
+        // The bundles of a namespace leave no gap.
+        [] => format!("the namespace {} does not exist", .bundle.namespace()),
+        covering => format!("its keys belong to {covering:?}"),
+    })]
     Absent {
         /// The bundle.
         bundle: BundleId,
