@@ -97,7 +97,11 @@ fn first_broker_serves_only_what_clients_ask_for() {
 fn arrivals_extend_the_wait_to_ten_seconds_at_most() {
     let mut cluster = stopped_cluster(true);
     let names = ["p", "q", "r", "s", "t", "u"];
-    for name in names {
+    for (arrived, name) in names.into_iter().enumerate() {
+        // Up to second 8. Without further arrivals, the wait would end after 3 s.
+        if (1..=4).contains(&arrived) {
+            assert_eq!(served_by(&cluster, "p"), 0, "before {name} arrives");
+        }
         cluster.add_broker(&broker(name));
         cluster.advance(seconds(2)).unwrap();
     }
