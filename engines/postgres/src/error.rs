@@ -200,8 +200,11 @@ impl Error {
             || self.has_code(code::PROTOCOL_VIOLATION)
     }
 
-    /// Whether it is typical of a server that is down, starting, or being replaced.
-    pub(crate) fn is_transient(&self) -> bool {
+    /// Whether it is typical of a server that is down, starting, full, or being replaced, so that a
+    /// later attempt may succeed. After [`Error::Unknown`], repeat only an idempotent call.
+    ///
+    /// PgBouncer has one code for all its own errors, so they all count, even a wrong password.
+    pub fn is_transient(&self) -> bool {
         match self {
             Self::Refused {
                 code: Some(code), ..

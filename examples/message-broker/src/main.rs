@@ -18,6 +18,7 @@
 
 mod broker;
 mod consumer;
+mod database;
 mod http;
 mod logging;
 mod metrics;
@@ -28,13 +29,13 @@ mod topics;
 use broker::Broker;
 use clap::Parser;
 use deedbook::Cluster;
-use deedbook_postgres::{Options, PostgresCluster};
+use deedbook_postgres::Options;
 use deedbook_tower::Shutdown;
 use settings::Settings;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
-use store::{MemoryStore, PostgresStore, Store};
+use store::{MemoryStore, Store};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -83,11 +84,12 @@ async fn run(settings: Settings) -> Result<(), Error> {
 
 /// Starts one broker. The database holds both the cluster's ownership log and the messages.
 async fn start_on_postgres(url: &str, settings: &Settings) -> Result<Broker, Error> {
-    // Bind before joining, so that a second copy fails without taking over the name of the first.
-    let listener = http::bind(settings.listen).await?;
     let options = Options::default().session_ttl(settings.session_ttl);
-    let store = Store::Postgres(PostgresStore::connect(url, options.clone()).await?);
-    let cluster = PostgresCluster::connect(url, options).result().await?;
+    let (store, cluster) = database::connect(url, &options).await?;
+    let store = Store::Postgres(store);
+    // Bind after that wait, because peers may still forward requests to this address. Bind before
+    // joining, so that a second copy fails without taking over the name of the first.
+    let listener = http::bind(settings.listen).await?;
     Broker::start(cluster.into(), Arc::new(store), listener, settings).await
 }
 

@@ -16,5 +16,6 @@ mod process;
 mod prometheus;
 mod recipes;
 mod replay;
+mod startup;
 mod trace;
 mod tutorial;
