@@ -6,6 +6,7 @@ use crate::command::succeeds;
 use deedbook_test_support::postgres::Postgres;
 use deedbook_test_support::recipes::page;
 use deedbook_test_support::{LOOPBACK, free_port, loopback, output, until};
+use std::path::Path;
 use std::process::Command;
 use tempfile::TempDir;
 
@@ -86,6 +87,7 @@ fn recipes_restart_a_killed_broker_without_waiting_for_its_lease() {
 
 #[test]
 fn kubernetes_and_systemd_recipes_run_the_example() {
+    let slow_hooks = page("shutdown.md");
     let page = page("deploying.md");
     let server = Postgres::start();
 
@@ -100,7 +102,7 @@ fn kubernetes_and_systemd_recipes_run_the_example() {
     // The pod's name is not a host, so the redirect must use its advertised address.
     assert_eq!(publish(&unit.url, "b", "second"), 1);
 
-    let pre_stop = between(&page, "command: [sh, -c, 'deedbook ", "']");
+    let pre_stop = between(&slow_hooks, "command: [sh, -c, 'deedbook ", "']");
     let url = server.url();
     let arguments = pre_stop.split(' ').map(|argument| match argument {
         "\"$ADDRESS\"" => url.as_str(),
@@ -117,6 +119,23 @@ fn kubernetes_and_systemd_recipes_run_the_example() {
     assert_eq!(retry(&topic, &[]).url, topic);
     pod.running.stop("TERM");
     unit.running.stop("TERM");
+}
+
+#[test]
+fn dockerfile_and_secret_match_the_example_and_the_manifest() {
+    let page = page("deploying.md");
+    assert_eq!(between(&page, "--package ", "\n"), env!("CARGO_PKG_NAME"));
+    let program = between(&page, "/target/release/", " ");
+    assert!(Path::new(env!("CARGO_BIN_EXE_message_broker")).ends_with(program));
+    assert_eq!(between(&page, "ENTRYPOINT [\"", "\"]"), program);
+    assert_eq!(
+        between(&page, "\nUSER ", ":"),
+        between(&page, "runAsUser: ", "\n")
+    );
+
+    let name = between(&page, "create secret generic ", " ");
+    let key = between(&page, "--from-file=", "=");
+    assert!(page.contains(&format!("secretKeyRef: {{ name: {name}, key: {key} }}")));
 }
 
 #[test]
