@@ -34,8 +34,10 @@
 //! ```
 //!
 //! To run on several machines, replace [`Cluster::memory`] with a cluster from the crate
-//! `deedbook-postgres` or `deedbook-etcd`. Without an async runtime, implement [`OwnershipHandler`].
-//! For background work that needs no routing, run a [job](channel::Builder::run).
+//! `deedbook-postgres` or `deedbook-etcd`. For HTTP, WebSockets or gRPC, start with the crate
+//! `deedbook-tower`, which takes each request to its owner. Without an async runtime, implement
+//! [`OwnershipHandler`]. For background work that needs no routing, run a
+//! [job](channel::Builder::run).
 //!
 //! # Cargo features
 //!
@@ -82,6 +84,7 @@
 //! - [`receive`]: the queue of subscriptions, for streams of your own
 //! - [`pulsar`]: load reports and ownership logs of Apache Pulsar
 //! - `sim`: a whole cluster in virtual time (feature `sim`)
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 

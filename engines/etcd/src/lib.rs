@@ -8,6 +8,7 @@
 //!
 //! `docs/etcd.md` lists the supported versions of etcd and their settings, and describes disk
 //! space and backups.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 

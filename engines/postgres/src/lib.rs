@@ -8,6 +8,7 @@
 //! Both need PostgreSQL 13 or newer, no extension and no superuser, and work through PgBouncer in
 //! transaction mode. `docs/tutorial.md` builds a complete service, and `docs/postgres.md` covers
 //! operations.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
 
