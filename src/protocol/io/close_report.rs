@@ -2,6 +2,10 @@
 
 use crate::ids::BundleId;
 
+// A report cannot carry its cause: programs may construct or destructure it, so it can gain no field.
+const CAUSES: &str = "a request outlasted `request_grace`, a `release` or task failed, or the \
+                      timeout elapsed; `Status::problems` has the cause of a loss";
+
 /// How a broker closed. Check it with [`into_result`](Self::into_result).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CloseReport {
@@ -12,7 +16,8 @@ pub struct CloseReport {
     /// - While the broker was drained, closing, or leaving after failed health checks, their
     ///   `release` failed or was cut short, or their job's task failed after it was asked to stop. A
     ///   request that outlasted [`request_grace`](crate::protocol::Config::request_grace) counts too,
-    ///   if the broker has a handler that [may cache writes](crate::AsyncHandler::CACHES_WRITES).
+    ///   unless the broker has no handler, or that sets
+    ///   [`CACHES_WRITES`](crate::AsyncHandler::CACHES_WRITES) to `false`.
     /// - At any time since the broker started, their `release` was cut short and did not succeed later.
     ///
     /// A next broker whose `acquire` is still running after half of
@@ -24,11 +29,13 @@ pub struct CloseReport {
 /// The error for a [`CloseReport`] that lists bundles.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{bundles} of this broker's bundles may have lost writes or were not handed over, including {first}"
+    "{bundles} of this broker's bundles may have lost writes or were not handed over, including {first}; {help}"
 )]
 pub struct UncleanClose {
     bundles: usize,
     first: BundleId,
+    /// A field, because `main` prints its error with `Debug`.
+    help: &'static str,
 }
 
 impl CloseReport {
@@ -42,7 +49,11 @@ impl CloseReport {
         let bundles = self.left.len();
         match self.left.into_iter().next() {
             None => Ok(()),
-            Some(first) => Err(UncleanClose { bundles, first }),
+            Some(first) => Err(UncleanClose {
+                bundles,
+                first,
+                help: CAUSES,
+            }),
         }
     }
 }
