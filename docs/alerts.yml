@@ -153,3 +153,13 @@ groups:
         annotations:
           summary: "Bundles have been in flight for 15 minutes."
           runbook_url: docs/troubleshooting.md#a-bundle-does-not-move
+
+      # A crash fails requests only until the takeover. Bundles without an owner have their own alerts.
+      - alert: DeedbookForwardingFails
+        expr: sum without (outcome) (increase(deedbook_forwarded_requests_total{outcome!~"answered|no_owner"}[2m])) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to forward requests. Its log names the owner and the cause."
+          runbook_url: docs/troubleshooting.md#forwarding-fails

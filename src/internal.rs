@@ -1,4 +1,4 @@
-//! Internals that the command and the engines of the same release need.
+//! Internals that the command, the engines and the tower layer of the same release need.
 //!
 //! This module is not part of the API, and keeps only what this project's released programs import.
 //! It only re-exports.
@@ -6,8 +6,10 @@
 pub use crate::balance::placement::placement_for;
 pub use crate::channel::claim_first::claim_before_acquire;
 pub use crate::channel::cluster::with_engine_failures;
+pub use crate::channel::forwarding::{ForwardOutcome, Forwarding};
 pub use crate::channel::observe::failures::Failures;
 pub use crate::channel::observe::health::is_load_report_awaited;
+pub use crate::channel::observe::trace::{address_unusable, forward_failed};
 pub use crate::channel::scope::{attach_in_acquire, is_in_hook, is_in_release};
 pub use crate::channel::served::Ownership;
 pub use crate::planner::restrict::restrict_namespace;

@@ -183,3 +183,22 @@ tests:
       - { expr: *firing, eval_time: 14m, exp_samples: [] }
       - { expr: *firing, eval_time: 15m, exp_samples: [{ labels: '{alertname="DeedbookBundlesInFlight"}', value: 1 }] }
       - { expr: *firing, eval_time: 16m, exp_samples: [] }
+
+  - name: forwarding fails until an address is corrected
+    interval: 1m
+    input_series:
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="unreachable"}', values: 0+3x7 21x5 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="abandoned"}', values: 0+1x7 7x5 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 5m, exp_samples: [] }
+      - { expr: *firing, eval_time: 6m, exp_samples: [{ labels: '{alertname="DeedbookForwardingFails"}', value: 1 }] }
+      - { expr: *firing, eval_time: 10m, exp_samples: [] }
+
+  - name: one crash and a suspended bundle are no failure of forwarding
+    interval: 1m
+    input_series:
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="answered"}', values: 0+900x30 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="no_owner"}', values: 0+9x30 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="broken"}', values: 0 40 60x28 }
+    promql_expr_test:
+      - { expr: 'last_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: [] }

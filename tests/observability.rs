@@ -154,6 +154,9 @@ fn compare_with_metrics(status: &Status) {
     assert!(number("deedbook_log_lag_seconds").is_some_and(|lag| lag < 5.0));
     let conflicts = "deedbook_conflicts_total broker=b:1 reason=namespace_exists";
     assert_eq!(numbers.get(conflicts), Some(&1.0));
+    // The alert needs a zero before the first failure.
+    let broken = "deedbook_forwarded_requests_total broker=b:1 outcome=broken";
+    assert_eq!(numbers.get(broken), Some(&0.0));
     // Each sample arrives, with the kind of its metric.
     assert_eq!(numbers.len(), status.samples().len());
     let balances = |name: &str| name.starts_with("deedbook_balance");

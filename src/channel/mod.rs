@@ -109,6 +109,7 @@ pub use observe::health::{BalancerMemory, Health};
 pub use observe::metrics::{METRICS, Metric, MetricKind, Sample};
 pub use observe::status::Status;
 pub use observe::subscription::{NextUpdate, Subscription, SubscriptionConfig, Update};
+pub(crate) use routing::forwarding;
 pub use routing::location::Location;
 #[cfg(feature = "sim")]
 pub(crate) use routing::open_bundles::Ownerships;

@@ -19,6 +19,7 @@ use super::observe::failures::Failures;
 use super::observe::health_reporter::HealthReporter;
 use super::observe::problems::Problems;
 use super::observe::trace;
+use super::routing::forwarding::Forwarding;
 use super::routing::open_bundles::Ownerships;
 use super::routing::outages::Outages;
 use super::runtime::compaction::Compaction;
@@ -319,9 +320,13 @@ impl Settings {
             self.metadata.clone(),
             Arc::clone(&cluster.engine_failures),
         );
+        let address = self.metadata.address.as_deref();
+        let address = address.unwrap_or(self.broker.as_str());
+        let address = (!self.startup.is_guest).then(|| address.to_owned());
         Core::new(
             protocol,
             Outages::new(config),
+            Forwarding::new(address, config.effective_grace()),
             problems,
             failures,
             jobs,

@@ -37,7 +37,7 @@ impl Releases {
         }));
         Self {
             open,
-            grace: config.request_grace.min(config.hook_limit / 2),
+            grace: config.effective_grace(),
             close_reserve: config.close_reserve,
             closes_at: None,
             waiting: BTreeMap::new(),

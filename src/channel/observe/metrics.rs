@@ -115,6 +115,8 @@ define! {
         "bundles of any broker that were taken over, or whose `release` timed out";
     UNASSIGNABLE = Gauge "deedbook_unassignable_bundles":
         "wanted bundles that no live broker may take; counted by the leader";
+    FORWARDED = Counter "deedbook_forwarded_requests_total" by "outcome":
+        "HTTP requests that `deedbook-tower` forwarded, or failed to forward";
 }
 
 impl Status {
@@ -142,6 +144,7 @@ impl Status {
         samples.add_log_and_leader_metrics(self);
         samples.add_balancing_metrics(self);
         samples.add_failure_metrics(self);
+        samples.add_counts(&FORWARDED, &self.forwarded);
         samples.0
     }
 

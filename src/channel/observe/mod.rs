@@ -8,5 +8,5 @@ pub(super) mod metrics;
 pub(super) mod problems;
 pub(super) mod status;
 pub(super) mod subscription;
-pub(super) mod trace;
+pub(crate) mod trace;
 mod unassignable;

@@ -83,6 +83,8 @@ pub struct Status {
     pub apply_error: Option<table::Error>,
     /// Whether the protocol has panicked. The broker serves nothing after that.
     pub poisoned: bool,
+    /// The requests of the tower layer, by outcome.
+    pub(crate) forwarded: BTreeMap<&'static str, u64>,
 }
 
 impl Status {
@@ -129,6 +131,7 @@ impl Status {
             read_error: core.progress.error(),
             apply_error: protocol.stopped().cloned(),
             poisoned: core.is_poisoned(),
+            forwarded: core.forwarding.counts().collect(),
         }
     }
 }

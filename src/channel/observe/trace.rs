@@ -5,10 +5,12 @@
 //! events, so limiting their rate is left to the subscriber.
 //!
 //! The channel's own threads emit them: those of [`StateTrace`] under the protocol's lock, and the
-//! others outside it.
+//! others outside it. The tower layer emits its own from requests, and so limits their rate itself.
 
+use crate::channel::handle::Channel;
 use crate::channel::hooks::failed_hooks::FailedHooks;
 use crate::channel::observe::unassignable::Unassignable;
+use crate::channel::routing::forwarding::ForwardOutcome;
 use crate::clock::Tick;
 use crate::compactor;
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, SessionToken};
@@ -540,6 +542,30 @@ pub(crate) fn strategy_failed(broker: &BrokerId, reason: &str) {
         "deedbook.balance.panicked",
         "the balancing strategy failed; skipping this round",
         broker = broker,
+        reason = reason
+    );
+}
+
+/// The tower layer could not take a request to its owner.
+pub fn forward_failed<T>(channel: &Channel<T>, outcome: ForwardOutcome, reason: &str) {
+    emit!(
+        WARN,
+        "deedbook.forward.failed",
+        "cannot forward a request",
+        broker = channel.core().broker,
+        outcome = outcome.label(),
+        reason = reason
+    );
+}
+
+/// The tower layer was created for a broker that its peers cannot reach.
+pub fn address_unusable<T>(channel: &Channel<T>, address: &str, reason: &str) {
+    emit!(
+        WARN,
+        "deedbook.address.unusable",
+        "other hosts cannot send requests to this broker; set `Builder::address`",
+        broker = channel.core().broker,
+        address = address,
         reason = reason
     );
 }

@@ -1,6 +1,7 @@
 //! Where a request goes, and the bundles that are open here.
 
 pub(super) mod counters;
+pub(crate) mod forwarding;
 pub(super) mod location;
 pub(super) mod open_bundles;
 pub(super) mod outages;

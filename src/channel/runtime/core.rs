@@ -14,6 +14,7 @@ use crate::channel::jobs::task::Host;
 use crate::channel::observe::failures::Failures;
 use crate::channel::observe::health::BalancerMemory;
 use crate::channel::observe::problems::Problems;
+use crate::channel::routing::forwarding::Forwarding;
 use crate::channel::routing::outages::Outages;
 use crate::channel::routing::owner_waits::OwnerWaits;
 use crate::clock::{Clock, Tick};
@@ -48,6 +49,7 @@ pub(crate) struct Core {
     pub(crate) shutdown: Shutdown,
     pub(crate) progress: Progress,
     pub(crate) outages: Outages,
+    pub(crate) forwarding: Forwarding,
     pub(crate) failed_hooks: FailedHooks,
     pub(crate) cancellations: Cancellations,
     pub(crate) problems: Problems,
@@ -64,6 +66,7 @@ impl Core {
     pub(crate) fn new(
         protocol: Protocol,
         outages: Outages,
+        forwarding: Forwarding,
         problems: Problems,
         failures: Arc<Failures>,
         jobs: Arc<Runner>,
@@ -81,6 +84,7 @@ impl Core {
             shutdown: Shutdown::default(),
             progress: Progress::default(),
             outages,
+            forwarding,
             failed_hooks: FailedHooks::default(),
             cancellations: Cancellations::default(),
             problems,

@@ -228,6 +228,7 @@ impl Stepper {
         let before = protocol.table().next();
         protocol.machine.step_into(now, event, &mut self.commands);
         if is_from_registry {
+            core.forwarding.on_registry_answer();
             core.outages.watch(now, &protocol);
             core.jobs.set_in_outage(protocol.is_in_outage());
         }

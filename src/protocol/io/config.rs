@@ -201,6 +201,11 @@ impl Config {
             .then_some(("bundles_on_demand", "at most 65536"))
     }
 
+    /// How long `release` waits for requests. The hook itself needs the rest of its timeout.
+    pub(crate) fn effective_grace(&self) -> Duration {
+        self.request_grace.min(self.hook_limit / 2)
+    }
+
     /// When a broker that was assigned a bundle at `since` confirms it although it does not serve
     /// it yet, so that the leader does not reassign it.
     pub(crate) fn confirm_at(&self, since: Tick) -> Tick {
