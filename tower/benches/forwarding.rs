@@ -1,4 +1,4 @@
-//! Compares the layer with bare axum and with a hop through HAProxy, and forwards a large body.
+//! Compares the layer with bare axum, HAProxy and a minimal proxy, and forwards a large body.
 //!
 //! Run it on Linux with `cargo bench -p deedbook-tower`. It needs wrk and haproxy. Every server
 //! and wrk get one thread each. The handler does nothing, which is the worst case for the layer.
@@ -10,12 +10,15 @@ use axum::{BoxError, Router};
 use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace, Topic};
 use deedbook_test_support::{Process, TIMEOUT, free_address, output, until};
 use deedbook_tower::{RoutingLayer, topic_from_path};
-use http::Request;
+use http::uri::{Authority, Scheme};
+use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use std::net::TcpStream;
 use std::process::Command;
+use std::sync::Arc;
 use std::{env, fs, io, iter, thread};
 use tokio::runtime::{Builder, Runtime};
 
@@ -40,9 +43,10 @@ fn main() -> Result<(), BoxError> {
     let is_full = env::args().any(|argument| argument == "--bench");
     let (rounds, seconds, mib) = if is_full { (9, 3, 1024) } else { (1, 1, 32) };
 
-    let [bare, owner, proxy, other] = [(); 4].map(|()| free_address());
+    let [bare, owner, proxy, minimal, other] = [(); 5].map(|()| free_address());
     let cluster = Cluster::memory();
     serve(&bare, app())?;
+    serve(&minimal, minimal_proxy(bare.parse()?))?;
     serve(&owner, app().layer(join(&cluster, &owner)?))?;
     serve(&other, app().layer(join(&cluster, &other)?))?;
     let config = tempfile::NamedTempFile::new()?;
@@ -63,20 +67,59 @@ fn main() -> Result<(), BoxError> {
     println!(
         "\nrequests/s over {CONNECTIONS} connections: median (minimum to maximum) of {rounds} rounds"
     );
-    for (base_name, base, name, address) in [
-        ("bare axum", &bare, "at the owner", &owner),
-        ("through HAProxy", &proxy, "forwarded", &other),
-    ] {
-        // Alternating runs share whatever else the machine is doing.
-        let mut rates = Vec::new();
-        for _ in 0..rounds {
-            rates.push((rate(base, seconds)?, rate(address, seconds)?));
+    let own = ("at the owner", &*owner);
+    compare(own, &[("bare axum", &bare)], rounds, seconds)?;
+    let proxies = [("HAProxy", &*proxy), ("minimal proxy", &minimal)];
+    compare(("forwarded", &other), &proxies, rounds, seconds)?;
+    Ok(())
+}
+
+/// A name and an address.
+type Server<'a> = (&'a str, &'a str);
+
+fn compare(
+    ours: Server<'_>,
+    baselines: &[Server<'_>],
+    rounds: u32,
+    seconds: u32,
+) -> Result<(), BoxError> {
+    let mut our_rates = Vec::new();
+    let mut base_rates = vec![Vec::new(); baselines.len()];
+    // Alternating runs share whatever else the machine is doing.
+    for _ in 0..rounds {
+        our_rates.push(rate(ours.1, seconds)?);
+        for ((_, address), rates) in baselines.iter().zip(&mut base_rates) {
+            rates.push(rate(address, seconds)?);
         }
-        print_row(base_name, 0, rates.iter().map(|(base, _)| *base));
-        print_row(name, 0, rates.iter().map(|(_, ours)| *ours));
-        print_row("  ratio", 2, rates.iter().map(|(base, ours)| ours / base));
+    }
+    print_row(ours.0, 0, our_rates.iter().copied());
+    for ((name, _), rates) in baselines.iter().zip(base_rates) {
+        print_row(name, 0, rates.iter().copied());
+        print_row(
+            "  ratio",
+            2,
+            our_rates.iter().zip(rates).map(|(ours, base)| ours / base),
+        );
     }
     Ok(())
+}
+
+/// The least that a proxy on axum and hyper-util must do: it only replaces the URL.
+fn minimal_proxy(server: Authority) -> Router {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    let client = Arc::new(Client::builder(TokioExecutor::new()).build(connector));
+    let forward = async move |mut request: Request<Body>| {
+        let mut url = request.uri().clone().into_parts();
+        url.scheme = Some(Scheme::HTTP);
+        url.authority = Some(server);
+        *request.uri_mut() = url.try_into().map_err(|_| StatusCode::BAD_REQUEST)?;
+        client
+            .request(request)
+            .await
+            .map_err(|_| StatusCode::BAD_GATEWAY)
+    };
+    Router::new().route("/carts/{user}", get(forward))
 }
 
 fn app() -> Router {

@@ -3,9 +3,9 @@
 use axum::routing::{get, post};
 use axum::{Extension, Router};
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError, Served, Topic};
-use deedbook::{Cuts, Namespace};
+use deedbook::{Cuts, Namespace, protocol::Config};
 use deedbook_tower::{RoutingLayer, Shutdown, topic_from_path};
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 use tokio::{net::TcpListener, runtime::Handle, sync::Mutex};
 
 /// The carts of one bundle.
@@ -35,8 +35,12 @@ pub(crate) async fn main() -> Result<(), HookError> {
     let address = std::env::var("ADDRESS").map_err(|_| "set ADDRESS to HOST:PORT")?;
     let listener = TcpListener::bind(&address).await?;
 
+    let mut config = Config::default();
+    config.request_grace = Duration::from_secs(10); // Longer than the slowest request.
+
     // For several processes, use a cluster on PostgreSQL or etcd.
     let channel = Channel::join(Cluster::memory(), address.parse()?)
+        .config(config)
         .async_handler(Hooks, Handle::current())
         .balance_by_traffic()
         .start()?;

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
+use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, Full};
 use std::future::ready;
 use std::mem;
 use std::pin::Pin;
@@ -22,14 +22,38 @@ pub(crate) type NextFrame = Poll<Option<Result<Frame<Bytes>, BoxError>>>;
 
 /// The body of the requests and responses that the layer passes on.
 #[derive(Debug, Default)]
-pub struct Body(UnsyncBoxBody<Bytes, BoxError>);
+pub struct Body(Content);
+
+#[derive(Debug)]
+enum Content {
+    Buffered(Bytes),
+    Streamed(UnsyncBoxBody<Bytes, BoxError>),
+}
+
+impl Default for Content {
+    fn default() -> Self {
+        Self::Buffered(Bytes::new())
+    }
+}
 
 impl Body {
     pub(crate) fn new<B>(body: B) -> Self
     where
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
-        Self(body.map_err(Into::into).boxed_unsync())
+        // An empty body needs no box. The hint matters in a response to `HEAD`.
+        if body.is_end_stream() && body.size_hint().exact() == Some(0) {
+            return Self::default();
+        }
+        Self(Content::Streamed(body.map_err(Into::into).boxed_unsync()))
+    }
+
+    /// Shares the content, if it is all in memory.
+    pub(crate) fn try_clone(&self) -> Option<Self> {
+        match &self.0 {
+            Content::Buffered(data) => Some(Self(Content::Buffered(data.clone()))),
+            Content::Streamed(_) => None,
+        }
     }
 
     /// Whether the body has content, and declares a length that fits in the buffer.
@@ -38,21 +62,38 @@ impl Body {
         length.is_some_and(|length| (1..=BUFFER_BYTES_MAX as u64).contains(&length))
     }
 
-    /// Reads the whole body into memory.
-    pub(crate) async fn buffer(self) -> Result<Self, BoxError> {
-        let collected = self.collect().await?;
-        let trailers = collected.trailers().cloned();
-        let data = Full::new(collected.to_bytes());
+    /// Reads a [small](Self::is_small) body into memory. It is copied only if it comes in several
+    /// frames, because each of those could keep a whole receive buffer alive.
+    pub(crate) async fn buffer(mut self) -> Result<Self, BoxError> {
+        let length = self.size_hint().lower() as usize;
+        let mut data = Bytes::new();
+        let mut joined = Vec::new();
+        let mut trailers = None;
+        while let Some(frame) = self.frame().await {
+            match frame?.into_data() {
+                Ok(first) if data.is_empty() && joined.is_empty() => data = first,
+                Ok(next) => {
+                    joined.reserve(length.saturating_sub(joined.len()));
+                    joined.extend_from_slice(&mem::take(&mut data));
+                    joined.extend_from_slice(&next);
+                }
+                Err(frame) => trailers = frame.into_trailers().ok(),
+            }
+        }
+        if !joined.is_empty() {
+            data = joined.into();
+        }
+        let body = Self(Content::Buffered(data));
         Ok(match trailers {
-            Some(trailers) => Self::new(data.with_trailers(ready(Some(Ok(trailers))))),
-            None => Self::new(data),
+            Some(trailers) => Self::new(body.with_trailers(ready(Some(Ok(trailers))))),
+            None => body,
         })
     }
 
     /// Reads the rest in the background. Closing a connection with unread data would reset it, and
     /// the sender might never see our response.
     pub(crate) fn discard(mut self) {
-        if !self.is_end_stream()
+        if matches!(&self.0, Content::Streamed(body) if !body.is_end_stream())
             && let Ok(runtime) = Handle::try_current()
         {
             let read = async move { while let Some(Ok(_)) = self.frame().await {} };
@@ -66,15 +107,25 @@ impl HttpBody for Body {
     type Error = BoxError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        Pin::new(&mut self.0).poll_frame(context)
+        match &mut self.0 {
+            Content::Buffered(data) if data.is_empty() => Poll::Ready(None),
+            Content::Buffered(data) => Poll::Ready(Some(Ok(Frame::data(mem::take(data))))),
+            Content::Streamed(body) => Pin::new(body).poll_frame(context),
+        }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
+        match &self.0 {
+            Content::Buffered(data) => data.is_empty(),
+            Content::Streamed(body) => body.is_end_stream(),
+        }
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
+        match &self.0 {
+            Content::Buffered(data) => SizeHint::with_exact(data.len() as u64),
+            Content::Streamed(body) => body.size_hint(),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use http::header::{
     TRANSFER_ENCODING, UPGRADE,
 };
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use http::{HeaderMap, HeaderName, HeaderValue};
 
 // Brokers of different releases exchange these two, so keep them stable.
 /// Marks a request that must not be forwarded again. It grants nothing, so it need not be trusted.
@@ -49,25 +49,18 @@ pub(crate) fn for_peer(request: &Parts, has_known_length: bool) -> HeaderMap {
 
 /// Removes the headers that apply to a single connection.
 pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    // Most messages have none, and comparing names is quicker than hashing them.
+    if !headers.keys().any(|name| HOP_BY_HOP.contains(name)) {
+        return;
+    }
     let listed = tokens(headers, CONNECTION).filter_map(|name| HeaderName::from_bytes(name).ok());
     for name in Vec::from_iter(listed).iter().chain(&HOP_BY_HOP) {
         headers.remove(name);
     }
 }
 
-/// Whether the client wants to use its connection for another protocol.
-pub(crate) fn is_upgrade(request: &Parts) -> bool {
-    // Some clients offer HTTP/2 or TLS by default, and carry on if the offer is ignored.
-    let is_optional = |token: &[u8]| {
-        let token = token.to_ascii_lowercase();
-        token == b"h2c" || token.starts_with(b"tls/")
-    };
-    request.method == Method::CONNECT
-        || tokens(&request.headers, UPGRADE).any(|token| !is_optional(token))
-}
-
 /// The items of a comma-separated header.
-fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn tokens(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
     let values = headers.get_all(name).into_iter();
     values
         .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))

@@ -1,8 +1,11 @@
 //! The layer and its settings.
 
 use crate::body::Body;
-use crate::forward::Forwarder;
+use crate::client::Forwarder;
+use crate::failure::Warnings;
+use crate::peers::{Peers, check_address};
 use crate::shutdown::Lifecycle;
+use deedbook::internal::{Forwarding, address_unusable};
 use deedbook::{Channel, Topic};
 use http::request::Parts;
 use http::uri::Scheme;
@@ -12,6 +15,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tower::BoxError;
+
+/// Outlasts a takeover with the default lease.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 type TopicOf = dyn Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync;
 
@@ -29,12 +35,15 @@ type TopicOf = dyn Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync;
 /// - 503, with `Retry-After`, if the request did not run;
 /// - 502 or 504 if it may have run.
 ///
-/// Upgrades such as WebSocket are always redirected.
+/// WebSockets and gRPC calls are forwarded too. The owner's server must accept HTTP/1.1, and the
+/// handler of a WebSocket must end it when its `Served` is lost.
 pub struct RoutingLayer<T = ()> {
     pub(crate) channel: Channel<T>,
     pub(crate) topic_of: Arc<TopicOf>,
     pub(crate) forwarder: Forwarder,
     pub(crate) lifecycle: Arc<Lifecycle>,
+    pub(crate) peers: Arc<Peers>,
+    pub(crate) warnings: Arc<Warnings>,
     pub(crate) scheme: Scheme,
     pub(crate) timeout: Duration,
     pub(crate) redirects: bool,
@@ -46,6 +55,8 @@ impl<T> RoutingLayer<T> {
     /// `topic_of` finds the topic of a request, and must give the same result on every broker. A
     /// request without a topic passes through, and an error is sent to the client with status 400.
     /// [`topic_from_path`](crate::topic_from_path) covers the usual case.
+    ///
+    /// It logs a warning if no other host could connect to this broker's address.
     ///
     /// # Examples
     ///
@@ -64,13 +75,22 @@ impl<T> RoutingLayer<T> {
         channel: Channel<T>,
         topic_of: impl Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync + 'static,
     ) -> Self {
+        let settings = Forwarding::of(&channel);
+        if let Some(address) = &settings.address
+            && let Err(reason) = check_address(address)
+        {
+            address_unusable(&channel, address, reason);
+        }
+        let timeout = TAKEOVER_TIMEOUT.saturating_add(settings.request_grace);
         Self {
             channel,
             topic_of: Arc::new(topic_of),
             forwarder: Forwarder::default(),
             lifecycle: Arc::default(),
+            peers: Arc::default(),
+            warnings: Arc::default(),
             scheme: Scheme::HTTP,
-            timeout: Duration::from_secs(15),
+            timeout,
             redirects: false,
         }
     }
@@ -83,7 +103,8 @@ impl<T> RoutingLayer<T> {
     }
 
     /// Sets how long a request waits for an owner that accepts it. This does not limit the handler.
-    /// Default: 15 s, which outlasts a takeover with the default lease.
+    /// Default: 15 s plus [`request_grace`](deedbook::protocol::Config::request_grace), which
+    /// outlasts a handover, and a takeover with the default lease.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
@@ -98,10 +119,13 @@ impl<T> RoutingLayer<T> {
         self
     }
 
-    /// Sets the client that forwards requests, for example one with TLS or HTTP/2.
+    /// Sets the client that forwards requests, for example one with TLS.
     ///
     /// Give its connector a timeout below 2 s. Requests for a lost host then go to the next owner,
-    /// instead of failing with 504.
+    /// instead of failing with 504. Also set `TCP_NODELAY` and TCP keepalive.
+    ///
+    /// Avoid HTTP/2. It uses one connection for each peer, so a few slow streams can block all
+    /// requests, and WebSockets have to be redirected.
     #[must_use]
     pub fn client<C>(mut self, client: Client<C, Body>) -> Self
     where
@@ -109,6 +133,10 @@ impl<T> RoutingLayer<T> {
     {
         self.forwarder = Forwarder::new(client);
         self
+    }
+
+    pub(crate) fn request_grace(&self) -> Duration {
+        Forwarding::of(&self.channel).request_grace
     }
 }
 
@@ -119,6 +147,8 @@ impl<T> Clone for RoutingLayer<T> {
             topic_of: Arc::clone(&self.topic_of),
             forwarder: self.forwarder.clone(),
             lifecycle: Arc::clone(&self.lifecycle),
+            peers: Arc::clone(&self.peers),
+            warnings: Arc::clone(&self.warnings),
             scheme: self.scheme.clone(),
             timeout: self.timeout,
             redirects: self.redirects,

@@ -1,5 +1,5 @@
 //! A [tower] layer that lets any broker of a [deedbook] cluster answer any HTTP request, so that a
-//! service on axum or hyper can run behind an ordinary load balancer.
+//! service on axum or hyper can run behind an ordinary load balancer. That includes WebSockets and gRPC.
 //!
 //! [`RoutingLayer`] runs each request on the broker that owns its topic, and never runs one twice.
 //! It also provides the [readiness probe](RoutingLayer::readiness) and a
@@ -16,18 +16,25 @@
 //!
 //! `axum` is on by default. It makes the layer work inside a nested router of axum 0.8, which hides
 //! a part of the path. Programs that do not use axum can turn it off.
+//!
+//! Warnings and metrics go through the broker, with the features `tracing` and `metrics` of `deedbook`.
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![warn(missing_docs)]
 
 mod body;
+mod client;
+mod failure;
 mod forward;
+mod grpc;
 mod headers;
 mod layer;
-mod owner;
+mod peers;
 mod replay;
 mod responses;
 mod service;
 mod shutdown;
 mod topic;
+mod upgrade;
 mod watchdog;
 
 pub use body::Body;

@@ -1,6 +1,6 @@
 //! A request body that can be sent again.
 //!
-//! The body is recorded while it streams, up to a limit. Reading that much in advance would be
+//! A stream is recorded while it is sent, up to a limit. Reading that much in advance would be
 //! simpler, but would stall a client that waits for a response before it sends more.
 
 use crate::body::{BUFFER_BYTES_MAX, Body, NextFrame};
@@ -12,6 +12,38 @@ use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+
+/// What is kept of a body during an attempt.
+pub(crate) enum Replay {
+    Buffered(Body),
+    Streamed(Recording),
+}
+
+impl Replay {
+    /// Also returns the body to send.
+    pub(crate) fn start(body: Body) -> (Self, Body) {
+        if let Some(copy) = body.try_clone() {
+            return (Self::Buffered(copy), body);
+        }
+        let (recording, body) = Recording::start(body);
+        (Self::Streamed(recording), body)
+    }
+
+    /// Takes the body back from the attempt, unless a part of it is gone.
+    pub(crate) fn rewind(self) -> Option<Body> {
+        match self {
+            Self::Buffered(body) => Some(body),
+            Self::Streamed(recording) => recording.rewind(),
+        }
+    }
+
+    /// Ends the attempt, and [discards](Body::discard) the rest.
+    pub(crate) fn discard(self) {
+        if let Some(body) = self.rewind() {
+            body.discard();
+        }
+    }
+}
 
 /// Lends a body to one attempt. The HTTP client may keep reading after the response has arrived, so
 /// the state is shared.
@@ -32,15 +64,13 @@ struct Prefix {
 }
 
 impl Recording {
-    /// Returns the recording, and the body to send.
-    pub(crate) fn start(rest: Body) -> (Self, Body) {
+    fn start(rest: Body) -> (Self, Body) {
         let read = Some(Prefix::default());
         let state = Arc::new(Mutex::new(Some(State { rest, read })));
         (Self(Arc::clone(&state)), Body::new(Self(state)))
     }
 
-    /// Takes the body back from the attempt, unless a part of it is gone.
-    pub(crate) fn rewind(self) -> Option<Body> {
+    fn rewind(self) -> Option<Body> {
         let State { rest, read } = self.0.lock().take()?;
         match read {
             Some(prefix) if prefix.is_complete || rest.is_end_stream() => {

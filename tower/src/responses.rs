@@ -9,11 +9,16 @@ use http_body_util::Full;
 use std::fmt::Display;
 use std::time::Duration;
 
+/// The text of an error that the layer has created, for clients that need it in another form.
+#[derive(Clone)]
+pub(crate) struct Reason(pub(crate) String);
+
 pub(crate) fn text(status: StatusCode, reason: impl Display) -> Response<Body> {
     let mut response = Response::new(Body::new(Full::new(Bytes::from(format!("{reason}\n")))));
     *response.status_mut() = status;
     let plain = HeaderValue::from_static("text/plain; charset=utf-8");
     response.headers_mut().insert(CONTENT_TYPE, plain);
+    response.extensions_mut().insert(Reason(reason.to_string()));
     response
 }
 
@@ -29,9 +34,15 @@ pub(crate) fn unavailable(reason: impl Display, retry_after: Duration) -> Respon
 #[derive(Clone)]
 struct Refusal;
 
-/// Tells a peer that it can safely send the request again.
 pub(crate) fn not_owner() -> Response<Body> {
-    let mut response = unavailable("this broker does not serve the topic", Duration::ZERO);
+    refusal(unavailable(
+        "this broker does not serve the topic",
+        Duration::ZERO,
+    ))
+}
+
+/// Tells a peer that its request did not run.
+pub(crate) fn refusal(mut response: Response<Body>) -> Response<Body> {
     let marker = HeaderValue::from_static("1");
     response.headers_mut().insert(&NOT_OWNER, marker);
     response.extensions_mut().insert(Refusal);

@@ -1,14 +1,15 @@
 //! Decides where each request runs.
 
 use crate::body::{Body, DiscardOnDrop};
+use crate::failure::{Failure, Retrying};
 use crate::forward::Attempt;
-use crate::headers::{self, FORWARDED};
+use crate::headers::FORWARDED;
 use crate::layer::RoutingLayer;
-use crate::watchdog::Watchdog;
-use crate::{owner, responses};
+use crate::{grpc, responses, upgrade};
 use bytes::Bytes;
 use deedbook::channel::NotServed;
-use deedbook::{BrokerId, Route, Served, Topic};
+use deedbook::internal::ForwardOutcome;
+use deedbook::{Route, Served, Topic};
 use http::header::CONNECTION;
 use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
@@ -81,10 +82,16 @@ where
         let (mut head, body) = request.into_parts();
         let body = Body::new(body);
         Box::pin(async move {
+            let _in_flight = layer.lifecycle.begin_request();
             let is_forwarded = head.headers.contains_key(&FORWARDED);
-            let is_http1_client = !is_forwarded && head.version <= Version::HTTP_11;
+            let is_http1 = head.version <= Version::HTTP_11;
             let mut response = match layer.decide(&mut head, body, is_forwarded).await {
-                Decision::Respond(response) => response,
+                Decision::Respond(mut response) => {
+                    if grpc::is_grpc(&head.headers) {
+                        grpc::translate_error(&mut response);
+                    }
+                    response
+                }
                 // Holding the bundle delays a handover, even if the handler drops the extension.
                 Decision::Run(_served, body) => {
                     poll_fn(|context| inner.poll_ready(context)).await?;
@@ -93,8 +100,11 @@ where
                     response.map(Body::new)
                 }
             };
+            if is_http1 && is_forwarded {
+                response = grpc::declare_trailers(response);
+            }
             // A TCP load balancer can send a client to another broker only if it reconnects.
-            if is_http1_client && layer.lifecycle.is_stopping() {
+            if is_http1 && !is_forwarded && layer.lifecycle.is_stopping() {
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().entry(CONNECTION).or_insert(close);
             }
@@ -105,12 +115,20 @@ where
 
 impl<T: Send + Sync + 'static> RoutingLayer<T> {
     // The slower paths are boxed, so that the future of a request at its owner stays small.
-    async fn decide(&self, head: &mut Parts, mut body: Body, is_forwarded: bool) -> Decision<T> {
+    async fn decide(
+        self: &Arc<Self>,
+        head: &mut Parts,
+        mut body: Body,
+        is_forwarded: bool,
+    ) -> Decision<T> {
         let topic = match (self.topic_of)(head) {
             Ok(Some(topic)) => topic,
             Ok(None) => return Decision::Run(None, body),
             Err(error) => return reject(body, responses::text(StatusCode::BAD_REQUEST, error)),
         };
+        if is_forwarded && let Some(refusal) = upgrade::refuse_if_stripped(head) {
+            return reject(body, refusal);
+        }
         // Read the body before taking the bundle, so that a slow client cannot outlast a handover.
         if body.is_small() {
             body = match Box::pin(body.buffer()).await {
@@ -123,12 +141,10 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
             // The handler may respond early, for example with 413, while the peer is still sending.
             body = Body::new(DiscardOnDrop(body));
         }
-        let decision = if let Route::Here(served) = self.channel.route(&topic) {
-            Decision::Run(Some(served), body)
-        } else if is_forwarded {
-            Box::pin(self.accept_from_peer(&topic, body)).await
-        } else {
-            Box::pin(self.reach_owner(&topic, head, body)).await
+        let decision = match self.channel.route(&topic) {
+            Route::Here(served) => Decision::Run(Some(served), body),
+            _ if is_forwarded => Box::pin(self.accept_from_peer(&topic, body)).await,
+            route => Box::pin(self.reach_owner(route, &topic, head, body)).await,
         };
         if let Decision::Run(Some(served), _) = &decision {
             head.headers.remove(&FORWARDED);
@@ -146,58 +162,55 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
     }
 
     /// Routes a request until an owner accepts it, or the timeout expires.
-    async fn reach_owner(&self, topic: &Topic, head: &Parts, mut body: Body) -> Decision<T> {
+    async fn reach_owner(
+        self: &Arc<Self>,
+        mut route: Route<T>,
+        topic: &Topic,
+        head: &Parts,
+        mut body: Body,
+    ) -> Decision<T> {
         let start = Instant::now();
         let time_left = || self.timeout.saturating_sub(start.elapsed());
         let mut backoff = BACKOFF_MIN;
-        loop {
-            let failure = match self.channel.route_within(topic, time_left()).await {
-                Route::Here(served) => return Decision::Run(Some(served), body),
+        let mut retrying = Retrying {
+            layer: self,
+            last_failure: None,
+        };
+        let decision = loop {
+            if matches!(route, Route::NotYet { .. }) {
+                route = self.channel.route_within(topic, time_left()).await;
+            }
+            let (failure, may_clear) = match route {
+                Route::Here(served) => break Decision::Run(Some(served), body),
                 Route::Elsewhere { broker } => match self.send(topic, &broker, head, body).await {
-                    Attempt::Final(response) => return Decision::Respond(response),
-                    Attempt::Refused { reason, body: kept } => {
+                    Attempt::Final(response) => break Decision::Respond(response),
+                    Attempt::Refused(failure, kept) => {
                         body = kept;
-                        responses::unavailable(reason, Duration::ZERO)
+                        (failure, true)
                     }
                 },
                 Route::NotYet { why, retry_after } => {
-                    let response = responses::unavailable(&why, retry_after);
+                    let mut failure = Failure::new(ForwardOutcome::NoOwner, why.to_string());
+                    failure.retry_after = retry_after;
                     // A lookup ends early while no broker can take the bundle, but one may start.
                     let may_clear = matches!(
                         why,
                         NotServed::Free | NotServed::OnItsWay | NotServed::NoBroker
                     );
-                    if !may_clear {
-                        return reject(body, response);
-                    }
-                    response
+                    (failure, may_clear)
                 }
             };
-            if time_left().is_zero() {
-                return reject(body, failure);
+            if !may_clear || time_left().is_zero() {
+                failure.report(self);
+                break reject(body, failure.response());
             }
+            retrying.last_failure = Some(failure);
             sleep(backoff.min(time_left())).await;
             backoff = BACKOFF_MAX.min(backoff * 2);
-        }
-    }
-
-    /// Forwards or redirects a request to another broker.
-    async fn send(&self, topic: &Topic, broker: &BrokerId, head: &Parts, body: Body) -> Attempt {
-        let Some(address) = owner::address(&self.channel, topic, broker) else {
-            let reason = "the owner is not in the member list".to_owned();
-            return Attempt::Refused { reason, body };
+            route = self.channel.route(topic);
         };
-        let Ok(url) = owner::url(&self.scheme, &address, head) else {
-            let reason = format!("the owner's address {address:?} is not of the form HOST:PORT");
-            return Attempt::Refused { reason, body };
-        };
-        if self.redirects || headers::is_upgrade(head) {
-            body.discard();
-            return Attempt::Final(responses::redirect(&url));
-        }
-        let (channel, peer) = (self.channel.clone(), broker.clone());
-        let watchdog = Watchdog::new(channel, topic.clone(), peer, address, self.timeout);
-        self.forwarder.send(url, head, body, watchdog).await
+        retrying.last_failure = None;
+        decision
     }
 }
 

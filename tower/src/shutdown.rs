@@ -19,6 +19,8 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long the server keeps listening after a loss of writes. It covers a usual scrape interval.
 const LAST_SCRAPE: Duration = Duration::from_secs(30);
 
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
+
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timing of [`RoutingLayer::shutdown`], which takes at most the sum of these three durations
@@ -29,9 +31,12 @@ pub struct Shutdown {
     /// How long the load balancer needs to notice that the readiness probe fails. Default: 8 s,
     /// which covers three checks at intervals of 2 s.
     pub delay: Duration,
-    /// How long handing the bundles over may take. Default: 30 s.
+    /// How long handing the bundles over, and waiting for requests in flight, may take. Default:
+    /// 30 s. That value, and no other, grows to twice the
+    /// [`request_grace`](deedbook::protocol::Config::request_grace) if the grace is over 15 s.
     pub handover_timeout: Duration,
-    /// How long the last responses may take once the server has stopped listening. Default: 5 s.
+    /// How long the last responses may take once the server has stopped listening, and the requests
+    /// in flight have had their grace. Default: 5 s.
     pub response_timeout: Duration,
 }
 
@@ -39,7 +44,7 @@ impl Default for Shutdown {
     fn default() -> Self {
         Self {
             delay: Duration::from_secs(8),
-            handover_timeout: Duration::from_secs(30),
+            handover_timeout: HANDOVER_TIMEOUT,
             response_timeout: Duration::from_secs(5),
         }
     }
@@ -78,18 +83,39 @@ impl Shutdown {
             }
         })
     }
+
+    /// Moves start within a third of the timeout, and each may then wait for the whole grace.
+    fn fit_grace(mut self, grace: Duration) -> Self {
+        // The field is public, so only its value shows whether the program has set it.
+        if self.handover_timeout == HANDOVER_TIMEOUT {
+            self.handover_timeout = HANDOVER_TIMEOUT.max(grace.saturating_mul(2));
+        }
+        self
+    }
 }
+
+/// Makes the shutdown wait for a request.
+pub(crate) type InFlight = watch::Receiver<()>;
 
 /// How far the shutdown has come.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     is_stopping: AtomicBool,
     is_stopped: watch::Sender<bool>,
+    requests: watch::Sender<()>,
 }
 
 impl Lifecycle {
     pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn begin_request(&self) -> InFlight {
+        self.requests.subscribe()
+    }
+
+    async fn wait_for_requests(&self, limit: Duration) {
+        let _ = timeout(limit, self.requests.closed()).await;
     }
 }
 
@@ -125,7 +151,8 @@ impl<T> RoutingLayer<T> {
     /// 2. It hands its bundles over. If that [may have lost writes](deedbook::Status::may_have_lost_writes),
     ///    it keeps answering for the rest of the handover timeout, up to 30 s, so that its metrics
     ///    are scraped once more. A [`delay`](Shutdown::delay) of zero omits that wait.
-    /// 3. It completes [`stopped`](Self::stopped), and waits for the task `server` to finish.
+    /// 3. It completes [`stopped`](Self::stopped), and closes the WebSockets that it forwards. It
+    ///    waits for the requests in flight, and then for the task `server` to finish.
     /// 4. It returns the report of [`close`](deedbook::Channel::close). Check that with
     ///    [`into_result`](CloseReport::into_result).
     ///
@@ -137,6 +164,8 @@ impl<T> RoutingLayer<T> {
         mut server: JoinHandle<R>,
         timing: Shutdown,
     ) -> Result<CloseReport, Abandoned> {
+        let grace = self.request_grace();
+        let timing = timing.fit_grace(grace);
         self.lifecycle.is_stopping.store(true, Ordering::Relaxed);
         sleep(timing.delay).await;
 
@@ -144,10 +173,20 @@ impl<T> RoutingLayer<T> {
         // But only `close` copes with an outage, a slow `prepare` or the lack of another broker.
         let start = Instant::now();
         let time_left = || timing.handover_timeout.saturating_sub(start.elapsed());
-        let drained = timeout(timing.handover_timeout / 3, self.drain(time_left)).await;
+        let drain_timeout = async {
+            let third = timing.handover_timeout / 3;
+            sleep(third).await;
+            // The drain may be waiting for a slow request. Closing would fail those behind it.
+            self.lifecycle.wait_for_requests(grace.min(third)).await;
+        };
+        let is_drained = tokio::select! {
+            biased;
+            is_drained = self.drain(time_left) => is_drained,
+            () = drain_timeout => false,
+        };
         let close_timeout = time_left();
         let needs_scrape = || !timing.delay.is_zero() && self.channel.status().may_have_lost_writes;
-        if drained != Ok(true) || needs_scrape() {
+        if !is_drained || needs_scrape() {
             // The call below returns the same report.
             let report = self.channel.close(close_timeout).await;
             // Only this process knows of a failed `release`, so no alert would fire if it exited
@@ -159,6 +198,11 @@ impl<T> RoutingLayer<T> {
 
         sleep(LINGER.min(timing.delay)).await;
         self.lifecycle.is_stopped.send_replace(true);
+        // A request may wait for one grace while its bundle moves, and then run for another.
+        let stopped_at = Instant::now();
+        let limit = grace.saturating_mul(2).min(time_left());
+        self.lifecycle.wait_for_requests(limit).await;
+        let close_timeout = close_timeout.saturating_sub(stopped_at.elapsed());
         // A client that has stopped reading must not keep the process alive.
         if timeout(timing.response_timeout, &mut server).await.is_err() {
             server.abort();

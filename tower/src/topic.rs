@@ -9,7 +9,9 @@ use tower::BoxError;
 /// the path segment after `prefix`. With the prefix `/carts`, both `/carts/ann` and
 /// `/carts/ann/items` have the topic `ann`, while `/carts` and `/ready` have none.
 ///
-/// The segment is percent-decoded, so that all spellings of a name reach the same owner.
+/// The segment is percent-decoded, so that all spellings of a name reach the same owner. A name
+/// that [`Topic::in_namespace`] would change gets status 400, because it would share the topic of
+/// another. That is one which starts or ends with `/`, or contains `://`.
 pub fn topic_from_path(
     namespace: Namespace,
     prefix: &str,
@@ -22,6 +24,11 @@ pub fn topic_from_path(
         };
         let segment = rest.split_once('/').map_or(rest, |(first, _)| first);
         let name = percent_decode_str(segment).decode_utf8()?;
-        Ok(Some(Topic::in_namespace(&namespace, &name)?))
+        let topic = Topic::in_namespace(&namespace, &name)?;
+        // Only a name with a slash can change, and checking that first is quicker.
+        if name.contains('/') && topic.name() != name {
+            return Err("a name must not start or end with `/`, or contain `://`".into());
+        }
+        Ok(Some(topic))
     }
 }

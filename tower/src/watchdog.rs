@@ -6,11 +6,16 @@
 //! peer has left the cluster. It polls, which costs a quick request only a timer.
 
 use crate::body::{Body, NextFrame};
-use crate::owner;
+use crate::layer::RoutingLayer;
+use crate::peers::Peer;
+use crate::shutdown::InFlight;
 use bytes::Bytes;
-use deedbook::{BrokerId, Channel, Route, Topic};
+use deedbook::{Route, Topic};
 use http_body::Body as HttpBody;
-use std::pin::Pin;
+use hyper::body::Incoming;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep, sleep};
@@ -20,95 +25,129 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a former owner may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Completes when it is time to give up on a peer.
-pub(crate) struct Watchdog {
-    /// `None` once the peer has lost the topic.
-    ownership: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-    silence: Option<Pin<Box<Sleep>>>,
+/// Tells when it is time to give up on a peer.
+pub(crate) struct Watchdog<T> {
+    layer: Arc<RoutingLayer<T>>,
+    topic: Topic,
+    peer: Arc<Peer>,
+    is_tunnel: bool,
+    lost_since: Option<Instant>,
+    /// From then on, the timer measures the peer's silence.
+    is_overdue: bool,
 }
 
-impl Watchdog {
-    /// A peer that is still a member, or has no successor, gets `timeout` to finish its request.
-    pub(crate) fn new<T: Send + Sync + 'static>(
-        channel: Channel<T>,
-        topic: Topic,
-        peer: BrokerId,
-        address: String,
-        timeout: Duration,
-    ) -> Self {
-        let ownership = async move {
-            let is_member = || {
-                let members = channel.members();
-                members.session_of(&peer).is_some() && members.address_of(&peer) == address
-            };
-            let mut lost_since = None;
-            loop {
-                sleep(POLL_INTERVAL).await;
-                let has_successor = match channel.route(&topic) {
-                    Route::Here(_) => true,
-                    Route::Elsewhere { broker } => {
-                        let current = owner::address(&channel, &topic, &broker);
-                        if current.as_ref() == Some(&address) {
-                            lost_since = None;
-                            continue;
-                        }
-                        current.is_some()
-                    }
-                    Route::NotYet { .. } => false,
-                };
-                let is_overdue = lost_since.get_or_insert(Instant::now()).elapsed() >= timeout;
-                if is_overdue || (has_successor && !is_member()) {
-                    return;
-                }
-            }
-        };
+impl<T: Send + Sync + 'static> Watchdog<T> {
+    pub(crate) fn new(layer: &Arc<RoutingLayer<T>>, topic: &Topic, peer: &Arc<Peer>) -> Self {
         Self {
-            ownership: Some(Box::pin(ownership)),
-            silence: None,
+            layer: Arc::clone(layer),
+            topic: topic.clone(),
+            peer: Arc::clone(peer),
+            is_tunnel: false,
+            lost_since: None,
+            is_overdue: false,
         }
+    }
+
+    pub(crate) async fn expired(&mut self) {
+        let mut timer = pin!(sleep(self.interval()));
+        poll_fn(|context| self.poll_expired(timer.as_mut(), context)).await;
     }
 
     /// Keeps watching while the response streams.
-    pub(crate) fn watch(mut self, body: Body) -> Body {
-        self.silence = None;
+    pub(crate) fn watch(self, body: Incoming) -> Body {
+        let has_length = body.size_hint().exact().is_some();
         Body::new(Watched {
             body,
+            timer: None,
+            _in_flight: has_length.then(|| self.layer.lifecycle.begin_request()),
             watchdog: self,
         })
     }
-}
 
-impl Future for Watchdog {
-    type Output = ();
-
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if let Some(ownership) = &mut self.ownership {
-            ready!(ownership.as_mut().poll(context));
-            self.ownership = None;
+    /// Completes when an upgraded connection must end. Traffic does not delay that, because such a
+    /// connection might never finish. The owner has [`SILENCE_MAX`] to close it properly.
+    pub(crate) async fn watch_tunnel(mut self) {
+        self.is_tunnel = true;
+        let stopped = self.layer.stopped();
+        tokio::select! {
+            () = self.expired() => {}
+            () = stopped => {}
         }
-        let start = || Box::pin(sleep(SILENCE_MAX));
-        let silence = self.silence.get_or_insert_with(start);
-        silence.as_mut().poll(context)
+    }
+
+    fn poll_expired(&mut self, mut timer: Pin<&mut Sleep>, context: &mut Context<'_>) -> Poll<()> {
+        loop {
+            ready!(timer.as_mut().poll(context));
+            if self.is_overdue {
+                return Poll::Ready(());
+            }
+            self.is_overdue = self.check_overdue();
+            timer.as_mut().reset(Instant::now() + self.interval());
+        }
+    }
+
+    fn interval(&self) -> Duration {
+        if self.is_overdue {
+            SILENCE_MAX
+        } else {
+            POLL_INTERVAL
+        }
+    }
+
+    fn check_overdue(&mut self) -> bool {
+        let layer = &self.layer;
+        let member = |broker: &_| layer.peers.get(&layer.channel, broker);
+        let has_successor = match layer.channel.route(&self.topic) {
+            Route::Here(_) => true,
+            Route::Elsewhere { broker } => match member(&broker) {
+                Some(owner) if owner.address == self.peer.address => {
+                    self.lost_since = None;
+                    return false;
+                }
+                owner => owner.is_some(),
+            },
+            Route::NotYet { .. } => false,
+        };
+        let lost_for = self.lost_since.get_or_insert_with(Instant::now).elapsed();
+        if !has_successor {
+            // The handover may be waiting for this request, however short the timeout is.
+            return lost_for >= layer.timeout.max(layer.request_grace());
+        }
+        let has_left = member(&self.peer.broker).as_ref() != Some(&self.peer);
+        self.is_tunnel || has_left || lost_for >= layer.timeout
     }
 }
 
 /// It has no size hint, because the peer's headers state the length. From a hint, axum would add
 /// `Content-Length: 0` to the response to `HEAD`.
-struct Watched {
-    body: Body,
-    watchdog: Watchdog,
+struct Watched<T> {
+    body: Incoming,
+    watchdog: Watchdog<T>,
+    /// A body that has arrived with its headers needs none.
+    timer: Option<Pin<Box<Sleep>>>,
+    /// A shutdown waits for a download, but not for a stream that may never end.
+    _in_flight: Option<InFlight>,
 }
 
-impl HttpBody for Watched {
+impl<T: Send + Sync + 'static> HttpBody for Watched<T> {
     type Data = Bytes;
     type Error = tower::BoxError;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
-            self.watchdog.silence = None;
-            return Poll::Ready(frame);
+    fn poll_frame(self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
+        let Self {
+            body,
+            watchdog,
+            timer,
+            ..
+        } = self.get_mut();
+        if let Poll::Ready(frame) = Pin::new(body).poll_frame(context) {
+            if watchdog.is_overdue {
+                *timer = None;
+            }
+            return Poll::Ready(frame).map_err(Into::into);
         }
-        ready!(Pin::new(&mut self.watchdog).poll(context));
+        let timer = timer.get_or_insert_with(|| Box::pin(sleep(watchdog.interval())));
+        ready!(watchdog.poll_expired(timer.as_mut(), context));
         let reason = "the owner lost the topic and stopped responding";
         Poll::Ready(Some(Err(reason.into())))
     }

@@ -3,7 +3,7 @@
 #[path = "../../examples/carts.rs"]
 mod carts;
 
-use crate::setup::{send, until};
+use crate::setup::{in_time, send, until};
 use deedbook_test_support::{Process, child_test, free_address};
 use http::Request;
 use std::net::TcpStream;
@@ -25,7 +25,8 @@ async fn example_serves_carts_and_keeps_answering_after_sigterm() {
     assert_eq!(add("tea").await, "[\"tea\"]\n");
 
     process.signal("TERM");
-    while probe().await.status() == 200 {}
+    in_time(async { while probe().await.status() == 200 {} }).await;
     assert_eq!(add("jam").await, "[\"tea\", \"jam\"]\n");
+    until(|| process.has_exited()).await;
     assert!(process.wait().unwrap().success());
 }

@@ -149,6 +149,7 @@ async fn large_body_streams_and_is_not_completed_if_the_client_leaves() {
         drop(client);
         assert!(in_time(request.into_body().collect()).await.is_err());
     }
+    assert_eq!(other.outcomes(), [""; 0], "the fault was the client's");
 }
 
 #[tokio::test]

@@ -1,10 +1,18 @@
 //! The layer between real sockets, with a cluster in memory.
 #![cfg(test)]
 
+mod chat;
 #[cfg(unix)]
 mod example;
 mod forwarding;
+mod grace;
+mod grpc;
+mod log;
+mod monitoring;
+#[cfg(target_os = "linux")]
+mod network;
 mod retries;
 mod routing;
 mod setup;
 mod shutdown;
+mod websockets;

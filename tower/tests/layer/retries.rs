@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpListener;
 
-fn not_owner() -> Response<Body> {
+pub(crate) fn not_owner() -> Response<Body> {
     let response = Response::builder()
         .status(503)
         .header("deedbook-not-owner", "1");
@@ -19,7 +19,7 @@ fn not_owner() -> Response<Body> {
 }
 
 /// Returns the owner, a broker that forwards to it, and the requests that reach the owner's socket.
-async fn faulty_owner() -> (Broker, Broker, Calls) {
+pub(crate) async fn faulty_owner() -> (Broker, Broker, Calls) {
     let (owner, other) = pair().await;
     let (app, calls) = manual();
     owner.serve_without_layer(app).await;
@@ -128,6 +128,7 @@ async fn broken_connection_causes_502() {
     // A retry would succeed.
     owner.serve(echo()).await;
     assert_eq!(sent.response().await.status(), 502);
+    assert_eq!(other.outcomes(), ["broken 1"]);
 }
 
 #[tokio::test]
@@ -136,8 +137,9 @@ async fn silent_owner_causes_504_after_its_bundle_has_moved() {
     let sent = other.post("a");
     let _unanswered = calls.next().await;
     other.take_bundle().await;
-    skip_seconds(20).await;
+    skip_seconds(50).await;
     assert_eq!(sent.response().await.status(), 504);
+    assert_eq!(other.outcomes(), ["timed_out 1"]);
 }
 
 #[tokio::test]
@@ -181,7 +183,7 @@ async fn silent_owner_causes_504_if_it_gets_no_successor() {
         .result()
         .await
         .unwrap();
-    skip_seconds(20).await;
+    skip_seconds(50).await;
     assert_eq!(sent.response().await.status(), 504);
 }
 
@@ -195,7 +197,7 @@ async fn response_of_a_former_owner_streams_until_it_stalls() {
     skip_seconds(3600).await;
 
     other.take_bundle().await;
-    for _ in 0..30 {
+    for _ in 0..60 {
         source.send("more").unwrap();
         assert_eq!(next_chunk(&mut download).await, "more");
         skip_seconds(1).await;

@@ -111,7 +111,7 @@ async fn redirect_keeps_the_path_and_the_query() {
 }
 
 #[tokio::test]
-async fn upgrades_are_redirected_except_for_an_offer_of_http2_or_tls() {
+async fn upgrades_with_post_are_redirected_except_for_an_offer_of_http2_or_tls() {
     let (owner, other) = pair().await;
     owner.serve(echo()).await;
     other.serve(echo()).await;
@@ -143,6 +143,7 @@ async fn unserved_topic_gets_503() {
     assert_eq!(response.status(), 503);
     assert!(response.headers().contains_key("retry-after"));
     assert!(read(response.into_body()).await.contains("suspended"));
+    assert_eq!(other.outcomes(), ["no_owner 1"]);
 }
 
 #[tokio::test]
@@ -156,4 +157,40 @@ async fn closed_broker_forwards_to_the_last_known_owner() {
         .await
         .unwrap();
     assert_eq!(owner.post("a").text().await, "other: a");
+}
+
+#[tokio::test]
+async fn name_is_kept_as_it_is_or_rejected() {
+    let (owner, _other) = pair().await;
+    let name = async |topic: Extension<Topic>| topic.name().to_owned();
+    owner.serve(Router::new().fallback(name)).await;
+    let get = |name| send(owner.request(&format!("/carts/{name}")), "");
+    for name in [
+        "b%2f",
+        "%2F%2Fb",
+        "persistent:%2F%2Fshop%2Fcarts%2Fb",
+        "x:%2F%2Fshop%2Fcarts%2Fb",
+    ] {
+        assert_eq!(get(name).response().await.status(), 400, "{name}");
+    }
+    for (name, decoded) in [("a%2F%2Fb", "a//b"), ("b%252F", "b%2F"), ("%20b", " b")] {
+        assert_eq!(get(name).text().await, decoded);
+    }
+}
+
+#[tokio::test]
+async fn broker_that_restarts_at_another_address_is_found() {
+    let cluster = deedbook::Cluster::memory();
+    let front = Broker::join(&cluster, "front").await;
+    front.serve(echo()).await;
+    for _ in 0..2 {
+        let back = Broker::join(&cluster, "back").await;
+        back.serve(echo()).await;
+        back.take_bundle().await;
+        assert_eq!(front.post("a").text().await, "back: a");
+        back.channel
+            .close(deedbook_test_support::TIMEOUT)
+            .await
+            .unwrap();
+    }
 }

@@ -90,6 +90,7 @@ impl Broker {
     }
 
     pub(crate) async fn join_with(cluster: &Cluster, name: Name, config: Config) -> Self {
+        crate::log::install();
         let address = loopback(free_port());
         let channel = Channel::join(cluster.clone(), name.parse().unwrap())
             .address(address.to_string())
@@ -126,6 +127,15 @@ impl Broker {
             .channel
             .transfer(&bundle(), &self.channel.status().broker);
         transfer.result().await.unwrap();
+    }
+
+    /// The counts of forwarded requests, except for zeros.
+    pub(crate) fn outcomes(&self) -> Vec<String> {
+        let samples = self.channel.status().samples().into_iter();
+        samples
+            .filter(|it| it.metric.name == "deedbook_forwarded_requests_total" && it.value > 0.0)
+            .map(|it| format!("{} {}", it.label.unwrap(), it.value))
+            .collect()
     }
 
     pub(crate) fn request(&self, path: &str) -> request::Builder {
@@ -230,7 +240,7 @@ pub(crate) async fn in_time<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(TIMEOUT, future).await.unwrap()
 }
 
-pub(crate) async fn until(condition: impl Fn() -> bool) {
+pub(crate) async fn until(mut condition: impl FnMut() -> bool) {
     let mut interval = tokio::time::interval(Duration::from_millis(10));
     in_time(async {
         while !condition() {

@@ -12,7 +12,7 @@ use tokio::task::JoinHandle;
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Its timeouts outlast the test, so no step can end by expiring.
-fn patient() -> Shutdown {
+pub(crate) fn patient() -> Shutdown {
     let mut timing = Shutdown::default();
     timing.delay = Duration::ZERO;
     timing.handover_timeout = HOUR;
@@ -20,7 +20,7 @@ fn patient() -> Shutdown {
     timing
 }
 
-fn begin<R: Send + 'static>(
+pub(crate) fn begin<R: Send + 'static>(
     broker: &Broker,
     server: JoinHandle<R>,
     timing: Shutdown,
@@ -29,7 +29,7 @@ fn begin<R: Send + 'static>(
     tokio::spawn(async move { layer.shutdown(server, timing).await.unwrap() })
 }
 
-async fn is_clean(shutdown: JoinHandle<CloseReport>) -> bool {
+pub(crate) async fn is_clean(shutdown: JoinHandle<CloseReport>) -> bool {
     in_time(shutdown).await.unwrap().into_result().is_ok()
 }
 
@@ -113,7 +113,10 @@ async fn hung_request_does_not_block_the_shutdown() {
 
     let mut timing = patient();
     timing.response_timeout = Duration::from_millis(100);
-    in_time(begin(&owner, server, timing)).await.unwrap();
+    let shutdown = begin(&owner, server, timing);
+    in_time(owner.layer.stopped()).await;
+    skip_seconds(2).await;
+    in_time(shutdown).await.unwrap();
     until(|| other.channel.served().len() == 1).await;
 }
 

@@ -1,0 +1,53 @@
+//! The HTTP client between brokers.
+
+use crate::body::Body;
+use http::Request;
+use hyper_util::client::legacy::connect::{Connect, HttpConnector};
+use hyper_util::client::legacy::{Client, ResponseFuture};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Shorter than the watchdog's wait, so that a request for a lost host is known not to have run.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// Shorter than the 30 s after which a hyper server may close an idle connection. If it did that
+/// just as we sent a request, the outcome would be unknown.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+
+// These detect a failed network or a rebooted host within 30 s, although the owner keeps its topic.
+// `TCP_USER_TIMEOUT` would also cover unacknowledged data, but it breaks an upload whose handler is
+// slow to read.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
+const KEEPALIVE_PROBES: u32 = 3;
+
+/// An HTTP client with any connector.
+#[derive(Clone)]
+pub(crate) struct Forwarder(Arc<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>);
+
+impl Default for Forwarder {
+    fn default() -> Self {
+        let mut connector = HttpConnector::new();
+        connector.set_nodelay(true);
+        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        connector.set_keepalive(Some(KEEPALIVE_IDLE));
+        connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
+        connector.set_keepalive_retries(Some(KEEPALIVE_PROBES));
+        let client = Client::builder(TokioExecutor::new())
+            .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
+            .build(connector);
+        Self::new(client)
+    }
+}
+
+impl Forwarder {
+    pub(crate) fn new<C: Connect + Clone + Send + Sync + 'static>(client: Client<C, Body>) -> Self {
+        Self(Arc::new(move |request| client.request(request)))
+    }
+
+    pub(crate) fn send(&self, request: Request<Body>) -> ResponseFuture {
+        (self.0)(request)
+    }
+}

@@ -1,0 +1,56 @@
+//! Makes sure that a gRPC client gets a status.
+
+use crate::body::Body;
+use crate::responses::Reason;
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRAILER};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http_body::Body as _;
+use http_body_util::BodyExt;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use std::convert::identity;
+
+const STATUS_TRAILERS: &str = "grpc-status, grpc-message, grpc-status-details-bin";
+
+const INVALID_ARGUMENT: u16 = 3;
+const UNAVAILABLE: u16 = 14;
+
+const ESCAPED_IN_MESSAGE: &AsciiSet = &CONTROLS.add(b'%');
+
+/// Over HTTP/1.1, hyper sends only the declared trailers, and only after a body of unknown length.
+pub(crate) fn declare_trailers(mut response: Response<Body>) -> Response<Body> {
+    // A response without a body has its status in the headers.
+    if !is_grpc(response.headers()) || response.is_end_stream() {
+        return response;
+    }
+    let headers = response.headers_mut();
+    headers.append(TRAILER, HeaderValue::from_static(STATUS_TRAILERS));
+    headers.remove(CONTENT_LENGTH);
+    // This drops the size hint.
+    response.map(|body| Body::new(body.map_frame(identity)))
+}
+
+/// Moves an error of the layer into the headers. tonic would try to decode its text as a message.
+pub(crate) fn translate_error(response: &mut Response<Body>) {
+    let Some(Reason(reason)) = response.extensions_mut().remove() else {
+        return;
+    };
+    let code = match response.status() {
+        StatusCode::BAD_REQUEST => INVALID_ARGUMENT,
+        _ => UNAVAILABLE,
+    };
+    *response.body_mut() = Body::default();
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    headers.insert("grpc-status", code.into());
+    let message = utf8_percent_encode(&reason, ESCAPED_IN_MESSAGE).to_string();
+    if let Ok(message) = message.try_into() {
+        headers.insert("grpc-message", message);
+    }
+}
+
+/// It excludes gRPC-Web, which has its status in the body.
+pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
+    let kind = headers.get(CONTENT_TYPE);
+    let rest = kind.and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));
+    matches!(rest, Some([] | [b'+' | b';', ..]))
+}

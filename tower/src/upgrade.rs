@@ -1,0 +1,99 @@
+//! Forwards upgrades such as WebSocket.
+
+use crate::body::Body;
+use crate::headers::{self, FORWARDED, NOT_OWNER};
+use crate::responses;
+use http::header::{CONNECTION, UPGRADE};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Version};
+use hyper::body::Incoming;
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use tokio::io::copy_bidirectional;
+use tower::BoxError;
+
+/// The value of [`FORWARDED`] in an upgrade. Release 0.6.0 ignores the value.
+const MARK: &str = "upgrade";
+
+/// The connection of a client that wants to use it for another protocol.
+pub(crate) struct Upgrade(OnUpgrade);
+
+impl Upgrade {
+    /// Returns `None` unless the request has the form of a WebSocket handshake: `GET` over HTTP/1.1,
+    /// from a server that can hand its connection over.
+    pub(crate) fn of(request: &Parts) -> Option<Self> {
+        let connection = request.extensions.get::<OnUpgrade>()?;
+        let is_handshake = request.method == Method::GET && request.version == Version::HTTP_11;
+        is_handshake.then(|| Self(connection.clone()))
+    }
+
+    /// Passes the owner's 101 on, and joins the two connections until they close or `end` completes.
+    pub(crate) fn join(
+        self,
+        mut response: Response<Incoming>,
+        end: impl Future<Output = ()> + Send + 'static,
+    ) -> Response<Body> {
+        let owner = hyper::upgrade::on(&mut response);
+        let copy = async {
+            let (client, owner) = tokio::try_join!(self.0, owner)?;
+            copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(owner)).await?;
+            Ok::<_, BoxError>(())
+        };
+        tokio::spawn(async {
+            // After an error, both sides see their connection close.
+            tokio::select! {
+                _ = copy => {}
+                () = end => {}
+            }
+        });
+        let original = response.headers().clone();
+        headers::remove_hop_by_hop(response.headers_mut());
+        copy_protocols(&original, response.headers_mut());
+        response.map(|_| Body::default())
+    }
+}
+
+/// Whether the client wants to use its connection for another protocol.
+pub(crate) fn is_requested(request: &Parts) -> bool {
+    request.method == Method::CONNECT || protocols(&request.headers).next().is_some()
+}
+
+/// Repeats the client's request for an upgrade in the headers for the owner.
+pub(crate) fn request_from_peer(request: &Parts, headers: &mut HeaderMap) {
+    copy_protocols(&request.headers, headers);
+    headers.insert(&FORWARDED, HeaderValue::from_static(MARK));
+}
+
+/// At the owner, refuses a handshake that has lost its `Upgrade` header to HTTP/2 or to a proxy. The
+/// sender cannot know that in advance, because a hyper-util client does not tell what it speaks.
+pub(crate) fn refuse_if_stripped(request: &Parts) -> Option<Response<Body>> {
+    let is_stripped = request.headers.get(&FORWARDED)? == MARK && !is_requested(request);
+    is_stripped.then(|| {
+        let reason = "the upgrade was removed between the brokers";
+        responses::refusal(responses::text(StatusCode::UPGRADE_REQUIRED, reason))
+    })
+}
+
+/// Whether the response to a handshake shows that the path to the owner cannot carry it.
+pub(crate) fn was_stripped(response: &Response<Incoming>) -> bool {
+    let is_refusal = response.status() == StatusCode::UPGRADE_REQUIRED
+        && response.headers().contains_key(&NOT_OWNER);
+    // An owner of release 0.6.0 does not refuse.
+    is_refusal || response.version() == Version::HTTP_2
+}
+
+fn copy_protocols(from: &HeaderMap, to: &mut HeaderMap) {
+    to.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    for protocol in protocols(from).flat_map(HeaderValue::from_bytes) {
+        to.append(UPGRADE, protocol);
+    }
+}
+
+/// It omits HTTP/2 and TLS, which some clients offer by default and can do without. Requests inside
+/// such a tunnel would not be routed here.
+fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
+    headers::tokens(headers, UPGRADE).filter(|token| {
+        let token = token.to_ascii_lowercase();
+        token != b"h2c" && !token.starts_with(b"tls/")
+    })
+}

@@ -1,0 +1,179 @@
+//! Upgrades, with a handler that never closes its connection by itself.
+
+use crate::setup::*;
+use crate::shutdown::{begin, is_clean, patient};
+use axum::Router;
+use axum::extract::WebSocketUpgrade;
+use futures_util::{SinkExt, StreamExt};
+use http::StatusCode;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use std::fmt::Display;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
+
+pub(crate) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+/// Like a browser, it follows no redirects.
+pub(crate) async fn connect(address: impl Display, path: &str) -> Result<Socket, StatusCode> {
+    match in_time(connect_async(format!("ws://{address}{path}"))).await {
+        Ok((socket, _)) => Ok(socket),
+        Err(Error::Http(response)) => Err(response.status()),
+        Err(error) => panic!("{error}"),
+    }
+}
+
+/// Returns `None` once the connection has ended.
+pub(crate) async fn next_text(socket: &mut Socket) -> Option<String> {
+    match in_time(socket.next()).await? {
+        Ok(Message::Text(text)) => Some(text.to_string()),
+        _ => None,
+    }
+}
+
+async fn open(broker: &Broker) -> Result<Socket, StatusCode> {
+    connect(broker.address, "/carts/ann").await
+}
+
+async fn is_open(socket: &mut Socket) -> bool {
+    socket.send("ping".into()).await.is_ok() && next_text(socket).await.as_deref() == Some("ping")
+}
+
+fn mirror() -> Router {
+    Router::new().fallback(async |upgrade: WebSocketUpgrade| {
+        upgrade.on_upgrade(async |socket| {
+            let (output, input) = socket.split();
+            let _ = input.forward(output).await;
+        })
+    })
+}
+
+#[tokio::test]
+async fn idle_connection_stays_open_and_busy_one_ends_when_its_bundle_moves() {
+    let (owner, other) = pair().await;
+    owner.serve(mirror()).await;
+    other.serve(echo()).await;
+    let mut socket = open(&other).await.unwrap();
+    skip_seconds(600).await;
+    assert!(is_open(&mut socket).await);
+
+    other.take_bundle().await;
+    for _ in 0..4 {
+        is_open(&mut socket).await;
+        skip_seconds(1).await;
+    }
+    assert!(!is_open(&mut socket).await);
+}
+
+#[tokio::test]
+async fn connection_ends_if_a_lost_owner_gets_no_successor() {
+    let (owner, other) = pair().await;
+    owner.serve(mirror()).await;
+    other.serve(echo()).await;
+    let mut socket = open(&other).await.unwrap();
+    other
+        .channel
+        .on(&bundle())
+        .suspend()
+        .result()
+        .await
+        .unwrap();
+    skip_seconds(50).await;
+    assert!(!is_open(&mut socket).await);
+}
+
+#[tokio::test]
+async fn connection_delivers_early_data_and_ends_when_its_owner_dies() {
+    let (owner, other) = pair().await;
+    let listener = TcpListener::bind(owner.address).await.unwrap();
+    other.serve(echo()).await;
+    let upgrade = "connection: upgrade\r\nupgrade: game\r\n\r\n";
+    let owner = async {
+        let (mut stream, _) = in_time(listener.accept()).await.unwrap();
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") {
+            head.push(stream.read_u8().await.unwrap());
+        }
+        let response = format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}early");
+        stream.write_all(response.as_bytes()).await.unwrap();
+    };
+    let request = format!("GET /carts/ann HTTP/1.1\r\n{upgrade}");
+    let (response, ()) = tokio::join!(other.exchange(&request), owner);
+    assert!(response.contains("upgrade: game\r\n"), "{response}");
+    assert!(response.ends_with("\r\n\r\nearly"), "{response}");
+}
+
+#[tokio::test]
+async fn connection_does_not_prolong_the_shutdown_of_the_forwarding_broker() {
+    let (owner, other) = pair().await;
+    owner.serve(mirror()).await;
+    let server = other.serve(echo()).await;
+    let mut socket = open(&other).await.unwrap();
+    assert!(is_clean(begin(&other, server, patient())).await);
+    assert_eq!(next_text(&mut socket).await, None);
+}
+
+#[tokio::test]
+async fn refused_handshake_is_retried_at_the_next_owner() {
+    let (owner, other) = pair().await;
+    let (app, mut calls) = manual();
+    owner.serve_without_layer(app).await;
+    other.serve(mirror()).await;
+    let refuse = async {
+        let (_request, respond) = calls.next().await;
+        other.take_bundle().await;
+        respond.send(crate::retries::not_owner()).unwrap();
+    };
+    let (socket, ()) = tokio::join!(open(&other), refuse);
+    assert!(is_open(&mut socket.unwrap()).await);
+}
+
+#[tokio::test]
+async fn handler_can_reject_a_handshake() {
+    let (owner, other) = pair().await;
+    owner
+        .serve(Router::new().fallback(StatusCode::UPGRADE_REQUIRED))
+        .await;
+    other.serve(echo()).await;
+    assert_eq!(open(&other).await.unwrap_err(), 426);
+}
+
+#[tokio::test]
+async fn handshake_is_redirected_on_request() {
+    let (_owner, mut other) = pair().await;
+    other.layer = other.layer.redirect();
+    other.serve(echo()).await;
+    assert_eq!(open(&other).await.unwrap_err(), 307);
+}
+
+#[tokio::test]
+async fn handshake_is_redirected_without_running_if_brokers_use_http2() {
+    let (owner, mut other) = pair().await;
+    let (app, calls) = manual();
+    owner.serve(app).await;
+    let client = Client::builder(TokioExecutor::new())
+        .http2_only(true)
+        .build_http();
+    other.layer = other.layer.client(client);
+    other.serve(echo()).await;
+    assert_eq!(open(&other).await.unwrap_err(), 307);
+    assert!(calls.is_empty());
+}
+
+#[tokio::test]
+async fn handshake_of_an_http2_client_is_redirected() {
+    let (_owner, other) = pair().await;
+    other.serve(echo()).await;
+    let client = Client::builder(TokioExecutor::new())
+        .http2_only(true)
+        .build_http();
+    let protocol = hyper::ext::Protocol::from_static("websocket");
+    let request = other
+        .request("/carts/ann")
+        .method("CONNECT")
+        .extension(protocol);
+    let response = client.request(request.body(String::new()).unwrap());
+    assert_eq!(in_time(response).await.unwrap().status(), 307);
+}
