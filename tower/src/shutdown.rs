@@ -32,8 +32,8 @@ pub struct Shutdown {
     /// which covers three checks at intervals of 2 s.
     pub delay: Duration,
     /// How long handing the bundles over, and waiting for requests in flight, may take. Default:
-    /// 30 s. That value, and no other, grows to twice the
-    /// [`request_grace`](deedbook::protocol::Config::request_grace) if the grace is over 15 s.
+    /// 30 s. That value, and no other, grows to three times the
+    /// [`request_grace`](deedbook::protocol::Config::request_grace) if the grace is over 10 s.
     pub handover_timeout: Duration,
     /// How long the last responses may take once the server has stopped listening, and the requests
     /// in flight have had their grace. Default: 5 s.
@@ -84,11 +84,12 @@ impl Shutdown {
         })
     }
 
-    /// Moves start within a third of the timeout, and each may then wait for the whole grace.
+    /// A drain first moves one bundle as a probe, and then the others. Both rounds may wait for the
+    /// whole grace, and the last third is for the hooks.
     fn fit_grace(mut self, grace: Duration) -> Self {
         // The field is public, so only its value shows whether the program has set it.
         if self.handover_timeout == HANDOVER_TIMEOUT {
-            self.handover_timeout = HANDOVER_TIMEOUT.max(grace.saturating_mul(2));
+            self.handover_timeout = HANDOVER_TIMEOUT.max(grace.saturating_mul(3));
         }
         self
     }

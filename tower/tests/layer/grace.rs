@@ -3,7 +3,7 @@
 use crate::setup::*;
 use crate::shutdown::{begin, is_clean};
 use deedbook::protocol::Config;
-use deedbook::{Cluster, Route, Served};
+use deedbook::{Cluster, Cuts, KeyRange, Route, Served};
 use deedbook_tower::Shutdown;
 use http::Response;
 use std::time::Duration;
@@ -99,6 +99,8 @@ async fn slow_request_and_those_behind_it_survive_the_shutdown_of_their_owner() 
 
     let mut timing = Shutdown::default();
     timing.delay = Duration::ZERO;
+    // The request outlasts the third of this that a drain usually gets.
+    timing.handover_timeout = Duration::from_secs(240);
     let shutdown = begin(&owner, server, timing);
     in_time(lost).await.unwrap();
     let waiting = owner.post("next");
@@ -167,4 +169,24 @@ async fn error_of_the_shutdown_names_the_grace() {
     for text in [format!("{error}"), format!("{error:?}")] {
         assert!(text.contains("request_grace"), "{text}");
     }
+}
+
+/// Every bundle gets a slow request just before it moves.
+#[tokio::test]
+#[ignore = "slow; scripts/verify load-balancer runs it"]
+async fn shutdown_is_clean_if_every_move_waits_for_most_of_the_grace() {
+    let (owner, _other) = pair_with_grace(20).await;
+    let cuts = Cuts::even(KeyRange::FULL, 32).unwrap();
+    owner.channel.split(&bundle(), cuts).result().await.unwrap();
+    until(|| owner.channel.served().len() == 32).await;
+    for served in owner.channel.served() {
+        tokio::spawn(async move {
+            served.lost().await.unwrap();
+            tokio::time::sleep(Duration::from_secs(18)).await;
+            drop(served);
+        });
+    }
+    let server = owner.serve(echo()).await;
+    let report = begin(&owner, server, Shutdown::default()).await.unwrap();
+    assert_eq!(report.left, []);
 }
