@@ -1,5 +1,6 @@
 //! A [tower] layer that lets any broker of a [deedbook] cluster answer any HTTP request, so that a
-//! service on axum or hyper can run behind an ordinary load balancer. That includes WebSockets and gRPC.
+//! service on axum, tonic or hyper can run behind an ordinary load balancer. That includes
+//! WebSockets and gRPC.
 //!
 //! [`RoutingLayer`] runs each request on the broker that owns its topic, and never runs one twice.
 //! It also provides the [readiness probe](RoutingLayer::readiness) and a
