@@ -1,9 +1,9 @@
-//! Who asks a store for a connection, and how long it may wait.
+//! One call that needs a connection of a store: who makes it, and how it waits and retries.
 
+use crate::caller_kind::CallerKind;
 use crate::error::Error;
-use crate::pool::Pool;
-use crate::queue::{Admission, Priority, Ticket};
-use deedbook::clock::{BootClock, Clock};
+use crate::queue::{Admission, Ticket};
+use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::internal::{Ownership, is_in_hook, is_in_release};
 use deedbook::{BundleId, Fence, Served};
 use std::future::poll_fn;
@@ -11,11 +11,6 @@ use std::pin::{Pin, pin};
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::sleep;
-
-/// How long a flush waits for an absent server, or for a pool in which no connection is returned:
-/// the default timeout of a hook. Without a limit, flushes that each need two connections could
-/// block the pool forever.
-const FLUSH_PATIENCE: Duration = Duration::from_secs(60);
 
 /// The first and the longest pause between the attempts of a flush.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
@@ -25,29 +20,25 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 pub(crate) struct Caller<'a, T> {
     /// `None` for a connection without a guard.
     served: Option<&'a Served<T>>,
-    pub(crate) priority: Priority,
-    /// Whether this may be the last chance to save cached writes.
-    pub(crate) is_flush: bool,
+    pub(crate) kind: CallerKind,
 }
 
 impl<'a, T> Caller<'a, T> {
     pub(crate) fn identify(served: Option<&'a Served<T>>) -> Self {
         let ownership = served.map(Ownership);
         // The ownership also identifies the tasks that `release` spawns, and a job's last checkpoint.
-        let is_release = is_in_release() || ownership.as_ref().is_some_and(Ownership::is_released);
-        let has_ended = ownership.as_ref().is_some_and(Ownership::has_ended);
-        let priority = if is_release {
-            Priority::Release
-        } else if has_ended || is_in_hook() {
-            Priority::Handover
+        let kind = if is_in_release() || ownership.as_ref().is_some_and(Ownership::is_released) {
+            CallerKind::Release
+        } else if ownership.as_ref().is_some_and(Ownership::has_ended) {
+            CallerKind::EndedOwnership
+        } else if is_in_hook() {
+            CallerKind::OtherHook
+        } else if served.is_some_and(|served| served.bundle().namespace().job().is_some()) {
+            CallerKind::Job
         } else {
-            Priority::Request
+            CallerKind::Request
         };
-        Self {
-            served,
-            priority,
-            is_flush: is_release || has_ended,
-        }
+        Self { served, kind }
     }
 
     pub(crate) fn guard(&self) -> Option<(Fence, BundleId)> {
@@ -55,27 +46,12 @@ impl<'a, T> Caller<'a, T> {
             .map(|served| (served.fence(), served.bundle().clone()))
     }
 
-    /// The tasks of a job do not pile up as requests do, and a refusal would count against their worker.
-    pub(crate) fn may_be_refused(&self) -> bool {
-        let is_job = |served: &Served<T>| served.bundle().namespace().job().is_some();
-        self.priority == Priority::Request && !self.served.is_some_and(is_job)
-    }
-
     /// Whether `release` has begun since this call did. It could now overwrite the last flush.
     fn is_overtaken(&self) -> bool {
-        self.priority != Priority::Release
+        self.kind != CallerKind::Release
             && self
                 .served
                 .is_some_and(|served| Ownership(served).is_released())
-    }
-
-    /// How long it waits without any progress.
-    pub(crate) fn patience(&self, pool: &Pool) -> Duration {
-        if self.is_flush {
-            pool.connector.timeout.max(FLUSH_PATIENCE)
-        } else {
-            pool.connector.timeout
-        }
     }
 
     /// Waits in the queue, and moves up if the ownership ends. Returns whether it was admitted.
@@ -83,7 +59,7 @@ impl<'a, T> Caller<'a, T> {
         let mut promotion = pin!(async {
             if let Some(served) = self.served {
                 Ownership(served).ended().await;
-                ticket.promote(Priority::Handover);
+                ticket.promote(CallerKind::EndedOwnership.priority());
             }
             std::future::pending().await
         });
@@ -96,17 +72,20 @@ impl<'a, T> Caller<'a, T> {
 
     /// Repeats an attempt that writes nothing. A flush does so while the server is absent. Other
     /// callers do so once if their connection was broken, as after a proxy's idle timeout.
+    ///
+    /// `returned_at` tells when a connection was last returned to the pool.
     pub(crate) async fn retry<R, F: Future<Output = Result<R, Error>>>(
         &self,
-        pool: &Pool,
+        pool_timeout: Duration,
+        returned_at: impl FnOnce() -> Tick,
         attempt: impl Fn() -> F,
     ) -> Result<R, Error> {
         let began = BootClock.now();
-        let patience = self.patience(pool);
+        let timeout = self.kind.timeout(pool_timeout);
         let mut result = attempt().await;
-        if self.is_flush {
+        if self.kind.is_flush() {
             // Time in a queue that was moving does not count.
-            let deadline = began.max(pool.returned_at()).after(patience);
+            let deadline = began.max(returned_at()).after(timeout);
             let mut backoff = BACKOFF_MIN;
             while result.as_ref().is_err_and(Error::is_transient) && BootClock.now() < deadline {
                 sleep(backoff).await;
@@ -117,7 +96,7 @@ impl<'a, T> Caller<'a, T> {
                 result = attempt().await;
             }
         } else if matches!(result, Err(Error::Unknown { .. }))
-            && BootClock.now().since(began) < patience
+            && BootClock.now().since(began) < timeout
             && !self.is_overtaken()
         {
             result = attempt().await;

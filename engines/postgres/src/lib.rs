@@ -13,6 +13,7 @@
 
 mod address;
 mod caller;
+mod caller_kind;
 mod cancel;
 mod claims;
 mod cluster;

@@ -2,6 +2,7 @@
 
 use crate::address::Address;
 use crate::caller::Caller;
+use crate::caller_kind::CallerKind;
 use crate::connector::{Connector, Open};
 use crate::error::{Error, code};
 use crate::queue::{Priority, Queue, Ticket};
@@ -78,9 +79,16 @@ impl Pool {
         &self.connector.address
     }
 
-    /// When a connection was last returned.
-    pub(crate) fn returned_at(&self) -> Tick {
-        self.supply.returned_at()
+    /// See [`Caller::retry`].
+    pub(crate) async fn retry<T, F: Future<Output = Result<Connection, Error>>>(
+        &self,
+        caller: &Caller<'_, T>,
+        attempt: impl Fn() -> F,
+    ) -> Result<Connection, Error> {
+        let returned_at = || self.supply.returned_at();
+        caller
+            .retry(self.connector.timeout, returned_at, attempt)
+            .await
     }
 
     /// A connection for the application, which may keep the others for any time. A queue that moves
@@ -90,7 +98,7 @@ impl Pool {
         caller: &Caller<'_, T>,
     ) -> Result<Connection, Error> {
         let guard = caller.guard();
-        if caller.may_be_refused()
+        if caller.kind.may_be_refused()
             && self.queue.longest_wait(guard.is_some()) > self.connector.timeout
         {
             // A caller that retries in a loop must not keep the queued ones from running.
@@ -103,21 +111,21 @@ impl Pool {
             None => ROLL_BACK_IF_OPEN,
         };
         let mut acquire = pin!(async {
-            if caller.priority == Priority::Release
+            if caller.kind == CallerKind::Release
                 && let Some(guard) = &guard
             {
                 self.queue
                     .wait_for_backlog(guard, self.connector.timeout)
                     .await;
             }
-            let (ticket, admission) = self.queue.join(caller.priority, guard);
+            let (ticket, admission) = self.queue.join(caller.kind.priority(), guard);
             if !self.connector.watch(caller.wait(&ticket, admission)).await {
                 // This kind is not transient, so the call is not repeated behind the flush.
                 return Err(self.connector.refused(ErrorKind::Other, OVERTAKEN));
             }
             self.acquire_with(ticket).await
         });
-        let patience = caller.patience(self);
+        let patience = caller.kind.timeout(self.connector.timeout);
         let mut left = patience;
         while !left.is_zero() {
             if let Ok(connection) = timeout(left, &mut acquire).await {
@@ -125,7 +133,7 @@ impl Pool {
                 connection.cleanup = Some((Handle::current(), rollback));
                 return Ok(connection);
             }
-            left = patience.saturating_sub(BootClock.now().since(self.returned_at()));
+            left = patience.saturating_sub(BootClock.now().since(self.supply.returned_at()));
         }
         Err(self.why_unavailable(began))
     }

@@ -207,10 +207,13 @@ impl FencedStore {
             Ownership(served).attach(self.ownerships.hold(bundle, fence));
         }
         let caller = Caller::identify(Some(served));
-        let flush = caller.is_flush.then(|| Ownership(served).begin_flush());
+        let flush = caller
+            .kind
+            .is_flush()
+            .then(|| Ownership(served).begin_flush());
         let attempt = || self.try_begin(served, &caller);
         Ok(Transaction {
-            connection: caller.retry(&self.pool, attempt).await?,
+            connection: self.pool.retry(&caller, attempt).await?,
             ownerships: Arc::clone(&self.ownerships),
             bundle: bundle.clone(),
             fence,
@@ -275,13 +278,13 @@ impl FencedStore {
         let caller = Caller::<()>::identify(None);
         let attempt = || async {
             let mut connection = self.pool.lend(&caller).await?;
-            if caller.is_flush {
+            if caller.kind.is_flush() {
                 // An idle connection may be broken, and the caller's statement cannot be repeated.
                 connection.send("select").await?;
             }
             Ok(connection)
         };
-        caller.retry(&self.pool, attempt).await
+        self.pool.retry(&caller, attempt).await
     }
 }
 
