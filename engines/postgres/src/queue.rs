@@ -19,10 +19,11 @@ pub(crate) enum Priority {
     Request,
 }
 
-/// Admits a limited number of callers at a time, by priority and then in order of arrival.
+/// Admits a limited number of callers at a time.
 ///
-/// Guarded and unguarded callers of the same priority take turns, so that a backlog of reads does
-/// not delay writes.
+/// A free place goes to the priority that holds the fewest, so a backlog of hooks cannot starve
+/// requests, nor the reverse. Within a priority, guarded and unguarded callers take turns, so that a
+/// backlog of reads does not delay writes. Otherwise callers are admitted in order of arrival.
 pub(crate) struct Queue {
     size: usize,
     /// Guards who waits and who is admitted. Never held during a call.
@@ -32,12 +33,22 @@ pub(crate) struct Queue {
 #[derive(Default)]
 struct State {
     next_number: u64,
-    admitted: BTreeSet<u64>,
+    /// How many callers have ever been admitted.
+    turns: u64,
     /// By the number of their tickets, so the oldest is first.
     waiters: BTreeMap<u64, Waiter>,
-    /// The guarded waiters, in the order of admission.
-    guarded: BTreeSet<(Priority, u64)>,
-    unguarded: BTreeSet<(Priority, u64)>,
+    shares: BTreeMap<Priority, Share>,
+}
+
+/// The ticket numbers of one priority.
+#[derive(Default)]
+struct Share {
+    admitted: BTreeSet<u64>,
+    /// The waiters with and without a guard.
+    guarded: BTreeSet<u64>,
+    unguarded: BTreeSet<u64>,
+    /// The value of `State::turns` after its last admission.
+    last_turn: u64,
     /// Whether the caller that was admitted last was guarded. `None` if it left nobody waiting.
     was_guarded: Option<bool>,
 }
@@ -68,20 +79,15 @@ impl Queue {
     }
 
     pub(crate) fn admitted(&self) -> usize {
-        self.state.lock().admitted.len()
+        self.state.lock().admitted()
     }
 
     /// How long the oldest guarded or unguarded request has waited. The two kinds take turns, so a
     /// backlog of one is no reason to refuse the other.
     pub(crate) fn longest_wait(&self, is_guarded: bool) -> Duration {
         let state = self.state.lock();
-        let order = if is_guarded {
-            &state.guarded
-        } else {
-            &state.unguarded
-        };
-        let oldest = order.range((Priority::Request, 0)..).next();
-        let oldest = oldest.and_then(|(_, number)| state.waiters.get(number));
+        let requests = state.shares.get(&Priority::Request);
+        let oldest = requests.and_then(|share| state.waiters.get(&share.oldest(is_guarded)?));
         oldest.map_or(Duration::ZERO, |oldest| BootClock.now().since(oldest.since))
     }
 
@@ -140,21 +146,26 @@ impl Queue {
 }
 
 impl State {
-    fn order_of(&mut self, waiter: &Waiter) -> &mut BTreeSet<(Priority, u64)> {
+    fn admitted(&self) -> usize {
+        self.shares.values().map(|share| share.admitted.len()).sum()
+    }
+
+    fn order_of(&mut self, waiter: &Waiter) -> &mut BTreeSet<u64> {
+        let share = self.shares.entry(waiter.priority).or_default();
         match waiter.guard {
-            Some(_) => &mut self.guarded,
-            None => &mut self.unguarded,
+            Some(_) => &mut share.guarded,
+            None => &mut share.unguarded,
         }
     }
 
     fn insert(&mut self, number: u64, waiter: Waiter) {
-        self.order_of(&waiter).insert((waiter.priority, number));
+        self.order_of(&waiter).insert(number);
         self.waiters.insert(number, waiter);
     }
 
     fn remove(&mut self, number: u64) -> Option<Waiter> {
         let waiter = self.waiters.remove(&number)?;
-        self.order_of(&waiter).remove(&(waiter.priority, number));
+        self.order_of(&waiter).remove(&number);
         Some(waiter)
     }
 
@@ -182,26 +193,52 @@ impl State {
         }
     }
 
+    /// Equal shares take turns. If the most urgent always won, requests would starve in a pool with
+    /// fewer places than there are priorities.
     fn next_to_admit(&self) -> Option<u64> {
-        let heads = [(true, &self.guarded), (false, &self.unguarded)];
-        let ranks = heads.into_iter().filter_map(|(is_guarded, order)| {
-            let (priority, number) = order.first()?;
-            let had_last_turn = self.was_guarded == Some(is_guarded);
-            Some((*priority, had_last_turn, *number))
-        });
-        ranks.min().map(|(_, _, number)| number)
+        self.shares
+            .values()
+            .filter(|share| share.has_waiters())
+            .min_by_key(|share| (share.admitted.len(), share.last_turn))?
+            .next_to_admit()
     }
 
     fn admit(&mut self, size: usize) {
-        while self.admitted.len() < size
+        while self.admitted() < size
             && let Some(number) = self.next_to_admit()
             && let Some(waiter) = self.remove(number)
         {
-            self.was_guarded = (!self.waiters.is_empty()).then_some(waiter.guard.is_some());
-            self.admitted.insert(number);
+            self.turns += 1;
+            let share = self.shares.entry(waiter.priority).or_default();
+            share.admitted.insert(number);
+            share.last_turn = self.turns;
+            share.was_guarded = share.has_waiters().then_some(waiter.guard.is_some());
             // If the caller has given up, it is about to drop its ticket.
             let _ = waiter.admit.send(());
         }
+    }
+}
+
+impl Share {
+    fn has_waiters(&self) -> bool {
+        !self.guarded.is_empty() || !self.unguarded.is_empty()
+    }
+
+    fn oldest(&self, is_guarded: bool) -> Option<u64> {
+        let order = if is_guarded {
+            &self.guarded
+        } else {
+            &self.unguarded
+        };
+        order.first().copied()
+    }
+
+    fn next_to_admit(&self) -> Option<u64> {
+        let ranks = [true, false].into_iter().filter_map(|is_guarded| {
+            let had_last_turn = self.was_guarded == Some(is_guarded);
+            Some((had_last_turn, self.oldest(is_guarded)?))
+        });
+        ranks.min().map(|(_, number)| number)
     }
 }
 
@@ -222,7 +259,127 @@ impl Drop for Ticket {
     fn drop(&mut self) {
         let mut state = self.queue.state.lock();
         state.remove(self.number);
-        state.admitted.remove(&self.number);
+        for share in state.shares.values_mut() {
+            share.admitted.remove(&self.number);
+        }
         state.admit(self.queue.size);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Priority::{Handover, Release, Request};
+    use super::*;
+    use std::collections::VecDeque;
+
+    /// A priority, and whether the call is guarded.
+    type Call = (Priority, bool);
+
+    const FLUSH: Call = (Release, true);
+    const LOAD: Call = (Handover, false);
+    const READ: Call = (Request, false);
+    const WRITE: Call = (Request, true);
+
+    /// The callers of one queue. Each has an ownership of its own.
+    struct Callers {
+        queue: Arc<Queue>,
+        joined: u64,
+        waiting: Vec<(Call, Ticket, Admission)>,
+        running: VecDeque<(Call, Ticket)>,
+    }
+
+    impl Callers {
+        /// Starts 100 of each call, in this order.
+        fn with_backlogs(size: usize, calls: &[Call]) -> Self {
+            let mut callers = Self {
+                queue: Queue::new(size),
+                joined: 0,
+                waiting: Vec::new(),
+                running: VecDeque::new(),
+            };
+            for call in calls.iter().flat_map(|call| [*call; 100]) {
+                callers.join(call);
+            }
+            callers
+        }
+
+        fn join(&mut self, call @ (priority, is_guarded): Call) {
+            self.joined += 1;
+            let bundle = "shop/carts/0x00000000_0xffffffff".parse().unwrap();
+            let guard = is_guarded.then_some((Fence::new(self.joined), bundle));
+            let (ticket, admission) = self.queue.join(priority, guard);
+            self.waiting.push((call, ticket, admission));
+            self.start_admitted();
+        }
+
+        fn start_admitted(&mut self) {
+            let admitted = self
+                .waiting
+                .extract_if(.., |(_, _, admission)| admission.try_recv().is_ok());
+            self.running
+                .extend(admitted.map(|(call, ticket, _)| (call, ticket)));
+        }
+
+        /// Ends the running call at an index, and returns the one that gets its place.
+        fn finish(&mut self, index: usize) -> Call {
+            self.running.remove(index);
+            self.start_admitted();
+            assert_eq!(self.running.len(), self.queue.size);
+            self.running.back().unwrap().0
+        }
+
+        fn finish_oldest(&mut self, count: usize) -> Vec<Call> {
+            (0..count).map(|_| self.finish(0)).collect()
+        }
+
+        fn held_by(&self, call: Call) -> usize {
+            self.running.iter().filter(|(it, _)| *it == call).count()
+        }
+    }
+
+    #[test]
+    fn call_gets_the_next_place_despite_the_backlog_of_another_priority() {
+        for size in [1, 2, 10] {
+            for (backlog, call) in [(FLUSH, READ), (LOAD, WRITE), (WRITE, FLUSH), (FLUSH, LOAD)] {
+                let mut callers = Callers::with_backlogs(size, &[backlog]);
+                assert_eq!(callers.held_by(backlog), size);
+                callers.join(call);
+                assert_eq!(callers.finish(0), call, "{size} places, {backlog:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn busy_priorities_hold_equal_shares() {
+        let calls = [FLUSH, LOAD, WRITE];
+        let mut callers = Callers::with_backlogs(9, &calls);
+        callers.finish_oldest(9);
+        assert_eq!(calls.map(|call| callers.held_by(call)), [3, 3, 3]);
+    }
+
+    #[test]
+    fn slow_requests_do_not_take_the_share_of_quick_flushes() {
+        let mut callers = Callers::with_backlogs(10, &[WRITE, FLUSH]);
+        assert_eq!(callers.finish_oldest(5), [FLUSH; 5]);
+        for _ in 0..50 {
+            assert_eq!(callers.finish(9), FLUSH);
+        }
+    }
+
+    #[test]
+    fn priorities_take_turns_if_there_are_too_few_places_for_all() {
+        for size in [1, 2] {
+            let mut callers = Callers::with_backlogs(size, &[READ, LOAD, FLUSH]);
+            assert_eq!(callers.finish_oldest(9), [FLUSH, LOAD, READ].repeat(3));
+        }
+    }
+
+    #[test]
+    fn flushes_do_not_use_up_the_turns_of_writes() {
+        let mut callers = Callers::with_backlogs(2, &[FLUSH, READ, WRITE]);
+        assert_eq!(
+            callers.finish_oldest(12),
+            [READ, FLUSH, WRITE, FLUSH].repeat(3)
+        );
     }
 }

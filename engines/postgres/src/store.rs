@@ -188,12 +188,14 @@ impl FencedStore {
     /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
     /// them.
     ///
-    /// If the pool is busy, hooks go ahead of requests. A request is refused while the oldest one
-    /// in its queue has waited for longer than [`Options::timeout`]. Once queued, it gives up if no
-    /// connection is returned for that long, or if the `release` of its bundle overtakes it.
+    /// If the pool is busy, releases, other hooks and requests get equal shares of it. A request is
+    /// refused while the oldest one in its queue has waited for longer than [`Options::timeout`].
+    /// Once queued, it gives up if no connection is returned for that long, or if the `release` of
+    /// its bundle overtakes it.
     ///
     /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
-    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat.
+    /// stuck or a server that is absent. It cannot repeat your statements, so a
+    /// [`release`](AsyncHandler::release) should repeat its flush after any error but [`Error::Fenced`].
     ///
     /// # Errors
     ///

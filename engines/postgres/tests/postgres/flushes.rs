@@ -162,7 +162,7 @@ impl Service {
 }
 
 #[test]
-fn release_goes_first_then_other_hooks_then_requests() {
+fn hooks_overtake_a_backlog_of_requests() {
     for flush in FLUSHES {
         let server = Postgres::start();
         let service = Service::start(&server.url(), flush, TIMEOUT);
@@ -176,6 +176,23 @@ fn release_goes_first_then_other_hooks_then_requests() {
         drop(busy);
         service.assert_order(&["release", "acquire", "first", "second"]);
     }
+}
+
+#[test]
+fn request_overtakes_a_backlog_of_hooks() {
+    let server = Postgres::start();
+    let service = Service::start(&server.url(), Flush::Begin, TIMEOUT);
+    let staying = service.serve("shop/staying");
+    service.serve("shop/a");
+    service.serve("shop/b");
+    let busy = service.occupy_pool();
+    for (leaving, arriving) in [("shop/a", "shop/c"), ("shop/b", "shop/d")] {
+        service.recorder.queue(|| service.delete(leaving));
+        service.recorder.queue(|| service.create(arriving));
+    }
+    service.request("request", &staying);
+    drop(busy);
+    service.assert_order(&["release", "acquire", "request", "release", "acquire"]);
 }
 
 #[test]
