@@ -52,6 +52,7 @@ $$;
 
 -- Makes `fence` the owner of a key range. Commit it before reading the range. It waits for the
 -- guarded transactions of earlier owners, and terminates those that take longer than `patience`.
+-- The engine (recovery.rs) matches the wording "from before a failover or restore" below.
 create or replace function deedbook.claim(namespace text, first_key bigint, last_key bigint,
     fence bigint, patience interval default '1 second')
 returns void language plpgsql set jit = off as $$
@@ -114,6 +115,7 @@ end $$;
 
 -- Fails unless this claim is still valid, and keeps it valid until the transaction ends. Call it
 -- first in every transaction that writes keys of the range.
+-- The engine (recovery.rs) matches the wording "from before a failover or restore" below.
 create or replace function deedbook.guard(namespace text, first_key bigint, last_key bigint,
     fence bigint)
 returns void language plpgsql set jit = off as $$

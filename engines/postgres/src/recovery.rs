@@ -27,6 +27,8 @@ pub(crate) fn without_server_timeouts(schema: &str, function: &str) -> String {
 }
 
 /// The hint for a rejected fence, if the server's message names a recovery.
+///
+/// `claim` and `guard` in sql/fences.sql raise this wording, and existing databases store it.
 pub(crate) fn hint_from(rejection: &Error) -> Option<&'static str> {
     let is_named = matches!(rejection, Error::Refused { message, .. }
         if message.ends_with("from before a failover or restore"));
