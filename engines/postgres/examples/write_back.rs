@@ -1,14 +1,15 @@
-//! From docs/fencing.md: a broker counts visits in memory, and flushes them when it is drained.
+//! From docs/fencing.md: a broker counts visits in memory, and flushes them when it closes.
 //! Set `DATABASE_URL` to a database that your role owns.
 
+use axum::http::StatusCode;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError};
 use deedbook::{Namespace, Route, Served, Topic};
-use deedbook_postgres::{FencedStore, Options};
+use deedbook_postgres::{Error, FencedStore, Options};
 use std::{collections::HashMap, env, time::Duration};
-use tokio::{runtime::Handle, sync::Mutex};
+use tokio::{runtime::Handle, sync::Mutex, time::sleep};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
-const FLUSH_RETRIES: u32 = 2;
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The lock lets several processes start at once.
 const CREATE: &str = "select pg_advisory_xact_lock(1);
@@ -16,17 +17,30 @@ const CREATE: &str = "select pg_advisory_xact_lock(1);
 const LOAD: &str = "select page, count from visits";
 const SAVE: &str = "insert into visits values ($1, $2) on conflict (page) do update set count = $2";
 
-/// The total of each page of a bundle. Unlike an increment, it can safely be saved twice.
-type Visits = Mutex<HashMap<Topic, i64>>;
+struct Cache {
+    /// The total of each page of a bundle. Unlike an increment, it can safely be saved twice.
+    totals: HashMap<Topic, i64>,
+    is_closed: bool,
+}
 
-/// After a crash or failover of the database, this is rejected and the cached visits are lost,
-/// unless you have run `select deedbook.declare_lossless()` once. Do that only if commits are
-/// durable and you never fail over to an asynchronous standby. From then on, run
-/// `select deedbook.declare_loss()` after restoring a backup, before any broker connects.
+type Visits = Mutex<Cache>;
+
+/// Counts a visit, and returns the status for an HTTP response.
+async fn visit(visits: &Visits, page: &Topic) -> StatusCode {
+    let mut cache = visits.lock().await;
+    if cache.is_closed {
+        // Nothing has changed, so the client can repeat the request. It then reaches the next owner.
+        return StatusCode::SERVICE_UNAVAILABLE;
+    }
+    *cache.totals.entry(page.clone()).or_default() += 1;
+    StatusCode::OK
+}
+
+/// Holds the lock until the commit, so that a flush on a timer cannot overwrite a later one.
 async fn flush(store: &FencedStore, visits: &Served<Visits>) -> Result<(), HookError> {
     let transaction = store.begin(visits).await?;
-    let totals = visits.lock().await;
-    for (page, total) in totals.iter() {
+    let cache = visits.lock().await;
+    for (page, total) in &cache.totals {
         transaction.execute(SAVE, &[&page.name(), total]).await?;
     }
     Ok(transaction.commit().await?)
@@ -39,6 +53,9 @@ struct Hooks {
 impl AsyncHandler for Hooks {
     type Value = Visits;
 
+    // No write is cached once `release` has closed the cache, so a late request is no loss.
+    const CACHES_WRITES: bool = false;
+
     async fn acquire(&self, bundle: &BundleId, _: Fence) -> Result<Visits, HookError> {
         // The bundle is already claimed. A large table would store each key, and select the range.
         let mut totals = HashMap::new();
@@ -48,17 +65,25 @@ impl AsyncHandler for Hooks {
                 totals.insert(page, row.get(1));
             }
         }
-        Ok(Mutex::new(totals))
+        Ok(Mutex::new(Cache {
+            totals,
+            is_closed: false,
+        }))
     }
 
     async fn release(&self, visits: Served<Visits>, _: Option<BrokerId>) -> Result<(), HookError> {
-        // `begin` waits for an absent server, but a connection can still break after that.
-        for _ in 0..FLUSH_RETRIES {
-            if flush(&self.store, &visits).await.is_ok() {
-                return Ok(());
+        // Rule 1: close the cache before the flush.
+        visits.lock().await.is_closed = true;
+
+        // Rule 2: repeat the flush until it succeeds or is fenced.
+        while let Err(error) = flush(&self.store, &visits).await {
+            if let Some(Error::Fenced { .. }) = error.downcast_ref() {
+                return Err(error);
             }
+            eprintln!("cannot flush {}: {error:?}", visits.bundle());
+            sleep(RETRY_PAUSE).await;
         }
-        flush(&self.store, &visits).await
+        Ok(())
     }
 }
 
@@ -83,17 +108,18 @@ pub(crate) async fn main() -> Result<(), HookError> {
     let home = Topic::in_namespace(&pages, "home")?;
 
     let red = start("red", &pages).await?;
-    match red.route_within(&home, TIMEOUT).await {
-        Route::Here(visits) => *visits.lock().await.entry(home).or_default() += 1,
-        _ => return Err("red does not serve the page".into()),
-    }
+    let Route::Here(visits) = red.route_within(&home, TIMEOUT).await else {
+        return Err("red does not serve the page".into());
+    };
+    println!("in time: {}", visit(&visits, &home).await);
 
-    // The drain completes when red has flushed its bundles and blue serves them.
+    // Red flushes its bundles and hands them to blue. An unsaved cache is an error here.
     let blue = start("blue", &pages).await?;
-    blue.drain(&"red".parse()?).result().await?;
-
-    // A flush that failed, also during the drain, is an error here.
     red.close(TIMEOUT).await?.into_result()?;
+
+    // Like a slow request, this one was routed before the handover.
+    println!("too late: {}", visit(&visits, &home).await);
+
     blue.close(TIMEOUT).await?.into_result()?;
     Ok(())
 }

@@ -60,11 +60,12 @@ pub trait AsyncHandler: Send + Sync + 'static {
     /// The application's state for a bundle.
     type Value: Send + Sync + 'static;
 
-    /// Whether a request may be acknowledged before its writes are stored. Default: `true`.
+    /// Whether a request may still cache a write after the flush in `release`. Default: `true`.
     ///
-    /// If so, a request that outlasts [`request_grace`](crate::protocol::Config::request_grace) may
-    /// miss the flush, and the broker [reports](crate::protocol::CloseReport::left) that as a possible
-    /// loss. Set this to `false` if the service stores before it answers, or stores nothing.
+    /// If so, the broker [reports](crate::protocol::CloseReport::left) a request that outlasts
+    /// [`request_grace`](crate::protocol::Config::request_grace) as a possible loss. Set this to
+    /// `false` if [`release`](Self::release) closes the cache first, or if the service stores before
+    /// it answers, or stores nothing. A `release` that fails or is cut short is reported either way.
     const CACHES_WRITES: bool = true;
 
     /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
@@ -77,6 +78,16 @@ pub trait AsyncHandler: Send + Sync + 'static {
 
     /// Stop serving a bundle. `destination` is the broker that serves it next, if that is known:
     /// send clients there. Default: drops the value.
+    ///
+    /// # Flushing cached writes
+    ///
+    /// Slow requests may still be running, and this hook is not called again if it fails. So follow
+    /// two rules, as the example in `docs/fencing.md` does:
+    ///
+    /// 1. **Close the cache before you flush it**, under the lock that requests take, and refuse
+    ///    later requests. Declare that with [`CACHES_WRITES`](Self::CACHES_WRITES).
+    /// 2. **Repeat the flush until it succeeds or storage rejects the fence**, with a pause and
+    ///    without a timeout. Nobody serves the bundle meanwhile.
     fn release(
         &self,
         served: Served<Self::Value>,

@@ -31,6 +31,11 @@ pub trait OwnershipHandler: Send + Sync + 'static {
 
     /// Stop serving a bundle. `destination` is the broker that serves it next, if that is known:
     /// send clients there.
+    ///
+    /// If you cache writes, follow the [two rules](crate::channel::AsyncHandler::release): close the
+    /// cache first, and repeat the flush until it succeeds or is fenced. Call
+    /// [`Completion::progress`] before each attempt. A request that holds the cache of its ownership
+    /// can then drop its [`Served`](crate::Served), so that it is not reported if it is slow.
     fn release(
         &self,
         bundle: &BundleId,
