@@ -1,5 +1,6 @@
 //! Replaces three processes of a write-back service by the Kubernetes recipe, under load and with
-//! default settings. Prints the lost writes and the pauses (docs/performance.md).
+//! default settings. Prints the lost writes, the pauses, and the waits and refusals of requests
+//! (docs/performance.md).
 //!
 //! With `--overload`, each process gets half again as many slow requests as its pool can serve.
 //! With `--restart`, the database is stopped for 10 seconds in the middle of each drain.
@@ -72,7 +73,7 @@ fn measure() -> Result<(), HookError> {
         new.push(start(&url, name, &journal)?);
         sleep(MIN_READY);
     }
-    let deployed_at = BootClock.now();
+    let deploy = started_at..BootClock.now();
 
     // Stopping all brokers flushes the remaining writes.
     for process in new {
@@ -85,16 +86,31 @@ fn measure() -> Result<(), HookError> {
         "{lost} of {} acknowledged writes were lost",
         journal.acknowledged
     );
-    let pauses = journal.longest_pauses(started_at..deployed_at);
+    let pauses = journal.longest_pauses(&deploy);
     for percent in [50, 99, 100] {
         let rank = (BUNDLES as usize * percent).div_ceil(100);
         let pause = pauses.get(rank - 1).ok_or("some bundles did not move")?;
         println!("{percent} % of the bundles paused for at most {pause:.2?}");
     }
+    let waits = journal.waits(&deploy);
+    for percent in [50, 99, 100] {
+        let rank = (waits.len() * percent).div_ceil(100);
+        let wait = waits
+            .get(rank.saturating_sub(1))
+            .ok_or("no request was answered")?;
+        println!("{percent} % of the answers took at most {wait:.2?}");
+    }
+    let refused = journal.refusals(&deploy);
+    println!(
+        "{refused} of {} requests were refused",
+        refused + waits.len()
+    );
     println!("{failed_drains} drains failed, and {unclean_closes} closes were unclean");
-    // Under overload some requests outlast `request_grace`, which `close` has to report.
-    if lost != 0 || failed_drains > 0 || (unclean_closes > 0 && !has_flag("--overload")) {
+    if lost != 0 || failed_drains > 0 || unclean_closes > 0 {
         return Err("writes were lost, or a drain or close failed".into());
+    }
+    if refused > 0 && !has_flag("--overload") && !has_flag("--restart") {
+        return Err("requests were refused without a fault".into());
     }
     Ok(())
 }
@@ -154,6 +170,10 @@ struct Journal {
     acknowledged: i64,
     /// The first and the last write of each owner of a bundle, in order.
     ownerships: BTreeMap<String, Vec<(Tick, Tick)>>,
+    /// When each successful request began and ended.
+    answered: Vec<(Tick, Tick)>,
+    /// When each failed request began.
+    refused: Vec<Tick>,
 }
 
 impl Journal {
@@ -171,6 +191,13 @@ impl Journal {
                         .or_default()
                         .push((first, last));
                 }
+                ["answered", began, ended] => {
+                    let began = Tick::from_nanos(began.parse()?);
+                    let ended = Tick::from_nanos(ended.parse()?);
+                    journal.answered.push((began, ended));
+                    journal.acknowledged += 1;
+                }
+                ["refused", began] => journal.refused.push(Tick::from_nanos(began.parse()?)),
                 ["ready"] => {}
                 _ => return Err(format!("unexpected output: {line}").into()),
             }
@@ -178,8 +205,26 @@ impl Journal {
         Ok(journal)
     }
 
+    /// How long the requests of the deploy waited for their answers, the shortest first.
+    fn waits(&self, deploy: &Range<Tick>) -> Vec<Duration> {
+        let requests = self
+            .answered
+            .iter()
+            .filter(|(began, _)| deploy.contains(began));
+        let mut waits = Vec::from_iter(requests.map(|(began, ended)| ended.since(*began)));
+        waits.sort_unstable();
+        waits
+    }
+
+    fn refusals(&self, deploy: &Range<Tick>) -> usize {
+        self.refused
+            .iter()
+            .filter(|began| deploy.contains(began))
+            .count()
+    }
+
     /// The longest pause of each bundle among those that began during the deploy, the shortest first.
-    fn longest_pauses(&self, deploy: Range<Tick>) -> Vec<Duration> {
+    fn longest_pauses(&self, deploy: &Range<Tick>) -> Vec<Duration> {
         let mut longest = Vec::new();
         for owners in self.ownerships.values() {
             let handovers = owners.iter().zip(owners.iter().skip(1));
