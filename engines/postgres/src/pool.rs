@@ -65,7 +65,7 @@ impl Pool {
     pub(crate) fn new(connector: &Arc<Connector>, purpose: Purpose, size: usize) -> Arc<Self> {
         let pool = Arc::new(Self {
             connector: Arc::clone(connector),
-            queue: Queue::new(size),
+            queue: Queue::new(size, connector.timeout),
             checkout: Mutex::default(),
             supply: Supply::new(connector, purpose, size),
         });
@@ -98,9 +98,7 @@ impl Pool {
         caller: &Caller<'_, T>,
     ) -> Result<Connection, Error> {
         let guard = caller.guard();
-        if caller.kind.may_be_refused()
-            && self.queue.longest_wait(guard.is_some()) > self.connector.timeout
-        {
+        if caller.kind.may_be_refused() && self.queue.is_overloaded(guard.is_some()) {
             // A caller that retries in a loop must not keep the queued ones from running.
             tokio::task::yield_now().await;
             return Err(self.connector.refused(ErrorKind::TimedOut, OVERLOADED));

@@ -24,6 +24,9 @@ pub(crate) enum Priority {
 /// A free place goes to the priority that holds the fewest, so a backlog of hooks cannot starve
 /// requests, nor the reverse. Within a priority, guarded and unguarded callers take turns, so that a
 /// backlog of reads does not delay writes. Otherwise callers are admitted in order of arrival.
+///
+/// A priority whose oldest caller has waited for the timeout is overloaded, and yields to releases.
+/// Its answers are late either way, whereas a flush that misses the deadline of `close` loses writes.
 pub(crate) struct Queue {
     size: usize,
     /// Guards who waits and who is admitted. Never held during a call.
@@ -32,6 +35,7 @@ pub(crate) struct Queue {
 
 #[derive(Default)]
 struct State {
+    timeout: Duration,
     next_number: u64,
     /// How many callers have ever been admitted.
     turns: u64,
@@ -73,8 +77,11 @@ pub(crate) struct Ticket {
 pub(crate) type Admission = oneshot::Receiver<()>;
 
 impl Queue {
-    pub(crate) fn new(size: usize) -> Arc<Self> {
-        let state = Mutex::default();
+    pub(crate) fn new(size: usize, timeout: Duration) -> Arc<Self> {
+        let state = Mutex::new(State {
+            timeout,
+            ..State::default()
+        });
         Arc::new(Self { size, state })
     }
 
@@ -82,13 +89,12 @@ impl Queue {
         self.state.lock().admitted()
     }
 
-    /// How long the oldest guarded or unguarded request has waited. The two kinds take turns, so a
-    /// backlog of one is no reason to refuse the other.
-    pub(crate) fn longest_wait(&self, is_guarded: bool) -> Duration {
+    /// Whether the oldest guarded or unguarded request has waited for the timeout. The two kinds take
+    /// turns, so a backlog of one is no reason to refuse the other.
+    pub(crate) fn is_overloaded(&self, is_guarded: bool) -> bool {
         let state = self.state.lock();
         let requests = state.shares.get(&Priority::Request);
-        let oldest = requests.and_then(|share| state.waiters.get(&share.oldest(is_guarded)?));
-        oldest.map_or(Duration::ZERO, |oldest| BootClock.now().since(oldest.since))
+        requests.is_some_and(|share| state.is_overloaded(share, is_guarded))
     }
 
     /// Waits until the queued transactions of an ownership are admitted, or the oldest has waited for
@@ -150,6 +156,20 @@ impl State {
         self.shares.values().map(|share| share.admitted.len()).sum()
     }
 
+    fn is_overloaded(&self, share: &Share, is_guarded: bool) -> bool {
+        let oldest = share
+            .oldest(is_guarded)
+            .and_then(|number| self.waiters.get(&number));
+        oldest.is_some_and(|oldest| BootClock.now().since(oldest.since) >= self.timeout)
+    }
+
+    fn yields_to_releases(&self, priority: Priority, share: &Share) -> bool {
+        let releases = self.shares.get(&Priority::Release);
+        priority != Priority::Release
+            && releases.is_some_and(Share::has_waiters)
+            && (self.is_overloaded(share, true) || self.is_overloaded(share, false))
+    }
+
     fn order_of(&mut self, waiter: &Waiter) -> &mut BTreeSet<u64> {
         let share = self.shares.entry(waiter.priority).or_default();
         match waiter.guard {
@@ -196,11 +216,13 @@ impl State {
     /// Equal shares take turns. If the most urgent always won, requests would starve in a pool with
     /// fewer places than there are priorities.
     fn next_to_admit(&self) -> Option<u64> {
-        self.shares
-            .values()
-            .filter(|share| share.has_waiters())
-            .min_by_key(|share| (share.admitted.len(), share.last_turn))?
-            .next_to_admit()
+        let (_, share) = self
+            .shares
+            .iter()
+            .filter(|(_, share)| share.has_waiters())
+            .filter(|(priority, share)| !self.yields_to_releases(**priority, share))
+            .min_by_key(|(_, share)| (share.admitted.len(), share.last_turn))?;
+        share.next_to_admit()
     }
 
     fn admit(&mut self, size: usize) {
@@ -292,7 +314,7 @@ mod tests {
         /// Starts 100 of each call, in this order.
         fn with_backlogs(size: usize, calls: &[Call]) -> Self {
             let mut callers = Self {
-                queue: Queue::new(size),
+                queue: Queue::new(size, Duration::MAX),
                 joined: 0,
                 waiting: Vec::new(),
                 running: VecDeque::new(),
@@ -372,6 +394,14 @@ mod tests {
             let mut callers = Callers::with_backlogs(size, &[READ, LOAD, FLUSH]);
             assert_eq!(callers.finish_oldest(9), [FLUSH, LOAD, READ].repeat(3));
         }
+    }
+
+    #[test]
+    fn overloaded_priorities_yield_to_releases_but_not_to_each_other() {
+        let mut callers = Callers::with_backlogs(2, &[READ, LOAD, FLUSH]);
+        callers.queue.state.lock().timeout = Duration::ZERO;
+        assert_eq!(callers.finish_oldest(100), [FLUSH; 100]);
+        assert_eq!(callers.finish_oldest(4), [LOAD, READ].repeat(2));
     }
 
     #[test]

@@ -189,9 +189,9 @@ impl FencedStore {
     /// them.
     ///
     /// If the pool is busy, releases, other hooks and requests get equal shares of it. A request is
-    /// refused while the oldest one in its queue has waited for longer than [`Options::timeout`].
-    /// Once queued, it gives up if no connection is returned for that long, or if the `release` of
-    /// its bundle overtakes it.
+    /// refused while the oldest one in its queue has waited for longer than [`Options::timeout`], and
+    /// releases then go first. Once queued, a request gives up if no connection is returned for that
+    /// long, or if the `release` of its bundle overtakes it.
     ///
     /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
     /// stuck or a server that is absent. It cannot repeat your statements, so a
