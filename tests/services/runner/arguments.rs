@@ -6,7 +6,7 @@ use deedbook_services::Scenario;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-const RUNS_PER_CORE: usize = 8;
+const RUNS_PER_CORE: usize = 6;
 
 /// Runs seeded services on PostgreSQL. Exits with 1 if a seed fails, and with 2 if one did not run.
 #[derive(clap::Parser)]

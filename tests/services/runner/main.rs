@@ -19,7 +19,7 @@ use std::time::Duration;
 type Result<T = ()> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
 /// The setup of a run needs the most CPU time, so the first runs start this far apart.
-const START_INTERVAL: Duration = Duration::from_millis(500);
+const START_INTERVAL: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
     run(&Arguments::parse()).unwrap_or_else(|error| {

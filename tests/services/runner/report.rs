@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 /// If a run's timers were later than this many seconds, its figures mean little.
-const TIMER_LAG_MAX: f64 = 0.3;
+const TIMER_LAG_MAX: f64 = 0.15;
 
 pub(crate) struct Report {
     columns: Vec<Column>,
