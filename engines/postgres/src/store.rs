@@ -188,12 +188,14 @@ impl FencedStore {
     /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
     /// them.
     ///
-    /// If the pool is busy, hooks go ahead of requests. A request is refused while the oldest one
-    /// in its queue has waited for longer than [`Options::timeout`]. Once queued, it gives up if no
-    /// connection is returned for that long, or if the `release` of its bundle overtakes it.
+    /// If the pool is busy, releases, other hooks and requests get equal shares of it. A request is
+    /// refused while the oldest one in its queue has waited for longer than [`Options::timeout`], and
+    /// releases then go first. Once queued, a request gives up if no connection is returned for that
+    /// long, or if the `release` of its bundle overtakes it.
     ///
     /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
-    /// stuck or a server that is absent. A transaction that breaks later is yours to repeat.
+    /// stuck or a server that is absent. It cannot repeat your statements, so a
+    /// [`release`](AsyncHandler::release) should repeat its flush after any error but [`Error::Fenced`].
     ///
     /// # Errors
     ///
@@ -207,10 +209,13 @@ impl FencedStore {
             Ownership(served).attach(self.ownerships.hold(bundle, fence));
         }
         let caller = Caller::identify(Some(served));
-        let flush = caller.is_flush.then(|| Ownership(served).begin_flush());
+        let flush = caller
+            .kind
+            .is_flush()
+            .then(|| Ownership(served).begin_flush());
         let attempt = || self.try_begin(served, &caller);
         Ok(Transaction {
-            connection: caller.retry(&self.pool, attempt).await?,
+            connection: self.pool.retry(&caller, attempt).await?,
             ownerships: Arc::clone(&self.ownerships),
             bundle: bundle.clone(),
             fence,
@@ -275,13 +280,13 @@ impl FencedStore {
         let caller = Caller::<()>::identify(None);
         let attempt = || async {
             let mut connection = self.pool.lend(&caller).await?;
-            if caller.is_flush {
+            if caller.kind.is_flush() {
                 // An idle connection may be broken, and the caller's statement cannot be repeated.
                 connection.send("select").await?;
             }
             Ok(connection)
         };
-        caller.retry(&self.pool, attempt).await
+        self.pool.retry(&caller, attempt).await
     }
 }
 
