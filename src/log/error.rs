@@ -2,7 +2,7 @@
 
 use super::codec;
 use crate::ids::{LogId, Position};
-use crate::storage;
+use crate::storage::{self, cause};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -37,8 +37,9 @@ pub enum Indeterminate {
     NoAnswer,
     /// The entry was written, but syncing it failed.
     #[error(
-        "{} could not be made durable ({kind}){}; reopen the log and append the same entry again",
+        "{} could not be made durable ({}){}; reopen the log and append the same entry again",
         .path.display(),
+        cause(.path, *.kind),
         advice(.path, *.kind)
     )]
     Unsynced {
@@ -72,13 +73,13 @@ pub enum AppendRefused {
     #[error("it cannot be encoded: {0}")]
     Codec(#[from] codec::Error),
     /// The disk is full. The log recovers once there is space.
-    #[error("no space left at {}; free some space and append again", .path.display())]
+    #[error("no space left at {}; compact the log or free some space and append again", .path.display())]
     Full {
         /// What could not be written.
         path: PathBuf,
     },
     /// The engine cannot be reached, or cannot write now.
-    #[error("the log cannot be written at {}: {kind}{}", .path.display(), advice(.path, *.kind))]
+    #[error("the log cannot be written at {}: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
         /// What could not be written.
         path: PathBuf,
@@ -88,8 +89,9 @@ pub enum AppendRefused {
     /// An earlier sync failed, or the current segment was removed, so durability cannot be
     /// guaranteed. Reopen the log.
     #[error(
-        "{} could not be made durable ({kind}){}; appends are refused until the log is reopened",
+        "{} could not be made durable ({}){}; appends are refused until the log is reopened",
         .path.display(),
+        cause(.path, *.kind),
         advice(.path, *.kind)
     )]
     Poisoned {
@@ -167,7 +169,7 @@ pub enum ReadError {
         found: &'static str,
     },
     /// The log cannot be read at the moment.
-    #[error("{} cannot be read: {kind}{}", .path.display(), advice(.path, *.kind))]
+    #[error("{} cannot be read: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
         /// What could not be read.
         path: PathBuf,
@@ -233,8 +235,9 @@ pub enum SnapshotError {
     /// A sync of the log failed, or its current segment was removed, so the snapshot might outlast
     /// the log. Reopen the log.
     #[error(
-        "{} could not be made durable ({kind}){}; reopen the log before a snapshot of it is taken",
+        "{} could not be made durable ({}){}; reopen the log before a snapshot of it is taken",
         .path.display(),
+        cause(.path, *.kind),
         advice(.path, *.kind)
     )]
     Poisoned {
@@ -253,7 +256,7 @@ pub enum SnapshotError {
         path: PathBuf,
     },
     /// The snapshot cannot be read or written at the moment.
-    #[error("snapshot {} cannot be accessed: {kind}{}", .path.display(), advice(.path, *.kind))]
+    #[error("snapshot {} cannot be accessed: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
         /// What could not be read or written.
         path: PathBuf,
@@ -280,7 +283,7 @@ pub enum TrimError {
         committed: Position,
     },
     /// The log cannot be written at the moment. Trimming again later is safe.
-    #[error("{} cannot be trimmed: {kind}{}", .path.display(), advice(.path, *.kind))]
+    #[error("{} cannot be trimmed: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
         /// What could not be removed.
         path: PathBuf,

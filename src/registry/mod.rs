@@ -52,7 +52,7 @@ pub enum Error {
 fn cause(error: &AppendError) -> String {
     match error {
         AppendError::Refused(AppendRefused::Unavailable { path, kind }) => {
-            format!("{}: {kind}", path.display())
+            format!("{}: {}", path.display(), crate::storage::cause(path, *kind))
         }
         _ => error.to_string(),
     }

@@ -1,5 +1,6 @@
 //! Errors of files and directories.
 
+use super::cause::{cause, remember};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
@@ -58,7 +59,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// Any other error of the operating system.
-    #[error("{}: {kind}", .path.display())]
+    #[error("{}: {}", .path.display(), cause(.path, *.kind))]
     Io {
         /// The path.
         path: PathBuf,
@@ -83,6 +84,7 @@ impl Error {
     #[must_use]
     #[doc(alias = "from_io")]
     pub fn of(path: &Path, error: &io::Error) -> Self {
+        remember(path, error);
         let path = path.to_owned();
         match error.kind() {
             ErrorKind::StorageFull => Self::Full { path },
@@ -108,6 +110,11 @@ impl Error {
             | Self::Locked { path }
             | Self::Io { path, .. } => path,
         }
+    }
+
+    /// Whether deleting files would help.
+    pub(crate) const fn is_out_of_space(&self) -> bool {
+        matches!(self, Self::Full { .. } | Self::Quota { .. })
     }
 
     /// The kind of I/O error.

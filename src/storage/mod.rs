@@ -5,11 +5,13 @@
 //! name. The in-memory storage tracks the two separately, so that tests can simulate a crash at
 //! every operation.
 
+mod cause;
 mod error;
 #[cfg(any(unix, windows))]
 mod fs;
 mod memory;
 
+pub(crate) use cause::cause;
 pub use error::Error;
 pub(crate) use error::advice;
 #[cfg(any(unix, windows))]
@@ -99,6 +101,12 @@ pub trait Storage: Send + Sync + Debug {
     ///
     /// [`Error::Locked`] if there is another writer.
     fn lock(&self) -> Result<Box<dyn Lock>, Error>;
+
+    /// How many more bytes the files can take. A log uses it to leave space for its compaction.
+    /// The default returns `None`, which means unknown or unlimited.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// An open file.

@@ -154,4 +154,8 @@ impl Storage for LogDirectory {
         let _ = self.ownership.adopt_empty_file(&path);
         self.storage.lock()
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        self.storage.free_bytes()
+    }
 }

@@ -1,16 +1,17 @@
 //! Files on a real file system. No other module of the library accesses it.
 
 use super::{Access, Error, File, Lock, Storage};
-use crate::clock::{BootClock, Clock};
 use crate::sync::Mutex;
+use lock::{FsLock, LOCK};
 use std::fs;
 use std::io::{self, ErrorKind};
+use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::time::Duration;
+use std::sync::{Arc, Weak};
 
 #[cfg(target_os = "linux")]
 mod direct;
+mod lock;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
@@ -22,12 +23,6 @@ pub(super) mod witness;
 use unix as os;
 #[cfg(windows)]
 use windows as os;
-
-/// The file that a writer locks. It stays in the directory, empty.
-const LOCK: &str = "LOCK";
-
-/// How long a writer waits for readers that probe the lock.
-const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// Reads a text file of `/proc` or `/sys`. The paths that such a file lists need not be UTF-8.
 #[cfg(target_os = "linux")]
@@ -56,6 +51,9 @@ pub(crate) fn read_kernel_file(path: &Path) -> Option<String> {
 #[derive(Debug)]
 pub struct FsStorage {
     dir: PathBuf,
+    /// Guards the descriptor of the directory, which is open while this storage holds the lock.
+    /// A failed sync stops a log, so a sync must not depend on a free descriptor.
+    locked_directory: AssertUnwindSafe<Mutex<Weak<fs::File>>>,
 }
 
 impl FsStorage {
@@ -65,7 +63,7 @@ impl FsStorage {
     ///
     /// [`Error`] if it cannot be created.
     pub fn create(dir: impl Into<PathBuf>) -> Result<Self, Error> {
-        let storage = Self { dir: dir.into() };
+        let storage = Self::new(dir.into());
         let parents = unsynced_parents(&storage.dir);
         storage.with_path(fs::create_dir_all(&storage.dir))?;
         for parent in parents {
@@ -84,9 +82,16 @@ impl FsStorage {
     ///
     /// [`Error::NotFound`] if it does not exist.
     pub fn existing(dir: impl Into<PathBuf>) -> Result<Self, Error> {
-        let storage = Self { dir: dir.into() };
+        let storage = Self::new(dir.into());
         storage.with_path(fs::read_dir(&storage.dir))?;
         Ok(storage)
+    }
+
+    fn new(dir: PathBuf) -> Self {
+        Self {
+            dir,
+            locked_directory: AssertUnwindSafe::default(),
+        }
     }
 
     /// Whether a process holds the writer's lock. Changes nothing, and needs only read permission.
@@ -96,17 +101,7 @@ impl FsStorage {
     /// [`Error`] if the lock file exists and cannot be opened.
     #[doc(hidden)]
     pub fn is_locked(&self) -> Result<bool, Error> {
-        let path = self.dir.join(LOCK);
-        let probed = match fs::File::open(&path) {
-            Ok(file) => file.try_lock_shared(),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            Err(error) => return Err(Error::of(&path, &error)),
-        };
-        match probed {
-            Ok(()) => Ok(false),
-            Err(fs::TryLockError::WouldBlock) => Ok(true),
-            Err(fs::TryLockError::Error(error)) => Err(Error::of(&path, &error)),
-        }
+        FsLock::is_held(&self.dir)
     }
 
     fn with_path<T>(&self, result: io::Result<T>) -> Result<T, Error> {
@@ -129,14 +124,19 @@ fn unsynced_parents(dir: &Path) -> Vec<&Path> {
     parents
 }
 
-fn sync_directory(dir: &Path) -> Result<(), Error> {
-    // A relative path with a single part has an empty parent.
-    let dir = if dir.as_os_str().is_empty() {
+/// A relative path with a single part has an empty parent.
+fn or_current(dir: &Path) -> &Path {
+    if dir.as_os_str().is_empty() {
         Path::new(".")
     } else {
         dir
-    };
-    os::sync_directory(dir).map_err(|error| Error::of(dir, &error))
+    }
+}
+
+fn sync_directory(dir: &Path) -> Result<(), Error> {
+    let dir = or_current(dir);
+    let synced = os::open_directory(dir).and_then(|directory| directory.sync_all());
+    synced.map_err(|error| Error::of(dir, &error))
 }
 
 impl Storage for FsStorage {
@@ -183,47 +183,24 @@ impl Storage for FsStorage {
     }
 
     fn sync(&self) -> Result<(), Error> {
-        sync_directory(&self.dir)
+        let directory = self.locked_directory.lock().upgrade();
+        match directory {
+            Some(directory) => self.with_path(directory.sync_all()),
+            None => sync_directory(&self.dir),
+        }
     }
 
     fn lock(&self) -> Result<Box<dyn Lock>, Error> {
-        let path = self.dir.join(LOCK);
-        let file = fs::OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&path)
-            .map_err(|error| Error::of(&path, &error))?;
-        let started = BootClock.now();
-        let mut locked = file.try_lock();
-        // A reader that asks `is_locked` holds a shared lock for a moment. That is not a writer.
-        while matches!(locked, Err(fs::TryLockError::WouldBlock))
-            && BootClock.now().since(started) < PROBE_WAIT_MAX
-            && matches!(self.is_locked(), Ok(false))
-        {
-            std::thread::yield_now();
-            locked = file.try_lock();
-        }
-        match locked {
-            Ok(()) => Ok(Box::new(FsLock(file))),
-            Err(fs::TryLockError::WouldBlock) => Err(Error::Locked {
-                path: self.dir.clone(),
-            }),
-            Err(fs::TryLockError::Error(error)) => Err(Error::of(&path, &error)),
-        }
+        let lock = FsLock::acquire(or_current(&self.dir))?;
+        *self.locked_directory.lock() = Arc::downgrade(&lock.directory);
+        Ok(Box::new(lock))
     }
-}
 
-/// Dropping it releases the lock, and so does the end of the process.
-#[derive(Debug)]
-struct FsLock(fs::File);
-
-impl Lock for FsLock {}
-
-impl Drop for FsLock {
-    fn drop(&mut self) {
-        // Closing is not enough: a child that is being spawned shares the file until it executes.
-        let _ = self.0.unlock();
+    #[cfg(target_os = "linux")]
+    fn free_bytes(&self) -> Option<u64> {
+        let volume = rustix::fs::statvfs(&self.dir).ok()?;
+        // A file system without a limit reports a total of zero.
+        (volume.f_blocks > 0).then_some(volume.f_bavail.saturating_mul(volume.f_frsize))
     }
 }
 
@@ -363,17 +340,5 @@ mod tests {
         let path = PathBuf::from("/dev/full");
         let file = FsFile::new(file, path);
         assert!(matches!(file.write_at(0, b"x"), Err(Error::Full { .. })));
-    }
-
-    #[test]
-    fn dropped_lock_is_released_while_a_child_shares_its_file() {
-        let dir = tempfile::tempdir().unwrap();
-        let storage = FsStorage::existing(dir.path()).unwrap();
-        let inherited = fs::File::create(dir.path().join(LOCK)).unwrap();
-        inherited.lock().unwrap();
-        let lock = FsLock(inherited.try_clone().unwrap());
-        assert!(storage.is_locked().unwrap());
-        drop(lock);
-        assert!(!storage.is_locked().unwrap());
     }
 }

@@ -13,8 +13,8 @@ pub(super) fn write_all_at(file: &fs::File, bytes: &[u8], offset: u64) -> io::Re
     file.write_all_at(bytes, offset)
 }
 
-pub(super) fn sync_directory(dir: &Path) -> io::Result<()> {
-    fs::File::open(dir)?.sync_all()
+pub(super) fn open_directory(dir: &Path) -> io::Result<fs::File> {
+    fs::File::open(dir)
 }
 
 /// Reads a file's link count without reading its timestamps. Once a process has read them, the next

@@ -25,13 +25,12 @@ pub(super) fn write_all_at(file: &fs::File, bytes: &[u8], offset: u64) -> io::Re
     Ok(())
 }
 
-pub(super) fn sync_directory(dir: &Path) -> io::Result<()> {
+pub(super) fn open_directory(dir: &Path) -> io::Result<fs::File> {
     // `FlushFileBuffers` requires a handle with write access.
     fs::OpenOptions::new()
         .write(true)
         .custom_flags(FILE_FLAG_BACKUP_SEMANTICS)
-        .open(dir)?
-        .sync_all()
+        .open(dir)
 }
 
 pub(super) fn link_count(file: &fs::File) -> io::Result<u64> {

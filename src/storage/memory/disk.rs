@@ -2,6 +2,7 @@
 //! leave.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// The default size of a sector: how many bytes a disk writes at once.
 pub(super) const SECTOR_BYTES: usize = 512;
@@ -43,6 +44,8 @@ struct Inode {
     /// The sectors whose visible content may not be durable.
     dirty: BTreeMap<usize, DirtySector>,
     size_is_dirty: bool,
+    /// Each open file holds a clone.
+    handles: Arc<()>,
 }
 
 /// What a crash may leave in a sector instead of its durable content.
@@ -101,6 +104,9 @@ impl Inode {
         // The bytes between the old end and the new one are zeroes, also on the disk.
         self.mark_dirty(sector_bytes, old.min(bytes), bytes);
         self.live.resize(bytes, 0);
+        if bytes <= old {
+            self.live.shrink_to_fit();
+        }
         self.size_is_dirty = true;
     }
 
@@ -125,6 +131,7 @@ impl Inode {
         }
         if std::mem::take(&mut self.size_is_dirty) {
             self.durable.resize(self.live.len(), 0);
+            self.durable.shrink_to_fit();
         }
     }
 
@@ -254,6 +261,12 @@ impl Disk {
         self.live.get(name).copied()
     }
 
+    /// Returns a handle that keeps the content of a file after its removal.
+    pub(super) fn open(&self, inode: u64) -> Arc<()> {
+        let inode = self.inodes.get(&inode);
+        inode.map_or_else(Arc::default, |inode| Arc::clone(&inode.handles))
+    }
+
     pub(super) fn is_linked(&self, inode: u64) -> bool {
         self.live.values().any(|named| *named == inode)
     }
@@ -297,6 +310,11 @@ impl Disk {
     pub(super) fn sync_names(&mut self) {
         self.unsynced.clear();
         self.durable.clone_from(&self.live);
+        // No crash can bring a removed file back now, so only a handle can still need it.
+        let named: BTreeSet<u64> = self.live.values().copied().collect();
+        self.inodes.retain(|number, inode| {
+            named.contains(number) || Arc::strong_count(&inode.handles) > 1
+        });
     }
 
     pub(super) fn size(&self, inode: u64) -> usize {
@@ -312,9 +330,10 @@ impl Disk {
         let bytes = self.inodes.get(&inode).map_or(&[][..], |file| &file.live);
         let rest = bytes.get(offset..).unwrap_or_default();
         let count = rest.len().min(buffer.len());
-        for (to, from) in buffer.iter_mut().zip(rest) {
-            *to = *from;
-        }
+        buffer
+            .split_at_mut(count)
+            .0
+            .copy_from_slice(rest.split_at(count).0);
         count
     }
 

@@ -183,10 +183,11 @@ impl MemoryStorage {
             bytes.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
-    fn file(&self, inode: u64, name: &str, access: Access) -> Arc<dyn File> {
+    fn file(&self, disk: &Disk, inode: u64, name: &str, access: Access) -> Arc<dyn File> {
         Arc::new(MemoryFile {
             storage: self.clone(),
             inode,
+            _handle: disk.open(inode),
             path: self.path.join(name),
             access,
         })
@@ -279,21 +280,20 @@ impl Storage for MemoryStorage {
 
     fn open(&self, name: &str, access: Access) -> Result<Arc<dyn File>, Error> {
         let path = self.path.join(name);
-        let found = self.read_disk(&path, |disk| disk.find(name))?;
-        let inode = found.ok_or(Error::NotFound { path })?;
-        Ok(self.file(inode, name, access))
+        let open = |disk: &Disk| Some(self.file(disk, disk.find(name)?, name, access));
+        self.read_disk(&path, open)?.ok_or(Error::NotFound { path })
     }
 
     fn create(&self, name: &str) -> Result<Arc<dyn File>, Error> {
         let path = self.path.join(name);
-        let inode = self.modify_disk(&path, |disk, _, outcome| {
+        self.modify_disk(&path, |disk, _, outcome| {
             outcome.check(&path)?;
             if disk.find(name).is_some() {
                 return Err(Error::AlreadyExists { path: path.clone() });
             }
-            Ok(disk.create(name))
-        })?;
-        Ok(self.file(inode, name, Access::Write))
+            let inode = disk.create(name);
+            Ok(self.file(disk, inode, name, Access::Write))
+        })
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
@@ -340,6 +340,11 @@ impl Storage for MemoryStorage {
         }
         Ok(Box::new(MemoryLock(self.clone())))
     }
+
+    fn free_bytes(&self) -> Option<u64> {
+        let shared = self.shared.lock();
+        Some(shared.faults.capacity?.saturating_sub(shared.disk.used()) as u64)
+    }
 }
 
 #[derive(Debug)]
@@ -360,6 +365,7 @@ impl Drop for MemoryLock {
 struct MemoryFile {
     storage: MemoryStorage,
     inode: u64,
+    _handle: Arc<()>,
     path: PathBuf,
     access: Access,
 }

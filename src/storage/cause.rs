@@ -1,0 +1,46 @@
+//! The operating system's message for errors that have no [`ErrorKind`] of their own.
+//!
+//! "Too many open files" and "Input/output error" both print as "uncategorized error". Our errors
+//! hold only a path and a kind. A further field would break programs that construct them, and a
+//! further variant would break those that retry on `Unavailable`. So the last error code of each
+//! path is kept here, for messages only. An error that is printed late may show the newer code of
+//! its path, or only its kind.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::io::{self, ErrorKind};
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const SLOTS: usize = 1024;
+
+/// Each slot has a tag in its upper half, and an error code in its lower half.
+static CODES: [AtomicU64; SLOTS] = [const { AtomicU64::new(0) }; SLOTS];
+
+/// Remembers the code of an error about `path`, unless its kind describes it.
+pub(super) fn remember(path: &Path, error: &io::Error) {
+    // Stable Rust cannot name this kind.
+    if format!("{:?}", error.kind()) == "Uncategorized"
+        && let Some(code) = error.raw_os_error()
+    {
+        let (slot, tag) = locate(path, error.kind());
+        slot.store(tag << 32 | u64::from(code as u32), Ordering::Relaxed);
+    }
+}
+
+/// Describes an error of this kind about `path`.
+pub(crate) fn cause(path: &Path, kind: ErrorKind) -> io::Error {
+    let (slot, tag) = locate(path, kind);
+    let stored = slot.load(Ordering::Relaxed);
+    if stored != 0 && stored >> 32 == tag {
+        io::Error::from_raw_os_error(stored as i32)
+    } else {
+        kind.into()
+    }
+}
+
+/// The slot of an error, and the tag that tells it from others with the same slot.
+fn locate(path: &Path, kind: ErrorKind) -> (&'static AtomicU64, u64) {
+    let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one((path, kind));
+    let slot = CODES.get(hash as usize % SLOTS);
+    (slot.expect("a remainder is a valid index"), hash >> 32)
+}
