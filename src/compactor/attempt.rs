@@ -31,7 +31,8 @@ impl Default for Config {
 /// Where replay ends. Later entries stay in the log after the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// When the log first reports that everything was read.
+    /// When the log first reports that everything was read, or at the position that it then
+    /// [asks for](EventLog::prepare_snapshot).
     CaughtUp,
     /// As soon as the next position to read is this one or a later one, or at the end of the log if
     /// that comes earlier.
@@ -216,7 +217,17 @@ impl Attempt {
                     };
                     break;
                 }
-                Replay::CaughtUp => return self.begin_snapshot(replay.table),
+                Replay::CaughtUp => {
+                    // Entries that are appended meanwhile may still go into the old segment.
+                    if self.end == End::CaughtUp
+                        && let Some(horizon) = self.log.prepare_snapshot()
+                        && horizon > table.next()
+                    {
+                        self.end = End::At(horizon);
+                        break;
+                    }
+                    return self.begin_snapshot(replay.table);
+                }
             }
         }
         Ok(Stage::Replay(replay))

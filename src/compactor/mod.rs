@@ -6,7 +6,7 @@
 //! never decreases (invariant I10).
 //!
 //! The leader of a cluster compacts automatically. Without brokers, call
-//! [`OwnershipLog::compact`](crate::OwnershipLog::compact).
+//! [`OwnershipLog::auto_compact`](crate::OwnershipLog::auto_compact).
 //!
 //! | type | purpose |
 //! | --- | --- |

@@ -24,6 +24,7 @@
 //! # let directory = tempfile::tempdir()?;
 //! # let directory = directory.path();
 //! let mut writer = OwnershipLog::open(directory)?;
+//! writer.auto_compact();
 //! let bundles = writer.ensure_namespace(&"acme/orders".parse()?, None)?;
 //! writer.assign(&bundles[0], &"red".parse()?)?;
 //!
@@ -242,6 +243,15 @@ pub trait EventLog: Send + Sync + Debug {
     ///
     /// [`SnapshotError`] if it cannot be read.
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError>;
+
+    /// Announces a snapshot of the current end of the log. An engine that stores entries in large
+    /// units can start a new one now, and return its first position. The compactor then reads at
+    /// least that far, so that readers of the snapshot need no earlier unit. May block on I/O.
+    ///
+    /// The default does nothing. A wrapper around another log should forward the call.
+    fn prepare_snapshot(&self) -> Option<Position> {
+        None
+    }
 
     /// Starts a snapshot of everything below `horizon`, on behalf of the leader of `epoch`. No part
     /// of it is visible until it is committed.

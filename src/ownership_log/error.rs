@@ -2,10 +2,11 @@
 
 use super::InvalidStep;
 use crate::ids::{BrokerId, BundleId};
-use crate::log::AppendError;
 use crate::log::file::OpenError;
+use crate::log::{AppendError, AppendRefused};
 use crate::state::Rejection;
 use crate::{compactor, storage, table};
+use std::io::ErrorKind;
 
 /// Why a call of an [`OwnershipLog`](super::OwnershipLog) failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -17,8 +18,9 @@ pub enum Error {
     /// The table view cannot be rebuilt from the log.
     #[error(transparent)]
     Read(#[from] table::Error),
-    /// A write failed. Reopen the log to see which steps were stored. If the disk is full, only the
-    /// first steps of a call may be, which leaves their bundle [in flight](table::Table::in_flight).
+    /// A write failed. If it was [refused](AppendError::Refused), as on a full disk, none of its
+    /// steps is stored. Otherwise all or none are: reopen the log to find out. Of a batch above
+    /// 1 MiB, the first steps may be stored in either case.
     #[error(transparent)]
     Append(#[from] AppendError),
     /// Compaction failed. No entry is lost.
@@ -57,6 +59,22 @@ pub enum Error {
         /// The reason, for people to read.
         reason: &'static str,
     },
+}
+
+impl Error {
+    /// Whether a write was refused because the disk is full or the quota is exceeded.
+    pub(super) const fn is_out_of_space(&self) -> bool {
+        matches!(
+            self,
+            Self::Append(AppendError::Refused(
+                AppendRefused::Full { .. }
+                    | AppendRefused::Unavailable {
+                        kind: ErrorKind::QuotaExceeded,
+                        ..
+                    }
+            ))
+        )
+    }
 }
 
 impl From<OpenError> for Error {

@@ -6,6 +6,7 @@ mod error;
 mod invalid_step;
 mod names;
 mod next_state;
+mod schedule;
 mod step;
 mod writer;
 
@@ -40,10 +41,12 @@ pub type StepVerdict = Result<Vec<RowChange>, InvalidStep>;
 /// | change a bundle in one call | [`assign`](Self::assign), [`transfer`](Self::transfer), [`unload`](Self::unload), [`split`](Self::split) |
 /// | apply a shedder's plan | [`carry_out`](Self::carry_out) |
 /// | write single transitions | [`append`](Self::append), [`append_step`](Self::append_step), [`append_batch`](Self::append_batch), [`force`](Self::force) |
+/// | keep the log small | [`auto_compact`](Self::auto_compact) |
 /// | save and load a snapshot | [`compact`](Self::compact), [`rebuild`](Self::rebuild) |
 ///
-/// Each call blocks until its entries are on disk. The directory is locked until the handle is
-/// dropped. After that, brokers can start on it with [`Cluster::file`](crate::Cluster::file).
+/// Each call blocks until its entries are on disk. They are stored all or none, also in a crash,
+/// unless they exceed 1 MiB. The directory is locked until the handle is dropped. After that,
+/// brokers can start on it with [`Cluster::file`](crate::Cluster::file).
 ///
 /// # Examples
 ///
@@ -70,14 +73,21 @@ pub struct OwnershipLog {
 }
 
 impl OwnershipLog {
-    /// Opens or creates the log in a directory, and rebuilds its table view.
+    /// Opens or creates the log in a directory, and rebuilds its table view. The log grows until
+    /// it is compacted, so most programs call [`auto_compact`](Self::auto_compact) next.
     ///
     /// # Errors
     ///
     /// Fails if brokers or another handle have the log open, or if it is damaged or newer than this
     /// library. A [`Follower`](crate::Follower) can read a log that is in use.
     pub fn open(directory: impl Into<PathBuf>) -> Result<Self, Error> {
-        let writer = Writer::open(FileLog::builder(directory))?;
+        Self::with_builder(FileLog::builder(directory))
+    }
+
+    /// Opens the log on any storage. For tests.
+    #[doc(hidden)]
+    pub fn with_builder(builder: FileLogBuilder) -> Result<Self, Error> {
+        let writer = Writer::open(builder)?;
         Ok(Self { writer })
     }
 
@@ -86,14 +96,38 @@ impl OwnershipLog {
     #[must_use]
     pub fn memory() -> Self {
         let builder = FileLogBuilder::on(Arc::new(MemoryStorage::new()));
-        let writer = Writer::open(builder).expect("new storage in memory has no faults");
-        Self { writer }
+        Self::with_builder(builder).expect("new storage in memory has no faults")
     }
 
     /// The table view, which includes every transition that was accepted so far.
     #[must_use]
     pub const fn view(&self) -> &Table {
         self.writer.table()
+    }
+
+    /// Makes this handle [compact](Self::compact) the log by the default
+    /// [`Policy`](crate::compactor::Policy), as brokers do, and when the disk is full.
+    ///
+    /// A compaction runs at the end of the write that makes it due. If it fails, that write still
+    /// succeeds, and [`compaction_error`](Self::compaction_error) has the cause.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # let directory = tempfile::tempdir()?;
+    /// # let directory = directory.path();
+    /// let mut log = deedbook::OwnershipLog::open(directory)?;
+    /// log.auto_compact();
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn auto_compact(&mut self) {
+        self.writer.schedule.is_enabled = true;
+    }
+
+    /// Why the last compaction of this handle failed, if it did.
+    #[must_use]
+    pub const fn compaction_error(&self) -> Option<&Error> {
+        self.writer.schedule.error()
     }
 
     /// Calls `listener` for each row that changes from now on, in log order, before the call that
@@ -122,7 +156,7 @@ impl OwnershipLog {
         }
         if self.view().namespace(namespace).is_none() {
             self.writer.write(|batch| {
-                batch.create_namespace(namespace, cuts);
+                batch.create_namespace(namespace, cuts.clone());
                 Ok(())
             })?;
         }
@@ -147,11 +181,9 @@ impl OwnershipLog {
                 .write(|batch| batch.assign(bundle, to))
                 .map(drop);
         }
-        self.writer.as_leader(|writer, leader, epoch| {
-            writer.write(|batch| {
-                batch.force(leader, epoch, bundle, NextState::Free)?;
-                batch.assign(bundle, to)
-            })
+        self.writer.write_as_leader(|batch, leader, epoch| {
+            batch.force(leader, epoch, bundle, NextState::Free)?;
+            batch.assign(bundle, to)
         })?;
         Ok(())
     }
@@ -233,8 +265,8 @@ impl OwnershipLog {
     ///
     /// # Errors
     ///
-    /// Fails without writing if a step has a reserved name or too many cuts. After a failed write,
-    /// some of the steps may be in the log.
+    /// Fails without writing if a step has a reserved name or too many cuts. A batch of up to
+    /// 1 MiB is stored whole or not at all. Of a larger one, a failure may leave the first steps.
     pub fn append_batch<'a>(
         &mut self,
         steps: impl IntoIterator<Item = Step<'a>>,
@@ -258,12 +290,10 @@ impl OwnershipLog {
     /// As [`append`](Self::append).
     pub fn force(&mut self, bundle: &BundleId, next: NextState<'_>) -> Result<Verdict, Error> {
         names::check_transition(bundle, next)?;
-        let mut verdicts = self.writer.as_leader(|writer, leader, epoch| {
-            writer.write(|batch| {
-                // As in `append`, an invalid transition is written too.
-                _ = batch.force(leader, epoch, bundle, next);
-                Ok(())
-            })
+        let mut verdicts = self.writer.write_as_leader(|batch, leader, epoch| {
+            // As in `append`, an invalid transition is written too.
+            _ = batch.force(leader, epoch, bundle, next);
+            Ok(())
         })?;
         let verdict = verdicts.pop().expect("each entry has a verdict");
         Ok(verdict.map_err(|invalid| invalid.rejection))
@@ -276,21 +306,11 @@ impl OwnershipLog {
     /// # Errors
     ///
     /// [`Error::StalePlan`] if a bundle is not `Owned` by the broker that the plan takes it from.
-    /// Nothing is written in that case, or if the rules reject a step. After a failed write, the first
-    /// steps may be in the log.
+    /// Nothing is written in that case, or if the rules reject a step. A failed write has the same
+    /// effect as in [`append_batch`](Self::append_batch).
     pub fn carry_out(&mut self, plan: &Plan) -> Result<(), Error> {
-        let moves = plan
-            .moves
-            .iter()
-            .map(|step| (&step.bundle, &step.from, Some(&step.to)));
-        let unloads = plan
-            .unloads
-            .iter()
-            .map(|step| (&step.bundle, &step.from, None));
-        let mut steps = moves.chain(unloads);
-
         let mut seen = BTreeSet::new();
-        for (bundle, from, _) in steps.clone() {
+        for (bundle, from, _) in plan.departures() {
             let view = self.view();
             let is_owner = view.state(bundle) == State::Owned && view.owner(bundle) == Some(from);
             // By its second step, a bundle would have left its owner.
@@ -302,9 +322,10 @@ impl OwnershipLog {
             }
         }
 
-        let written = self
-            .writer
-            .write(|batch| steps.try_for_each(|(bundle, _, to)| batch.release(bundle, to)));
+        let written = self.writer.write(|batch| {
+            plan.departures()
+                .try_for_each(|(bundle, _, to)| batch.release(bundle, to))
+        });
         match written {
             // Released programs match this variant.
             Err(Error::InvalidStep(invalid)) => Err(Error::Rejected(invalid.rejection)),
@@ -314,7 +335,7 @@ impl OwnershipLog {
 
     /// Writes a snapshot with the last valid state of each bundle, from which the table view is
     /// rebuilt from now on. Deletes the files that no [kept](crate::log::file::SNAPSHOTS_KEPT)
-    /// snapshot needs.
+    /// snapshot needs, so it is usually the next compaction that frees the space of these entries.
     ///
     /// # Errors
     ///

@@ -3,26 +3,32 @@
 
 use super::batch::Batch;
 use super::names::operator;
+use super::schedule::Schedule;
 use super::{Error, InvalidStep, StepVerdict};
 use crate::clock::UnixTime;
 use crate::compactor::{self, Attempt, End, Report};
 use crate::ids::{Epoch, Holder, Position, SessionToken};
-use crate::log::file::{FileLog, FileLogBuilder, PENDING_APPENDS_MAX};
-use crate::log::{Append, AppendError, EventLog, Guard, Indeterminate, Member, MemberLog};
+use crate::log::file::{FileLog, FileLogBuilder};
+use crate::log::{AppendError, EventLog, Indeterminate, Member, MemberLog, Payload};
 use crate::pending::Abandoned;
 use crate::state::Entry;
 use crate::sync::Mutex;
-use crate::table::{self, Feed, RowChange, Table};
+use crate::table::{self, Feed, Replay, RowChange, Table};
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// How many counters have the same timestamp.
+const COUNTERS_PER_SECOND: u64 = 1 << 20;
 
 type Listener = Box<dyn FnMut(&RowChange) + Send>;
 
 pub(super) struct Writer {
     log: Arc<FileLog>,
     table: Table,
-    /// The counter of the last entry. All authors share it.
+    /// The counter of the last entry that was written. All authors share it.
     counter: u64,
+    pub(super) schedule: Schedule,
     /// Never locked. The mutex makes the writer `Sync`, although listeners need not be.
     listeners: Mutex<Vec<Listener>>,
 }
@@ -30,10 +36,14 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn open(builder: FileLogBuilder) -> Result<Self, Error> {
         let log = Arc::new(builder.without_threads().open()?);
+        let mut schedule = Schedule::new(log.now());
+        let table = read_table(&log, &mut schedule)?;
+        log.reserve_for_rows(table.row_count());
         Ok(Self {
-            table: read_table(&log)?,
+            table,
             log,
             counter: 0,
+            schedule,
             listeners: Mutex::default(),
         })
     }
@@ -47,7 +57,7 @@ impl Writer {
     }
 
     pub(super) fn rebuild(&mut self) -> Result<(), Error> {
-        self.table = read_table(&self.log)?;
+        self.table = read_table(&self.log, &mut self.schedule)?;
         Ok(())
     }
 
@@ -55,15 +65,58 @@ impl Writer {
     /// each entry. Writes nothing if `fill` fails.
     pub(super) fn write(
         &mut self,
+        mut fill: impl FnMut(&mut Batch<'_>) -> Result<(), Error>,
+    ) -> Result<Vec<StepVerdict>, Error> {
+        self.with_compaction(|writer| writer.write_batch(&mut fill))
+    }
+
+    /// Like [`write`](Self::write), in a new epoch.
+    pub(super) fn write_as_leader(
+        &mut self,
+        fill: impl Fn(&mut Batch<'_>, &Holder, Epoch) -> Result<(), Error>,
+    ) -> Result<Vec<StepVerdict>, Error> {
+        self.with_compaction(|writer| {
+            writer.as_leader(|writer, leader, epoch| {
+                writer.write_batch(|batch| fill(batch, leader, epoch))
+            })
+        })
+    }
+
+    /// Calls `write`, and compacts if the schedule says so. The schedule keeps the error of a
+    /// compaction, because the result must tell the caller whether its entries were written.
+    fn with_compaction<T>(
+        &mut self,
+        mut write: impl FnMut(&mut Self) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let counter_before = self.counter;
+        let result = write(self);
+        if !self.schedule.is_enabled {
+            return result;
+        }
+        let now = self.log.now();
+        let is_due = match &result {
+            Ok(_) => self.schedule.is_due(&self.table, now),
+            Err(error) => error.is_out_of_space() && self.schedule.may_free_space(now),
+        };
+        let has_compacted = is_due && self.compact().is_ok();
+        let wrote_nothing = result.is_err() && self.counter == counter_before;
+        if has_compacted && wrote_nothing {
+            // The compaction took positions, so the batch is built again.
+            return write(self);
+        }
+        result
+    }
+
+    fn write_batch(
+        &mut self,
         fill: impl FnOnce(&mut Batch<'_>) -> Result<(), Error>,
     ) -> Result<Vec<StepVerdict>, Error> {
         let mut batch = Batch::new(&self.table);
         fill(&mut batch)?;
-        let entries = self.set_counters(batch.into_entries())?;
+        let entries = self.set_counters(batch.into_entries());
 
         let mut verdicts = Vec::with_capacity(entries.len());
-        let mut chunks = entries.chunks(PENDING_APPENDS_MAX);
-        let written = chunks.try_for_each(|chunk| self.append(chunk, &mut verdicts));
+        let written = self.append(&entries, &mut verdicts);
         // Listeners come last, so that a panic in one cannot leave the table behind the log.
         for change in verdicts.iter().flatten().flatten() {
             for listener in self.listeners.get_mut() {
@@ -74,14 +127,16 @@ impl Writer {
     }
 
     pub(super) fn compact(&mut self) -> Result<Report, Error> {
-        self.as_leader(|writer, _, epoch| {
+        let result = self.as_leader(|writer, _, epoch| {
             let config = compactor::Config::default();
             Ok(Attempt::new(writer.log.clone(), epoch, End::CaughtUp, config).run()?)
-        })
+        });
+        self.schedule.record_attempt(&result, self.log.now());
+        result
     }
 
     /// Calls `act` in a new epoch. Only a leader may force a transition or publish a snapshot.
-    pub(super) fn as_leader<T>(
+    fn as_leader<T>(
         &mut self,
         act: impl FnOnce(&mut Self, &Holder, Epoch) -> Result<T, Error>,
     ) -> Result<T, Error> {
@@ -89,10 +144,9 @@ impl Writer {
         let session = SessionToken::at(joined);
         let elected = self.write_member(Member::Elected { session })?;
         let result = act(self, &Holder::new(operator(), session), Epoch::at(elected));
-        let left = self.write_member(Member::Left { session });
-        let value = result?;
-        left?;
-        Ok(value)
+        // An error would deny what `act` has stored. The next epoch or opening ends the session too.
+        _ = self.write_member(Member::Left { session });
+        result
     }
 
     fn write_member(&mut self, member: Member) -> Result<Position, Error> {
@@ -101,49 +155,50 @@ impl Writer {
         Ok(appended.position)
     }
 
-    /// Gives each entry an id that the log does not have yet.
-    fn set_counters(&mut self, entries: Vec<Entry>) -> Result<Vec<Arc<Entry>>, Error> {
+    /// Gives each entry its counter. An earlier handle may have used the same session in the same
+    /// second, and finding its counters would mean reading the history. So the part that counts
+    /// within a second follows the entry's position.
+    fn set_counters(&self, entries: Vec<Entry>) -> Vec<Payload> {
         let now = UnixTime::now();
-        let mut numbered = Vec::with_capacity(entries.len());
-        for mut entry in entries {
-            // An earlier run may have written in the same second. If its counter were used again,
-            // the log would take the entry for a retry and write nothing.
-            let stored = self.log.last_counter(entry.author.session);
-            let stored = stored.map_err(table::Error::Log)?.unwrap_or(0);
-            self.counter = Entry::next_counter(self.counter.max(stored), Some(now));
-            entry.counter = self.counter;
-            numbered.push(Arc::new(entry));
-        }
-        Ok(numbered)
+        let mut counter = self.counter;
+        let positions = self.table.next().get()..;
+        let numbered = entries
+            .into_iter()
+            .zip(positions)
+            .map(|(mut entry, position)| {
+                counter = Entry::next_counter(counter, Some(now));
+                counter += position.wrapping_sub(counter) % COUNTERS_PER_SECOND;
+                entry.counter = counter;
+                Payload::Entry(Arc::new(entry))
+            });
+        numbered.collect()
     }
 
+    /// Writes frame by frame, and applies each. It stops at the first failure, because later
+    /// entries depend on the positions of earlier ones.
     fn append(
         &mut self,
-        entries: &[Arc<Entry>],
+        mut entries: &[Payload],
         verdicts: &mut Vec<StepVerdict>,
     ) -> Result<(), Error> {
-        let appends = entries.iter().map(|entry| Append {
-            entry: Arc::clone(entry),
-            guard: Guard::None,
-        });
-        let results = self.log.append_batch(appends.collect()).wait();
-        // No tail follows this log. Freeing the entries now lets the next batch reuse memory that
-        // is still in the CPU cache.
-        self.log.clear_recent();
-        let mut failure = None;
-        // Even after a failure, the table must have the entries that were written.
-        for (entry, result) in entries.iter().zip(results.map_err(no_answer)?.iter()) {
-            match result {
-                Ok(appended) => verdicts.push(self.apply(appended.position, entry)?),
-                Err(error) => _ = failure.get_or_insert(error),
+        while !entries.is_empty() {
+            let (written, rest) = entries.split_at(self.log.write_atomically(entries)?);
+            self.schedule.record_write();
+            for payload in written {
+                if let Payload::Entry(entry) = payload {
+                    self.counter = entry.counter;
+                    verdicts.push(self.apply(self.table.next(), entry)?);
+                }
             }
+            self.log.reserve_for_rows(self.table.row_count());
+            entries = rest;
         }
-        failure.map_or(Ok(()), |error| Err(error.into()))
+        Ok(())
     }
 
     fn apply(&mut self, position: Position, entry: &Entry) -> Result<StepVerdict, Error> {
         let applied = self.table.apply(position, entry)?;
-        let applied = applied.expect("an entry with a new id gets a new position");
+        let applied = applied.expect("the table has not reached this position");
         match (applied.outcome, entry.changes().first()) {
             (Ok(changes), _) => Ok(Ok(changes)),
             (Err(rejection), Some(change)) => Ok(Err(InvalidStep::new(
@@ -158,13 +213,12 @@ impl Writer {
 }
 
 /// Reads the newest snapshot and the entries after it.
-fn read_table(log: &Arc<FileLog>) -> Result<Table, table::Error> {
-    let mut feed = Feed::gathered(log.clone());
+fn read_table(log: &Arc<FileLog>, schedule: &mut Schedule) -> Result<Table, table::Error> {
     let mut table = Table::default();
+    let mut feed = Feed::new(log.clone(), table.next());
     while table.next() < log.end() {
-        // There is no item if the feed has reopened its tail.
-        if let Some(item) = feed.poll()? {
-            table.apply_feed_item(item)?;
+        if feed.replay(&mut table, log.end(), Duration::ZERO)? == Replay::Jumped {
+            schedule.record_snapshot(&table);
         }
     }
     Ok(table)

@@ -29,6 +29,7 @@
 //! # let directory = directory.path();
 //! let red = BrokerId::new("red")?;
 //! let mut log = OwnershipLog::open(directory)?;
+//! log.auto_compact();
 //! let bundles = log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(4))?;
 //! log.assign(&bundles[0], &red)?;
 //!

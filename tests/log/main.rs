@@ -6,6 +6,7 @@ mod batches;
 mod compaction_crashes;
 mod contract;
 mod corruption;
+mod cost;
 mod crash;
 mod crash_programs;
 mod direct;
@@ -21,5 +22,7 @@ mod opening;
 mod real_disks;
 mod replay;
 mod snapshot_memory;
+mod unattended;
+mod workload;
 
 use deedbook_test_support::fixtures as support;

@@ -36,9 +36,6 @@ const FIRST_SEGMENT_BYTES: u64 = 256 << 10;
 /// The maximum segment size, in bytes.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
-/// How many snapshots a log keeps by default, along with the entries after them.
-pub const SNAPSHOTS_KEPT: usize = 2;
-
 /// Configures and opens a file log.
 ///
 /// # Examples
@@ -61,7 +58,7 @@ pub struct FileLogBuilder {
     location: Location,
     sizes: Sizes,
     durability: Durability,
-    snapshots_kept: usize,
+    snapshots_kept: Option<usize>,
     clock: Arc<dyn Clock>,
     new_log: Option<LogId>,
     threads: Threads,
@@ -121,7 +118,7 @@ impl FileLogBuilder {
                 full: SEGMENT_BYTES,
             },
             durability: Durability::default(),
-            snapshots_kept: SNAPSHOTS_KEPT,
+            snapshots_kept: None,
             clock: Arc::new(BootClock),
             new_log: None,
             threads: Threads::Own,
@@ -133,7 +130,9 @@ impl FileLogBuilder {
     /// [`SEGMENT_BYTES_MAX`]. A larger entry gets its own segment.
     ///
     /// By default the first segment has 256 KiB, and each further one four times the size of the
-    /// previous one, up to [`SEGMENT_BYTES`].
+    /// previous one, up to [`SEGMENT_BYTES`]. A compaction ends a segment that has grown, and the
+    /// sizes start small again. With a fixed size it does not, so a new reader decodes up to one
+    /// segment of history. Nor does the log then leave space on the volume for a compaction.
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
         let full = bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
         self.sizes = Sizes { first: full, full };
@@ -155,9 +154,9 @@ impl FileLogBuilder {
     }
 
     /// How many snapshots the log keeps, at least 1. It also keeps all entries after the oldest of
-    /// them. Default: [`SNAPSHOTS_KEPT`].
+    /// them. Default: [`SNAPSHOTS_KEPT`](super::SNAPSHOTS_KEPT), or 1 if the volume is nearly full.
     pub fn snapshots_kept(mut self, count: usize) -> Self {
-        self.snapshots_kept = count.max(1);
+        self.snapshots_kept = Some(count.max(1));
         self
     }
 
@@ -306,6 +305,7 @@ fn create(spare: &Spare, log: LogId) -> Result<LogEnd, OpenError> {
         start: first.get(),
         origin: 0,
     };
+    spare.prepare_first()?;
     let taken = spare.take(first, &header.encode(), 0);
     // Nothing was acknowledged yet, so both errors mean the same.
     let (file, size) =
@@ -329,6 +329,7 @@ fn start(
     recovery_report: RecoveryReport,
     threads: Threads,
 ) -> Result<FileLog, OpenError> {
+    shared.update_reserve();
     let (completer, opened) = pending::channel();
     shared.write_now(VecDeque::from([group::opened(completer)]));
     let opened = opened.wait();

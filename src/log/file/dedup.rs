@@ -44,12 +44,6 @@ impl DedupIndex {
         (position < run.positions.end).then_some(Position::new(position))
     }
 
-    /// The highest counter of a session, if it has an entry.
-    pub(super) fn last_counter(&self, session: SessionToken) -> Option<u64> {
-        let Run { counter, positions } = self.sessions.get(&session)?.last()?;
-        Some(counter + (positions.end - positions.start - 1))
-    }
-
     /// Remembers an entry. If its id is known already, the first position stays.
     #[inline]
     pub(super) fn insert(&mut self, EntryId { session, counter }: EntryId, position: Position) {

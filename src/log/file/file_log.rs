@@ -4,10 +4,11 @@ use super::recovery::Cut;
 use super::shared::Shared;
 use super::sink::Sink;
 use super::tail::LiveTail;
-use crate::ids::{Epoch, LogId, Position, SessionToken};
+use crate::clock::Tick;
+use crate::ids::{Epoch, LogId, Position};
 use crate::log::{
-    Append, AppendResult, AppendResults, EventLog, Guard, Limits, Member, MemberLog, Payload,
-    ReadError, SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,
+    Append, AppendError, AppendResult, AppendResults, EventLog, Guard, Limits, Member, MemberLog,
+    Payload, ReadError, SnapshotError, SnapshotSink, SnapshotSource, Tail, TrimError,
 };
 use crate::pending::Pending;
 use crate::sync::Mutex;
@@ -97,15 +98,23 @@ impl FileLog {
         self.shared.published.lock().end
     }
 
-    /// The highest counter among the retained entries of a session. An entry with a higher one is
-    /// not taken for a retry.
-    pub(crate) fn last_counter(&self, session: SessionToken) -> Result<Option<u64>, ReadError> {
-        self.shared.last_counter(session)
+    /// The time by the log's clock.
+    pub(crate) fn now(&self) -> Tick {
+        self.shared.clock.now()
     }
 
-    /// Frees the payloads that are kept in memory for tails.
-    pub(crate) fn clear_recent(&self) {
-        self.shared.published.lock().clear_recent();
+    /// Writes about 1 MiB of these entries at the end of the log, all or none, and returns their
+    /// number. `entries` must not be empty.
+    ///
+    /// It is for the only user of an open log, who retries no entry and follows no tail. So no
+    /// earlier ids are read, and no reader is woken.
+    pub(crate) fn write_atomically(&self, entries: &[Payload]) -> Result<usize, AppendError> {
+        self.shared.write_atomically(entries)
+    }
+
+    /// Makes new segments leave space on the volume for a snapshot of this many rows.
+    pub(crate) fn reserve_for_rows(&self, rows: usize) {
+        self.shared.spare.reserve.set_rows(rows as u64);
     }
 
     /// The torn write that was truncated when the log was opened, if any.
@@ -207,6 +216,11 @@ impl EventLog for FileLog {
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
         let newest = self.shared.snapshot()?;
         Ok(newest.map(|reader| Box::new(reader) as Box<dyn SnapshotSource>))
+    }
+
+    fn prepare_snapshot(&self) -> Option<Position> {
+        self.shared.end_large_segment(self.end());
+        self.shared.published.lock().segments.last().copied()
     }
 
     fn put_snapshot(

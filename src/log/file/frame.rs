@@ -73,6 +73,11 @@ impl FrameBuilder {
         frame::PAYLOAD + RECORD_LENGTH_BYTES_MAX + record_bytes
     }
 
+    /// The size of the frame, with its header.
+    pub(super) fn size(&self) -> usize {
+        self.bytes.len()
+    }
+
     /// How many bytes the records take.
     pub(super) fn payload_bytes(&self) -> usize {
         self.bytes.len().saturating_sub(frame::PAYLOAD)

@@ -15,13 +15,13 @@ use prefetch_index::prefetch_index;
 use std::collections::VecDeque;
 
 /// A group is closed once its records take this many bytes.
-const GROUP_BYTES: usize = FRAME_PAYLOAD_BYTES_MAX / 2;
+pub(super) const GROUP_BYTES: usize = FRAME_PAYLOAD_BYTES_MAX / 2;
 
 /// The most submissions for which a new group preallocates memory.
 const INITIAL_CAPACITY_MAX: usize = 1024;
 
 /// How far ahead in the queue to prefetch.
-const PREFETCH_COUNT: usize = 32;
+pub(super) const PREFETCH_COUNT: usize = 32;
 
 /// A submitted payload.
 #[derive(Debug)]
@@ -124,11 +124,6 @@ impl Group {
             replies: Vec::new(),
             undo,
         }
-    }
-
-    /// The position of its first record.
-    pub(super) fn first(&self) -> Position {
-        self.first
     }
 
     /// The position after its last record.

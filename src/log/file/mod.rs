@@ -4,10 +4,10 @@
 
 // The modules, from the bottom up: `format` holds the format's constants. `header`, `frame` and
 // `block` encode and decode values without I/O. `directory`, `segment`, `reader` and `snapshot`
-// read and write files. `group` and `writer` are the state machine for appends. `recovery` finds
-// the end of a log when it is opened. `queue` decides which thread drives the writer. `shared`
-// adds the locks. `file_log` and `read_only` are the handles. `inspect`, `copy` and `repair` are
-// for operators.
+// read and write files. `spare` prepares segments, as far as `reserve` allows. `group` and `writer`
+// are the state machine for appends. `recovery` finds the end of a log when it is opened. `queue`
+// decides which thread drives the writer. `shared` adds the locks. `file_log` and `read_only` are
+// the handles. `inspect`, `copy` and `repair` are for operators.
 
 mod block;
 mod builder;
@@ -28,6 +28,7 @@ mod read_only;
 mod reader;
 mod recovery;
 pub mod repair;
+mod reserve;
 mod segment;
 mod shared;
 mod sink;
@@ -36,7 +37,7 @@ mod spare;
 mod tail;
 mod writer;
 
-pub use builder::{FileLogBuilder, SEGMENT_BYTES, SEGMENT_BYTES_MAX, SNAPSHOTS_KEPT};
+pub use builder::{FileLogBuilder, SEGMENT_BYTES, SEGMENT_BYTES_MAX};
 pub use copy::{Copied, CopyError, Copying, Identity};
 pub use durability::Durability;
 pub use file_log::FileLog;
@@ -45,3 +46,4 @@ pub use open_error::OpenError;
 pub use queue::PENDING_APPENDS_MAX;
 pub use read_only::ReadOnlyFileLog;
 pub use recovery::Cut;
+pub use shared::SNAPSHOTS_KEPT;

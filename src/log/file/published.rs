@@ -64,17 +64,24 @@ impl Published {
         self.horizon()
     }
 
-    /// Frees the recent payloads. Tails read them from the files instead.
-    pub(super) fn clear_recent(&mut self) {
+    /// Publishes the current segment, which may be new and empty.
+    pub(super) fn set_segment(&mut self, segment: Position) {
+        if self.segments.last() != Some(&segment) {
+            self.segments.push(segment);
+        }
+    }
+
+    /// Publishes records that were written to this segment. Tails read them from the files.
+    pub(super) fn push_uncached(&mut self, segment: Position, count: usize) {
+        self.set_segment(segment);
+        self.end = Position::new(self.end.get() + count as u64);
         self.recent.clear();
         self.recent_bytes = 0;
     }
 
     /// Publishes the payloads of a group that was written to this segment.
     pub(super) fn push(&mut self, segment: Position, written: Written) {
-        if self.segments.last() != Some(&segment) {
-            self.segments.push(segment);
-        }
+        self.set_segment(segment);
         let first = self.end;
         self.end = Position::new(first.get() + written.payloads.len() as u64);
         self.recent_bytes += written.bytes;

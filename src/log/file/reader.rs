@@ -61,10 +61,11 @@ impl LogReader {
         segments: ListSegments<'_>,
     ) -> Result<VecDeque<(Position, Payload)>, ReadError> {
         let mut payloads = VecDeque::new();
-        let next = self.next;
-        self.advance(segments, &mut RecordSink::Collect(&mut payloads))?;
-        let skipped = payloads.partition_point(|(position, _)| *position < next);
-        payloads.drain(..skipped);
+        let mut sink = RecordSink::Collect {
+            from: self.next,
+            payloads: &mut payloads,
+        };
+        self.advance(segments, &mut sink)?;
         Ok(payloads)
     }
 

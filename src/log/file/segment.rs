@@ -17,8 +17,12 @@ use std::sync::Arc;
 /// How many bytes to read at a time if there is much to read.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
 
-/// How many bytes to read at a time when looking for new frames.
+/// How many bytes to read at first, and when looking for new frames. After a compaction, a segment
+/// holds little but zeroes.
 const CHUNK_BYTES_MIN: usize = 4 * 1024;
+
+/// How many bytes to read at a time when checking that only zeroes follow.
+const SCAN_BYTES: usize = 32 * 1024;
 
 /// Reads a segment. Invalid bytes are read again before they are reported, because another process
 /// may be writing.
@@ -65,8 +69,11 @@ pub(super) struct Frame {
 
 /// What to do with the records of a frame.
 pub(super) enum RecordSink<'a> {
-    /// Decode them into owned payloads.
-    Collect(&'a mut VecDeque<(Position, Payload)>),
+    /// Decode them into owned payloads. Of those below `from`, keep only the names.
+    Collect {
+        from: Position,
+        payloads: &'a mut VecDeque<(Position, Payload)>,
+    },
     /// Pass them to a visitor by reference.
     Replay(&'a mut dyn FnMut(Position, Replayed<'_>)),
 }
@@ -117,7 +124,7 @@ impl SegmentReader {
             run: Run::new(first),
             buffer: Vec::new(),
             buffer_start: 0,
-            chunk_bytes: CHUNK_BYTES_MAX,
+            chunk_bytes: CHUNK_BYTES_MIN,
             frame_offset: header::BYTES as u64,
             offset: header::BYTES as u64,
             next: first,
@@ -220,7 +227,7 @@ impl SegmentReader {
 
     /// The number of bytes from the offset of the next frame to the last non-zero byte.
     pub(super) fn trailing_bytes(&self) -> Result<u64, ReadError> {
-        let mut buffer = vec![0; CHUNK_BYTES_MAX];
+        let mut buffer = vec![0; SCAN_BYTES];
         let (mut offset, mut end) = (self.offset, self.offset);
         loop {
             let count = self.file.read_at(offset, &mut buffer)?;
@@ -340,11 +347,18 @@ fn decode(
             }
             flush_run(dictionary, run, &mut position, visit);
         }
+        let is_skipped = matches!(sink, RecordSink::Collect { from, .. } if position < *from);
+        if is_skipped && run.push(dictionary, record) {
+            run.clear();
+            position = position.next();
+            continue;
+        }
         let payload = dictionary
             .decode(record)
             .map_err(|source| DecodeError::Codec(ReadError::Codec { position, source }))?;
         match sink {
-            RecordSink::Collect(payloads) => payloads.push_back((position, payload)),
+            RecordSink::Collect { .. } if is_skipped => {}
+            RecordSink::Collect { payloads, .. } => payloads.push_back((position, payload)),
             RecordSink::Replay(visit) => visit(position, Replayed::Payload(&payload)),
         }
         position = position.next();

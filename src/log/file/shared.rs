@@ -5,6 +5,7 @@
 //! of them is held.
 
 use super::directory;
+use super::format::FRAME_BYTES_MAX;
 use super::group::{Group, Reply, Submission};
 use super::published::Published;
 use super::queue::Queue;
@@ -12,23 +13,28 @@ use super::snapshot::SnapshotReader;
 use super::spare::Spare;
 use super::writer::Writer;
 use crate::clock::Clock;
-use crate::ids::{Epoch, LogId, Position, SessionToken};
+use crate::ids::{Epoch, LogId, Position};
 use crate::log::{
-    Append, AppendResult, AppendResults, Guard, Payload, ReadError, SnapshotError, TrimError,
+    Append, AppendError, AppendResult, AppendResults, Guard, Payload, SnapshotError, TrimError,
 };
 use crate::pending::{self, Pending, SharedWork};
-use crate::storage::{self, Lock, Storage};
+use crate::storage::{self, Access, Lock, Storage};
 use crate::sync::{Condvar, Mutex, thread};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+
+/// How many snapshots a log keeps by default, along with the entries after them. If its volume is
+/// nearly full, it keeps only the newest.
+pub const SNAPSHOTS_KEPT: usize = 2;
 
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) id: LogId,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) storage: Arc<dyn Storage>,
-    pub(super) snapshots_kept: usize,
+    /// `None` unless the user has chosen a number.
+    pub(super) snapshots_kept: Option<usize>,
     pub(super) spare: Spare,
     pub(super) queue: Queue,
     pub(super) has_worker: bool,
@@ -52,7 +58,7 @@ pub(super) struct Parts {
     pub(super) id: LogId,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) storage: Arc<dyn Storage>,
-    pub(super) snapshots_kept: usize,
+    pub(super) snapshots_kept: Option<usize>,
     pub(super) spare: Spare,
     pub(super) writer: Writer,
     pub(super) published: Published,
@@ -133,8 +139,51 @@ impl Shared {
         }
     }
 
-    pub(super) fn last_counter(&self, session: SessionToken) -> Result<Option<u64>, ReadError> {
-        Ok(self.writer.lock().retained_ids()?.last_counter(session))
+    /// Writes the first entries as one frame, ahead of the queue. Returns their number.
+    pub(super) fn write_atomically(&self, entries: &[Payload]) -> Result<usize, AppendError> {
+        let mut writer = self.writer.lock();
+        let count = writer.write_atomically(entries, &self.spare, self.clock.now())?;
+        self.published.lock().push_uncached(writer.segment(), count);
+        Ok(count)
+    }
+
+    /// Ends the current segment if it is large and has records below `horizon`. Otherwise every
+    /// reader of a snapshot would have to decode them, and no trim could remove them.
+    ///
+    /// A failure is not reported: the snapshot is valid anyway, and may be what frees the disk.
+    pub(super) fn end_large_segment(&self, horizon: Position) {
+        // Until the segment is truncated, no trim may recycle it, and the log must stay locked.
+        let _snapshots = self.snapshots.lock();
+        let sizes = self.spare.sizes;
+        let is_closed = self.published.lock().is_closed;
+        if is_closed || !self.writer.lock().should_end_segment(horizon, sizes) {
+            return;
+        }
+        // Appends continue during the slow steps, and may start the next segment themselves.
+        if self.spare.prepare_small().is_err() || self.sync().is_err() {
+            return;
+        }
+        let mut writer = self.writer.lock();
+        if writer.should_end_segment(writer.next(), sizes)
+            && let Some((ended, _names)) = writer.end_segment(&self.spare)
+        {
+            self.published.lock().set_segment(writer.segment());
+            drop(writer);
+            self.spare.request_next();
+            ended.truncate();
+        }
+    }
+
+    /// Adapts the reserve to the newest snapshot. If its size cannot be read, the reserve stays.
+    pub(super) fn update_reserve(&self) {
+        if let Some(&newest) = self.snapshots.lock().last()
+            && let Ok(file) = self
+                .storage
+                .open(&directory::snapshot_name(newest), Access::Read)
+            && let Ok(bytes) = file.size()
+        {
+            self.spare.reserve.set_snapshot_bytes(bytes);
+        }
     }
 
     pub(super) fn has_interval(&self) -> bool {
@@ -318,6 +367,8 @@ impl Shared {
         })?;
         publish()?;
         snapshots.push(horizon);
+        drop(snapshots);
+        self.update_reserve();
         Ok(())
     }
 
@@ -330,7 +381,24 @@ impl Shared {
         if wanted > committed {
             return Err(TrimError::BeyondSnapshot { wanted, committed });
         }
-        let kept = self.snapshots_kept.max(1);
+        let kept = self.snapshots_kept.unwrap_or(SNAPSHOTS_KEPT);
+        self.keep_newest(kept, &mut snapshots, wanted)?;
+        // A compaction must leave space for the next write, even at the cost of the fallback for a
+        // damaged snapshot.
+        if self.snapshots_kept.is_none() && !self.spare.reserve.allows(FRAME_BYTES_MAX as u64) {
+            self.keep_newest(1, &mut snapshots, wanted)?;
+        }
+        Ok(())
+    }
+
+    /// Removes all but the newest `kept` snapshots, and the segments below both them and `wanted`.
+    fn keep_newest(
+        &self,
+        kept: usize,
+        snapshots: &mut Vec<Position>,
+        wanted: Position,
+    ) -> Result<(), TrimError> {
+        let committed = snapshots.last().copied().unwrap_or_default();
         let Some(index) = snapshots.len().checked_sub(kept) else {
             return Ok(());
         };

@@ -22,6 +22,8 @@ impl Sink {
         epoch: Epoch,
     ) -> Result<Self, SnapshotError> {
         shared.may_commit(horizon, epoch)?;
+        // For callers that did not prepare the snapshot.
+        shared.end_large_segment(horizon);
         let attempt = shared.next_attempt();
         let writer = retry_if_disk_full(&shared, || {
             let storage = Arc::clone(&shared.storage);

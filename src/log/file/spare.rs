@@ -6,6 +6,7 @@
 //! write.
 
 use super::directory::{SPARE_RAW, SPARE_READY, segment_name};
+use super::reserve::Reserve;
 use crate::ids::Position;
 use crate::storage::{self, Access, File, Storage, write_zeroes};
 use crate::sync::{Condvar, Mutex};
@@ -13,6 +14,13 @@ use std::sync::Arc;
 
 /// The factor by which a segment is larger than the previous one, until the full size is reached.
 const GROWTH: u64 = 4;
+
+/// The same factor once the sizes have started small again. Each compaction discards the unused
+/// zeroes of the current segment and of the spare, and slower growth wastes fewer of them.
+const REGROWTH: u64 = 2;
+
+/// The size of a segment that is taken from the reserve. It holds hundreds of membership records.
+const EMERGENCY_BYTES: u64 = 4096;
 
 /// The sizes of a log's segments, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -22,9 +30,14 @@ pub(super) struct Sizes {
 }
 
 impl Sizes {
+    /// Whether the user has chosen one size for all segments.
+    pub(super) const fn is_fixed(self) -> bool {
+        self.first >= self.full
+    }
+
     /// The size of the segment that follows one of `bytes` bytes.
-    fn after(self, bytes: u64) -> u64 {
-        bytes.saturating_mul(GROWTH).max(self.first).min(self.full)
+    fn after(self, bytes: u64, growth: u64) -> u64 {
+        bytes.saturating_mul(growth).max(self.first).min(self.full)
     }
 }
 
@@ -32,7 +45,8 @@ impl Sizes {
 #[derive(Debug)]
 pub(super) struct Spare {
     storage: Arc<dyn Storage>,
-    sizes: Sizes,
+    pub(super) sizes: Sizes,
+    pub(super) reserve: Reserve,
     /// Held while the files `spare.*` change.
     state: Mutex<State>,
     /// The request to the worker. No other lock is taken while it is held.
@@ -53,16 +67,28 @@ struct State {
     bytes: u64,
     /// Whether `spare.ready` is known to exist with that size.
     is_ready: bool,
+    growth: u64,
+}
+
+impl State {
+    fn restart_at(&mut self, bytes: u64) {
+        self.is_ready &= self.bytes == bytes;
+        self.bytes = bytes;
+        self.growth = REGROWTH;
+    }
 }
 
 impl Spare {
     /// `last_bytes` is the size of the log's last segment, or 0 for a new log.
     pub(super) fn new(storage: Arc<dyn Storage>, sizes: Sizes, last_bytes: u64) -> Self {
+        let margin = (!sizes.is_fixed()).then(|| 2 * sizes.first);
         Self {
+            reserve: Reserve::new(Arc::clone(&storage), margin),
             storage,
             sizes,
             state: Mutex::new(State {
-                bytes: sizes.after(last_bytes),
+                bytes: sizes.after(last_bytes, GROWTH),
+                growth: GROWTH,
                 is_ready: false,
             }),
             request: Mutex::new(Request::Idle),
@@ -109,20 +135,86 @@ impl Spare {
         self.prepare_locked(&mut self.state.lock())
     }
 
+    /// Prepares the first segment of a log, which needs no reserve.
+    pub(super) fn prepare_first(&self) -> Result<(), storage::Error> {
+        self.fill(&mut self.state.lock(), |_| true)
+    }
+
+    /// Prepares a segment of the first size, from which the sizes grow again. If the disk is full,
+    /// prepares a tiny one from the reserve. It is for the steps of opening and compacting a log.
+    pub(super) fn prepare_small(&self) -> Result<(), storage::Error> {
+        let mut state = self.state.lock();
+        state.restart_at(self.sizes.first);
+        // A recycled file has the full size. It may not exist.
+        let _ = self.storage.remove(SPARE_RAW);
+        match self.prepare_locked(&mut state) {
+            Err(error) if error.is_out_of_space() => {
+                state.restart_at(EMERGENCY_BYTES.min(self.sizes.first));
+                self.fill(&mut state, |_| true)
+            }
+            prepared => prepared,
+        }
+    }
+
+    /// Fails unless the reserve remains after `bytes` more are used.
+    pub(super) fn check_reserve(&self, bytes: u64) -> Result<(), storage::Error> {
+        if self.reserve.allows(bytes) {
+            Ok(())
+        } else {
+            Err(self.full_error())
+        }
+    }
+
+    fn full_error(&self) -> storage::Error {
+        let path = self.storage.path().to_owned();
+        storage::Error::Full { path }
+    }
+
     fn prepare_locked(&self, state: &mut State) -> Result<(), storage::Error> {
+        let fits = |bytes| self.reserve.allows(bytes);
+        match self.fill(state, fits) {
+            // Small segments use up everything but the reserve. That is safe only if both the free
+            // space and the size of a snapshot are known.
+            Err(storage::Error::Full { .. })
+                if !fits(state.bytes) && self.reserve.has_estimate() =>
+            {
+                state.restart_at(self.sizes.first);
+                self.fill(state, fits)
+            }
+            filled => filled,
+        }
+    }
+
+    /// Makes `spare.ready` with the size of the next segment. `fits` decides whether the files may
+    /// grow by a number of bytes.
+    fn fill(&self, state: &mut State, fits: impl Fn(u64) -> bool) -> Result<(), storage::Error> {
         if state.is_ready {
             return Ok(());
         }
         let names = self.storage.list()?;
         let exists = |name| names.iter().any(|other| other == name);
         if exists(SPARE_READY) {
-            let size = self.storage.open(SPARE_READY, Access::Read)?.size()?;
-            if size == state.bytes {
+            let file = self.storage.open(SPARE_READY, Access::Write)?;
+            let size = file.size()?;
+            if size > state.bytes {
+                // The remaining zeroes are durable. Syncing the size now keeps that work out of
+                // `take`, for which appends wait.
+                file.set_size(state.bytes)?;
+                file.sync()?;
+            }
+            if size >= state.bytes {
                 state.is_ready = true;
                 return Ok(());
             }
             // An earlier opening used another segment size.
             self.storage.remove(SPARE_READY)?;
+        }
+        let mut missing = state.bytes;
+        if exists(SPARE_RAW) {
+            missing = missing.saturating_sub(self.storage.open(SPARE_RAW, Access::Read)?.size()?);
+        }
+        if missing > 0 && !fits(missing) {
+            return Err(self.full_error());
         }
         let file = if exists(SPARE_RAW) {
             // The old name must be durably gone before the old content is overwritten.
@@ -157,6 +249,9 @@ impl Spare {
     ) -> Result<(Arc<dyn File>, u64), TakeError> {
         let mut state = self.state.lock();
         self.prepare_locked(&mut state)?;
+        if bytes > state.bytes {
+            self.check_reserve(bytes - state.bytes)?;
+        }
         // If anything fails from here on, look at the files again before using the spare.
         state.is_ready = false;
         let file = self.storage.open(SPARE_READY, Access::Write)?;
@@ -169,7 +264,7 @@ impl Spare {
             let _ = self.storage.remove(SPARE_READY);
             return Err(error.into());
         }
-        state.bytes = self.sizes.after(size);
+        state.bytes = self.sizes.after(size, state.growth);
         self.storage.sync().map_err(TakeError::SyncDirectory)?;
         // Reopen it, so that later errors name the segment.
         let reopened = self.storage.open(&segment_name(first), Access::Write);
@@ -188,13 +283,15 @@ impl Spare {
         }
     }
 
-    /// Keeps a trimmed segment for reuse, or removes it.
+    /// Keeps a trimmed segment for reuse if segments have its size, or removes it.
     pub(super) fn retire(&self, first: Position) -> Result<(), storage::Error> {
-        let _state = self.state.lock();
+        let state = self.state.lock();
         let name = segment_name(first);
         let has_raw = self.storage.list()?.iter().any(|name| name == SPARE_RAW);
         let size = self.storage.open(&name, Access::Read)?.size()?;
-        if has_raw || size != self.sizes.full {
+        if has_raw || size != self.sizes.full || size != state.bytes {
+            // Removing a large file takes long, and the writer may need the next segment.
+            drop(state);
             self.storage.remove(&name)
         } else {
             self.storage.rename(&name, SPARE_RAW)

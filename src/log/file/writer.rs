@@ -9,20 +9,24 @@
 //! and refuses all further appends. The same happens if a sync finds that the segment was removed,
 //! because its content would vanish with the process.
 
-use super::dedup::DedupIndex;
 use super::durability::Durability;
 use super::format::{FRAME_BYTES_MAX, header};
 use super::frame::{FrameAddress, FrameBuilder, SyncState};
-use super::group::{Group, StopReason, Submission, WriterState, is_from_earlier_open};
+use super::group::{
+    GROUP_BYTES, Group, PREFETCH_COUNT, StopReason, Submission, WriterState, is_from_earlier_open,
+};
 use super::header::{Header, Kind};
-use super::spare::{Spare, TakeError};
+use super::spare::{Sizes, Spare, TakeError};
 use crate::clock::Tick;
 use crate::ids::{LogId, Position, SessionToken};
-use crate::log::codec;
-use crate::log::{AppendRefused, Indeterminate, ReadError};
+use crate::log::codec::{self, Dictionary};
+use crate::log::{AppendError, AppendRefused, Indeterminate, Payload, ReadError};
 use crate::storage::{self, DirectWriter, File, Storage, write_zeroes};
 use std::collections::VecDeque;
 use std::sync::Arc;
+
+/// The most zeroes that stay in a segment because the next frame did not fit.
+const UNUSED_BYTES_MAX: u64 = 256 << 10;
 
 /// The segment to which the writer appends.
 #[derive(Debug)]
@@ -36,6 +40,15 @@ pub(super) struct ActiveSegment {
 }
 
 impl ActiveSegment {
+    /// Frees the zeroes after the last frame, once the segment has a successor. Readers accept it
+    /// with any part of them, so a failure or a crash only costs space until it is trimmed.
+    pub(super) fn truncate(self) {
+        let _ = self
+            .file
+            .set_size(self.offset)
+            .and_then(|()| self.file.sync());
+    }
+
     fn direct_writer(&self, durability: Durability) -> Option<Box<dyn DirectWriter>> {
         match durability {
             Durability::Direct => self.file.direct_writer(self.offset),
@@ -124,6 +137,11 @@ impl Writer {
         self.state.dedup.retain(first..self.next);
     }
 
+    /// The next position to be written.
+    pub(super) const fn next(&self) -> Position {
+        self.next
+    }
+
     /// The first position of the current segment.
     pub(super) fn segment(&self) -> Position {
         self.segment.first
@@ -193,11 +211,68 @@ impl Writer {
         if let Err(refusal) = self.fill_group(&mut group, queue, spare) {
             group.refuse(queue.drain(..), &self.state, &refusal.into());
         } else if !group.is_empty() {
-            self.write(&mut group, now);
+            match self.write_frame(now) {
+                Ok(()) => {}
+                Err(AppendError::Refused(refusal)) => group.fail(&mut self.state, &refusal),
+                Err(AppendError::Unknown(cause)) => {
+                    group.mark_indeterminate(&mut self.state, cause)
+                }
+            }
         }
         self.next = group.end();
         group.finish(&mut self.state);
         group
+    }
+
+    /// Writes the first entries as one frame, and returns their number. Unlike a group, the frame
+    /// is not cut short by the end of a segment, and ids are neither checked nor remembered.
+    pub(super) fn write_atomically(
+        &mut self,
+        entries: &[Payload],
+        spare: &Spare,
+        now: Tick,
+    ) -> Result<usize, AppendError> {
+        self.check_poison().map_err(poison_refusal)?;
+        self.zero_failed_write()?;
+        if self.segment.size < spare.sizes.first {
+            // The segment may come from the reserve. If entries could fill it, a program that keeps
+            // restarting on a full disk would use up the reserve.
+            spare
+                .check_reserve(0)
+                .map_err(|error| write_refusal(&error))?;
+        }
+        let mut names = self.state.dictionary.mark();
+        let mut count = encode(entries, &mut self.state.dictionary, &mut self.frame)?;
+        if self.frame.size() > self.frame_capacity() {
+            self.state.dictionary.roll_back(names);
+            let mut dictionary = Dictionary::default();
+            names = dictionary.mark();
+            count = encode(entries, &mut dictionary, &mut self.frame)?;
+            if let Some(ended) = self.roll_segment(self.frame.size(), spare)?
+                && ended.size - ended.offset > UNUSED_BYTES_MAX
+            {
+                ended.truncate();
+            }
+            self.state.dictionary = dictionary;
+        }
+        let written = self.write_frame(now);
+        written.inspect_err(|_| self.state.dictionary.roll_back(names))?;
+        self.next = Position::new(self.next.get() + count as u64);
+        Ok(count)
+    }
+
+    /// Whether the current segment has outgrown the first size, and has records below `horizon`.
+    pub(super) fn should_end_segment(&self, horizon: Position, sizes: Sizes) -> bool {
+        !sizes.is_fixed() && self.segment.size > sizes.first && self.segment.first < horizon
+    }
+
+    /// Starts the next segment now, if that is possible. Returns the previous one and its names, so
+    /// that they can be freed while appends continue.
+    pub(super) fn end_segment(&mut self, spare: &Spare) -> Option<(ActiveSegment, Dictionary)> {
+        self.check_poison().ok()?;
+        self.zero_failed_write().ok()?;
+        let ended = self.roll_segment(0, spare).ok()??;
+        Some((ended, std::mem::take(&mut self.state.dictionary)))
     }
 
     /// Fills the group and its frame, in a new segment if needed.
@@ -218,6 +293,15 @@ impl Writer {
             // A record that is too large for any segment is refused below.
             let record = codec::encode(&submission.payload);
             let record_bytes = record.map_or(0, |record| record.len());
+            // A log that cannot write membership records can be neither opened nor compacted.
+            if matches!(submission.payload, Payload::Member(_))
+                && !spare.sizes.is_fixed()
+                && spare.prepare().is_err_and(|error| error.is_out_of_space())
+            {
+                spare
+                    .prepare_small()
+                    .map_err(|error| write_refusal(&error))?;
+            }
             self.roll_segment(FrameBuilder::max_size_with(record_bytes), spare)?;
             group.start_segment(&mut self.state);
             let frame_capacity = self.frame_capacity();
@@ -233,10 +317,11 @@ impl Writer {
             .map_or(FRAME_BYTES_MAX, |remaining| remaining.min(FRAME_BYTES_MAX))
     }
 
-    fn write(&mut self, group: &mut Group, now: Tick) {
+    /// Writes the frame, whose first record gets the next position.
+    fn write_frame(&mut self, now: Tick) -> Result<(), AppendError> {
         let address = FrameAddress {
             segment: self.segment.first,
-            first: group.first(),
+            first: self.next,
         };
         let before = match self.unsynced_since {
             None => SyncState::Synced,
@@ -250,8 +335,7 @@ impl Writer {
             // A part of the frame may be on the disk. It is not a valid frame, and is removed
             // before the next one is written.
             self.failed_write_end = Some(end);
-            group.fail(&mut self.state, &write_refusal(&error));
-            return;
+            return Err(write_refusal(&error).into());
         } else {
             self.unsynced_since.get_or_insert(now);
         }
@@ -262,8 +346,9 @@ impl Writer {
         ) && let Err(error) = self.sync()
         {
             let (path, kind) = (error.path().to_owned(), error.kind());
-            group.mark_indeterminate(&mut self.state, Indeterminate::Unsynced { path, kind });
+            return Err(Indeterminate::Unsynced { path, kind }.into());
         }
+        Ok(())
     }
 
     /// Syncs what was written, and checks that the segment still exists.
@@ -321,17 +406,24 @@ impl Writer {
 
     /// Makes space for a frame of this size: starts a new segment, or enlarges one that has no
     /// frame yet. Syncs the current segment first, whatever the durability setting: only the last
-    /// segment may have a torn end.
-    fn roll_segment(&mut self, frame_bytes: usize, spare: &Spare) -> Result<(), AppendRefused> {
+    /// segment may have a torn end. Returns the segment that has ended.
+    fn roll_segment(
+        &mut self,
+        frame_bytes: usize,
+        spare: &Spare,
+    ) -> Result<Option<ActiveSegment>, AppendRefused> {
         self.sync().map_err(poison_refusal)?;
         let bytes = (header::BYTES + frame_bytes) as u64;
         if self.segment.first == self.next {
             // The new size needs a sync.
             self.direct = None;
             let file = &*self.segment.file;
-            write_zeroes(file, self.segment.size, bytes).map_err(|error| write_refusal(&error))?;
+            spare
+                .check_reserve(bytes.saturating_sub(self.segment.size))
+                .and_then(|()| write_zeroes(file, self.segment.size, bytes))
+                .map_err(|error| write_refusal(&error))?;
             self.segment.size = bytes;
-            return Ok(());
+            return Ok(None);
         }
         let header = Header {
             kind: Kind::Segment,
@@ -341,14 +433,14 @@ impl Writer {
         };
         match spare.take(self.next, &header.encode(), bytes) {
             Ok((file, size)) => {
-                self.segment = ActiveSegment {
+                let segment = ActiveSegment {
                     file,
                     first: self.next,
                     offset: header::BYTES as u64,
                     size,
                 };
-                self.direct = self.segment.direct_writer(self.config.durability);
-                Ok(())
+                self.direct = segment.direct_writer(self.config.durability);
+                Ok(Some(std::mem::replace(&mut self.segment, segment)))
             }
             Err(TakeError::Prepare(error)) => Err(write_refusal(&error)),
             Err(TakeError::SyncDirectory(error)) => {
@@ -366,20 +458,38 @@ impl Writer {
                 .iter()
                 .any(|next| is_from_earlier_open(next, self.config.opened))
         {
-            self.retained_ids()?;
-        }
-        Ok(())
-    }
-
-    /// The ids of all retained entries. The first call reads them from the files.
-    pub(super) fn retained_ids(&mut self) -> Result<&DedupIndex, ReadError> {
-        if !self.has_earlier_ids {
             let WriterConfig { storage, log, .. } = &self.config;
             self.state.dedup.read(storage, *log, self.next)?;
             self.has_earlier_ids = true;
         }
-        Ok(&self.state.dedup)
+        Ok(())
     }
+}
+
+/// Makes a frame of the first entries, until it has the size of a group. Returns their number.
+fn encode(
+    entries: &[Payload],
+    dictionary: &mut Dictionary,
+    frame: &mut FrameBuilder,
+) -> Result<usize, AppendRefused> {
+    let names = dictionary.mark();
+    frame.clear();
+    for (index, entry) in entries.iter().enumerate() {
+        if frame.payload_bytes() >= GROUP_BYTES {
+            return Ok(index);
+        }
+        if index.is_multiple_of(PREFETCH_COUNT)
+            && let Some(next) = entries.get(index..index + PREFETCH_COUNT)
+        {
+            dictionary.prefetch(next.iter());
+        }
+        // A frame has space for a group and the largest record, so no limit is needed.
+        if let Err(error) = frame.push(usize::MAX, |bytes| dictionary.encode_into(entry, bytes)) {
+            dictionary.roll_back(names);
+            return Err(AppendRefused::not_encoded(error));
+        }
+    }
+    Ok(entries.len())
 }
 
 /// The refusal after a failed sync.

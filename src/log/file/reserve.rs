@@ -1,0 +1,61 @@
+//! The free space that segments leave on the volume, so that a full log can still be compacted.
+//!
+//! It is not a file, which would add to the size of every log. So it protects a log from itself,
+//! but not from other programs on the volume.
+
+use crate::storage::Storage;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The space for one row of a snapshot. A row usually takes about 25 bytes.
+const ROW_BYTES: u64 = 64;
+
+/// Estimates what the next compaction needs, and compares that with the free space.
+#[derive(Debug)]
+pub(super) struct Reserve {
+    storage: Arc<dyn Storage>,
+    /// The space that is needed beside the snapshot. `None` if nothing is reserved.
+    margin: Option<u64>,
+    /// The size of the newest snapshot, or 0.
+    snapshot_bytes: AtomicU64,
+    /// The number of rows in the table, or 0 if the log's user does not report it.
+    rows: AtomicU64,
+}
+
+impl Reserve {
+    pub(super) const fn new(storage: Arc<dyn Storage>, margin: Option<u64>) -> Self {
+        Self {
+            storage,
+            margin,
+            snapshot_bytes: AtomicU64::new(0),
+            rows: AtomicU64::new(0),
+        }
+    }
+
+    /// Whether the reserve remains after `bytes` more are used. True if the free space is unknown.
+    pub(super) fn allows(&self, bytes: u64) -> bool {
+        self.margin.is_none_or(|margin| {
+            let needed = bytes + margin + self.next_snapshot_bytes();
+            self.storage.free_bytes().is_none_or(|free| free >= needed)
+        })
+    }
+
+    /// Whether anything is known about the size of the next snapshot.
+    pub(super) fn has_estimate(&self) -> bool {
+        self.next_snapshot_bytes() > 0
+    }
+
+    pub(super) fn set_snapshot_bytes(&self, bytes: u64) {
+        self.snapshot_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_rows(&self, rows: u64) {
+        self.rows.store(rows, Ordering::Relaxed);
+    }
+
+    fn next_snapshot_bytes(&self) -> u64 {
+        // The table may have grown since the newest snapshot.
+        let by_snapshot = 2 * self.snapshot_bytes.load(Ordering::Relaxed);
+        by_snapshot.max(ROW_BYTES * self.rows.load(Ordering::Relaxed))
+    }
+}
