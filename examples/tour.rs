@@ -72,6 +72,7 @@ fn compact_and_rebuild(
     out: &mut impl Write,
 ) -> Result<()> {
     let mut log = OwnershipLog::open(directory)?;
+    log.auto_compact();
     writeln!(out, "reject    {}", take_unassigned(&mut log, free_bundle)?)?;
 
     // The snapshot has the last valid state of each bundle, including the one that was split. In a

@@ -11,12 +11,15 @@ use crate::ids::{Epoch, Holder, Position, SessionToken};
 use crate::log::file::{FileLog, FileLogBuilder};
 use crate::log::{AppendError, EventLog, Indeterminate, Member, MemberLog, Payload};
 use crate::pending::Abandoned;
-use crate::state::Entry;
+use crate::state::{Body, Entry};
 use crate::sync::Mutex;
 use crate::table::{self, Feed, Replay, RowChange, Table};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The space to reserve for one row of a snapshot. A row usually takes about 25 bytes.
+const ROW_BYTES: usize = 64;
 
 /// How many counters have the same timestamp.
 const COUNTERS_PER_SECOND: u64 = 1 << 20;
@@ -28,6 +31,8 @@ pub(super) struct Writer {
     table: Table,
     /// The counter of the last entry that was written. All authors share it.
     counter: u64,
+    /// The total length of the namespaces' names, which a snapshot holds beside its rows.
+    name_bytes: usize,
     pub(super) schedule: Schedule,
     /// Never locked. The mutex makes the writer `Sync`, although listeners need not be.
     listeners: Mutex<Vec<Listener>>,
@@ -38,14 +43,16 @@ impl Writer {
         let log = Arc::new(builder.without_threads().open()?);
         let mut schedule = Schedule::new(log.now());
         let table = read_table(&log, &mut schedule)?;
-        log.reserve_for_rows(table.row_count());
-        Ok(Self {
+        let writer = Self {
+            name_bytes: table.namespaces().map(|name| name.as_str().len()).sum(),
             table,
             log,
             counter: 0,
             schedule,
             listeners: Mutex::default(),
-        })
+        };
+        writer.update_reserve();
+        Ok(writer)
     }
 
     pub(super) const fn table(&self) -> &Table {
@@ -190,13 +197,21 @@ impl Writer {
                     verdicts.push(self.apply(self.table.next(), entry)?);
                 }
             }
-            self.log.reserve_for_rows(self.table.row_count());
+            self.update_reserve();
             entries = rest;
         }
         Ok(())
     }
 
+    fn update_reserve(&self) {
+        let bytes = ROW_BYTES * self.table.row_count() + self.name_bytes;
+        self.log.reserve_for_snapshot(bytes);
+    }
+
     fn apply(&mut self, position: Position, entry: &Entry) -> Result<StepVerdict, Error> {
+        if let Body::CreateNamespace { namespace, .. } = &entry.body {
+            self.name_bytes += namespace.as_str().len();
+        }
         let applied = self.table.apply(position, entry)?;
         let applied = applied.expect("the table has not reached this position");
         match (applied.outcome, entry.changes().first()) {

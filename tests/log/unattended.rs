@@ -1,10 +1,10 @@
 //! An ownership log needs no operator: it compacts itself, recovers from a full disk, and leaves no
 //! operation half done.
 
-use crate::support::broker;
 use crate::support::cases::selected;
 use crate::support::files::watched::Watched;
 use crate::support::files::{files_of, put_files, storage_of};
+use crate::support::{broker, namespace};
 use crate::workload::{
     FIRST_BYTES, builder, other_broker, owned_bundles, stored_bytes, transfer_all,
 };
@@ -69,6 +69,27 @@ fn full_volume_takes_writes_after_one_compaction() {
             log.compact().unwrap();
             transfer_all(&mut log, &bundles[..10]).unwrap();
         }
+    }
+}
+
+#[test]
+fn reserve_covers_long_names() {
+    for reopens in [false, true] {
+        let storage = MemoryStorage::new();
+        storage.set_capacity(Some(40_000));
+        let mut log = open(&storage);
+        let bundles = owned_bundles(&mut log, 2);
+        for index in 0..50 {
+            log.ensure_namespace(&namespace(&format!("t/{index:0200}")), None)
+                .unwrap();
+        }
+        if reopens {
+            drop(log);
+            log = open(&storage);
+        }
+        fill(&mut log, &bundles[0]);
+        log.compact().unwrap();
+        transfer(&mut log, &bundles[0]).unwrap();
     }
 }
 

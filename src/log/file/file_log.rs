@@ -112,9 +112,9 @@ impl FileLog {
         self.shared.write_atomically(entries)
     }
 
-    /// Makes new segments leave space on the volume for a snapshot of this many rows.
-    pub(crate) fn reserve_for_rows(&self, rows: usize) {
-        self.shared.spare.reserve.set_rows(rows as u64);
+    /// Makes new segments leave space on the volume for a snapshot of this size.
+    pub(crate) fn reserve_for_snapshot(&self, bytes: usize) {
+        self.shared.spare.reserve.set_expected_bytes(bytes as u64);
     }
 
     /// The torn write that was truncated when the log was opened, if any.

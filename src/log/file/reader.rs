@@ -221,3 +221,27 @@ fn fail_unless_changed<T>(
         Ok(None)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::file::{FileLogBuilder, directory};
+    use crate::log::{EventLog, Member, MemberLog};
+    use crate::storage::MemoryStorage;
+
+    #[test]
+    fn skipped_records_take_no_memory() {
+        let storage = Arc::new(MemoryStorage::new());
+        let log = FileLogBuilder::on(storage.clone())
+            .without_threads()
+            .open()
+            .unwrap();
+        for _ in 0..1_000 {
+            log.append_member(Member::Opened).wait().unwrap().unwrap();
+        }
+        let mut reader = LogReader::new(storage.clone(), log.id(), log.end().previous());
+        let payloads = reader.read(&|| directory::segments(&*storage)).unwrap();
+        assert_eq!(payloads.len(), 1);
+        assert!(payloads.capacity() < 100);
+    }
+}

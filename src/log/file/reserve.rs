@@ -7,9 +7,6 @@ use crate::storage::Storage;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The space for one row of a snapshot. A row usually takes about 25 bytes.
-const ROW_BYTES: u64 = 64;
-
 /// Estimates what the next compaction needs, and compares that with the free space.
 #[derive(Debug)]
 pub(super) struct Reserve {
@@ -18,8 +15,8 @@ pub(super) struct Reserve {
     margin: Option<u64>,
     /// The size of the newest snapshot, or 0.
     snapshot_bytes: AtomicU64,
-    /// The number of rows in the table, or 0 if the log's user does not report it.
-    rows: AtomicU64,
+    /// The size of the next snapshot according to the log's user, or 0.
+    expected_bytes: AtomicU64,
 }
 
 impl Reserve {
@@ -28,7 +25,7 @@ impl Reserve {
             storage,
             margin,
             snapshot_bytes: AtomicU64::new(0),
-            rows: AtomicU64::new(0),
+            expected_bytes: AtomicU64::new(0),
         }
     }
 
@@ -49,13 +46,13 @@ impl Reserve {
         self.snapshot_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn set_rows(&self, rows: u64) {
-        self.rows.store(rows, Ordering::Relaxed);
+    pub(super) fn set_expected_bytes(&self, bytes: u64) {
+        self.expected_bytes.store(bytes, Ordering::Relaxed);
     }
 
     fn next_snapshot_bytes(&self) -> u64 {
         // The table may have grown since the newest snapshot.
         let by_snapshot = 2 * self.snapshot_bytes.load(Ordering::Relaxed);
-        by_snapshot.max(ROW_BYTES * self.rows.load(Ordering::Relaxed))
+        by_snapshot.max(self.expected_bytes.load(Ordering::Relaxed))
     }
 }

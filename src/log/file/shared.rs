@@ -381,6 +381,7 @@ impl Shared {
         if wanted > committed {
             return Err(TrimError::BeyondSnapshot { wanted, committed });
         }
+        self.spare.remove_oversized();
         let kept = self.snapshots_kept.unwrap_or(SNAPSHOTS_KEPT);
         self.keep_newest(kept, &mut snapshots, wanted)?;
         // A compaction must leave space for the next write, even at the cost of the fallback for a

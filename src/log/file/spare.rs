@@ -145,8 +145,6 @@ impl Spare {
     pub(super) fn prepare_small(&self) -> Result<(), storage::Error> {
         let mut state = self.state.lock();
         state.restart_at(self.sizes.first);
-        // A recycled file has the full size. It may not exist.
-        let _ = self.storage.remove(SPARE_RAW);
         match self.prepare_locked(&mut state) {
             Err(error) if error.is_out_of_space() => {
                 state.restart_at(EMERGENCY_BYTES.min(self.sizes.first));
@@ -280,6 +278,21 @@ impl Spare {
         for name in [SPARE_READY, SPARE_RAW] {
             // The file may not exist.
             let _ = self.storage.remove(name);
+        }
+    }
+
+    /// Removes spare files that are left from a time when segments were larger. After a failure,
+    /// the next trim tries again.
+    pub(super) fn remove_oversized(&self) {
+        let state = self.state.lock();
+        for name in [SPARE_READY, SPARE_RAW] {
+            let size = self
+                .storage
+                .open(name, Access::Read)
+                .and_then(|file| file.size());
+            if size.is_ok_and(|size| size > state.bytes) {
+                let _ = self.storage.remove(name);
+            }
         }
     }
 

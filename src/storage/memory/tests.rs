@@ -218,3 +218,17 @@ fn rename_never_moves_an_earlier_file_of_the_same_name() {
     let after = storage.crash(|change| change == Unsynced::Name { name: "b" });
     assert_eq!(after.list().unwrap(), ["a"]);
 }
+
+#[test]
+fn removed_file_is_freed_once_it_is_closed() {
+    let storage = MemoryStorage::new();
+    let file = storage.create("a").unwrap();
+    file.write_at(0, b"deed").unwrap();
+    let inode = storage.shared.lock().disk.find("a").unwrap();
+    storage.remove("a").unwrap();
+    storage.sync().unwrap();
+    assert_eq!(file.size().unwrap(), 4);
+    drop(file);
+    storage.sync().unwrap();
+    assert_eq!(storage.shared.lock().disk.size(inode), 0);
+}
