@@ -3,12 +3,16 @@
 use super::slots::SlotId;
 use crate::ids::{BrokerId, Holder, IdMap};
 use crate::state::{Row, State};
+use std::collections::BTreeSet;
 use std::hash::Hash;
 
 /// Finds rows by holder, by destination, and by unfinished state.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Indexes {
     pub(super) by_holder: SlotSets<Holder>,
+    /// The keys of `by_holder` in order, so the sessions of a broker are adjacent. It changes only
+    /// with a session's first and last bundle, which keeps comparisons of names out of other changes.
+    pub(super) holders: BTreeSet<Holder>,
     pub(super) by_destination: SlotSets<BrokerId>,
     /// The rows in the middle of a change.
     in_flight: Vec<SlotId>,
@@ -75,15 +79,19 @@ impl<K: Eq + Hash + Clone> SlotSets<K> {
         self.sets.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// The keys, in no particular order.
-    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
-        self.sets.keys()
-    }
-
     /// Moves a slot from the set of one key to that of another.
-    fn move_slot(&mut self, slot: SlotId, before: Option<&K>, after: Option<&K>) {
+    fn move_slot<'k>(
+        &mut self,
+        slot: SlotId,
+        before: Option<&'k K>,
+        after: Option<&'k K>,
+    ) -> KeyChanges<'k, K> {
+        let mut keys = KeyChanges {
+            removed: None,
+            added: None,
+        };
         if before == after {
-            return;
+            return keys;
         }
         if let Some(key) = before
             && let Some(set) = self.sets.get_mut(key)
@@ -91,16 +99,27 @@ impl<K: Eq + Hash + Clone> SlotSets<K> {
             self.indexes.remove(set, slot);
             if set.is_empty() {
                 self.sets.remove(key);
+                keys.removed = Some(key);
             }
         }
         if let Some(key) = after {
             let set = match self.sets.get_mut(key) {
                 Some(set) => set,
-                None => self.sets.entry(key.clone()).or_default(),
+                None => {
+                    keys.added = Some(key);
+                    self.sets.entry(key.clone()).or_default()
+                }
             };
             self.indexes.insert(set, slot);
         }
+        keys
     }
+}
+
+/// The keys that lost their last slot, or got their first.
+struct KeyChanges<'k, K> {
+    removed: Option<&'k K>,
+    added: Option<&'k K>,
 }
 
 impl Indexes {
@@ -120,8 +139,15 @@ impl Indexes {
         fn destination(row: Option<&Row>) -> Option<&BrokerId> {
             row?.record.destination()
         }
-        self.by_holder
+        let keys = self
+            .by_holder
             .move_slot(slot, holder(before), holder(after));
+        if let Some(holder) = keys.removed {
+            self.holders.remove(holder);
+        }
+        if let Some(holder) = keys.added {
+            self.holders.insert(holder.clone());
+        }
         self.by_destination
             .move_slot(slot, destination(before), destination(after));
         let before = Row::state_of(before);

@@ -52,6 +52,11 @@ fn check_indexes(table: &Table) {
     for name in BROKERS.map(broker) {
         let to = |_: &BundleId, row: &Row| row.record.destination() == Some(&name);
         assert_eq!(scan_destination(table, &name), scan(table, to));
+        let owned = scan(table, |bundle, _| table.owner(bundle) == Some(&name));
+        assert_eq!(
+            Vec::from_iter(table.owned_by(&name)),
+            Vec::from_iter(owned.into_iter().map(|(bundle, _)| bundle))
+        );
     }
 }
 

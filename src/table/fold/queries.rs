@@ -1,7 +1,7 @@
 //! The lookups in a table.
 
 use super::Table;
-use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position};
+use crate::ids::{BrokerId, BundleId, Holder, Namespace, Position, SessionToken};
 use crate::state::{Attempts, Facts, Offer, Row, State};
 use crate::table::index::Indexes;
 use crate::table::slots::SlotId;
@@ -70,12 +70,16 @@ impl Table {
     }
 
     /// The bundles whose [`owner`](Self::owner) is this broker, in order.
+    ///
+    /// It reads only this broker's rows, through an index that the table builds on first use.
     pub fn owned_by<'a>(
         &'a self,
         broker: &BrokerId,
     ) -> impl Iterator<Item = &'a BundleId> + use<'a> {
+        let first = Holder::new(broker.clone(), SessionToken::new(0));
+        let holders = self.indexes().holders.range(first..);
         let mut bundles = Vec::new();
-        for holder in self.holders().filter(|holder| holder.broker == *broker) {
+        for holder in holders.take_while(|holder| holder.broker == *broker) {
             for (bundle, row) in self.held_by(holder) {
                 if row.is_served_by(Some(holder)) {
                     bundles.push(bundle);
@@ -152,9 +156,7 @@ impl Table {
 
     /// The sessions that hold bundles, in order.
     pub fn holders(&self) -> impl Iterator<Item = &Holder> {
-        let mut holders: Vec<_> = self.indexes().by_holder.keys().collect();
-        holders.sort_unstable();
-        holders.into_iter()
+        self.indexes().holders.iter()
     }
 
     /// The bundles with this broker as their destination, in no particular order.
