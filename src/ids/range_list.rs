@@ -163,6 +163,28 @@ impl<T> RangeList<T> {
 }
 
 impl<T: Clone> RangeList<T> {
+    /// Sets the values of many ranges. An empty list is built from sorted ranges without a search.
+    pub(crate) fn set_all(&mut self, items: &[(KeyRange, T)]) {
+        if !self.is_empty() || !items.is_sorted_by(|(range, _), (next, _)| range < next) {
+            for (range, value) in items {
+                self.set(*range, Some(value.clone()));
+            }
+            return;
+        }
+        let leaves = items
+            .chunks(WIDTH)
+            .map(|items| Self::Leaf(Node::new(items.to_vec())));
+        let mut level = Vec::from_iter(leaves);
+        while level.len() > 1 {
+            let children = Vec::from_iter(level.drain(..).filter_map(Self::into_child));
+            let nodes = children
+                .chunks(WIDTH)
+                .map(|items| Node::new(items.to_vec()));
+            level.extend(nodes.map(Self::Branch));
+        }
+        *self = level.pop().unwrap_or_default();
+    }
+
     /// Sets the value of a range, or removes it with `None`.
     pub(crate) fn set(&mut self, range: KeyRange, value: Option<T>) {
         if let Some(upper) = self.set_below(range, value) {
@@ -227,14 +249,21 @@ mod tests {
     proptest! {
         #[test]
         fn list_agrees_with_an_ordered_map_and_clones_keep_their_content(
+            sorted in prop::collection::btree_map(range(), 0..100_u8, 0..80),
+            unsorted in prop::collection::vec((range(), 0..100_u8), 0..4),
             changes in prop::collection::vec((range(), prop::option::of(0..100_u8)), 0..300),
             key: u32,
             after in prop::option::of(range()),
         ) {
             let mut list = RangeList::default();
-        let mut map = BTreeMap::new();
-            let mut versions = Vec::new();
-            let removals = changes.iter().map(|(range, _)| (*range, None));
+            let mut map = BTreeMap::new();
+            for items in [Vec::from_iter(sorted), unsorted] {
+                list.set_all(&items);
+                map.extend(items);
+            }
+            let mut versions = vec![(list.clone(), map.clone())];
+            let ranges = changes.iter().map(|(range, _)| range).chain(map.keys());
+            let removals = Vec::from_iter(ranges.map(|range| (*range, None)));
             for (range, value) in changes.iter().copied().chain(removals) {
                 list.set(range, value);
                 match value {

@@ -133,6 +133,7 @@ impl StoredRow {
         }
     }
 
+    #[inline]
     pub(super) fn load(self, dictionary: &Dictionary) -> Result<(BundleId, Row), codec::Error> {
         let range = KeyRange::new(self.lower, self.upper)?;
         let bundle = BundleId::new(dictionary.namespace(self.namespace)?, range);

@@ -4,7 +4,7 @@ use super::attempts::{self, Item, Key};
 use super::error::Error;
 use super::extension;
 use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
-use crate::ids::{BundleId, Epoch, Position, SessionToken};
+use crate::ids::{BundleId, Epoch, KeyRange, Namespace, Position, SessionToken};
 use crate::log::SnapshotSource;
 use crate::log::codec::{self, Dictionary};
 use crate::state::{Attempts, Facts, Offer, Row};
@@ -69,7 +69,7 @@ impl Snapshot {
 pub struct Rows {
     blocks: BlockReader,
     buffered: vec::IntoIter<StoredRow>,
-    last: Option<BundleId>,
+    last: Option<(Namespace, KeyRange)>,
     offers: BTreeMap<BundleId, Offer>,
     count: u64,
     ended: bool,
@@ -101,6 +101,7 @@ impl Rows {
         (!items.is_empty()).then(|| attempts::from_items(items))
     }
 
+    #[inline]
     fn read(&mut self) -> Result<Option<(BundleId, Row)>, Error> {
         loop {
             if let Some(stored) = self.buffered.next() {
@@ -138,13 +139,20 @@ impl Rows {
         }
     }
 
+    #[inline]
     fn load(&mut self, stored: StoredRow) -> Result<(BundleId, Row), Error> {
         let loaded = stored.load(&self.blocks.dictionary);
         let (bundle, row) = loaded.map_err(|source| self.blocks.codec_error(source))?;
-        if self.last.as_ref().is_some_and(|last| *last >= bundle) {
-            return Err(self.blocks.not_in_order());
+        match &mut self.last {
+            Some((namespace, range))
+                if (&*namespace, *range) >= (bundle.namespace(), bundle.range()) =>
+            {
+                return Err(self.blocks.not_in_order());
+            }
+            // Replacing the name would cost two atomic operations for each row.
+            Some((namespace, range)) if namespace == bundle.namespace() => *range = bundle.range(),
+            last => *last = Some((bundle.namespace().clone(), bundle.range())),
         }
-        self.last = Some(bundle.clone());
         self.count += 1;
         Ok((bundle, row))
     }
@@ -153,6 +161,7 @@ impl Rows {
 impl Iterator for Rows {
     type Item = Result<(BundleId, Row), Error>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let row = self.read();
         if row.is_err() {

@@ -222,8 +222,14 @@ impl Rows {
     }
 
     /// Like [`insert`](Self::insert), but [`index_all`](Self::index_all) must be called before the
-    /// row can be found by its bundle.
-    pub(super) fn place(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
+    /// row can be found.
+    #[inline]
+    pub(super) fn push(&mut self, bundle: BundleId, row: Row) {
+        self.slots.push(bundle, row);
+    }
+
+    /// Puts a row into a slot, and lists it in its namespace.
+    fn place(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
         let namespace_rows = self.namespaces.get_mut(bundle.namespace())?;
         let range = bundle.range();
         let slot = match self.vacant.pop() {
@@ -237,13 +243,34 @@ impl Rows {
         Some(slot)
     }
 
-    /// Makes all rows available by their bundles.
+    /// Makes all rows available by their bundles and keys.
     ///
     /// # Errors
     ///
     /// The first bundle that has two rows.
     pub(super) fn index_all(&mut self) -> Result<(), BundleId> {
+        self.index_ranges();
         self.index_with_room(self.slots.len())
+    }
+
+    /// Lists the rows in their namespaces. Those of a snapshot form one sorted run for each.
+    fn index_ranges(&mut self) {
+        let mut run = Vec::new();
+        let mut rows = self.slots.iter().peekable();
+        while let Some((slot, bundle, _)) = rows.next() {
+            run.push((bundle.range(), slot));
+            let namespace = bundle.namespace();
+            if rows
+                .peek()
+                .is_some_and(|(_, next, _)| next.namespace() == namespace)
+            {
+                continue;
+            }
+            if let Some(namespace_rows) = self.namespaces.get_mut(namespace) {
+                namespace_rows.ranges.set_all(&run);
+            }
+            run.clear();
+        }
     }
 
     fn index_with_room(&mut self, room: usize) -> Result<(), BundleId> {

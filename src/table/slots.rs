@@ -35,6 +35,7 @@ impl Slots {
     }
 
     /// The row in a slot.
+    #[inline]
     pub(super) fn get(&self, slot: SlotId) -> Option<&(BundleId, Row)> {
         let slot = slot as usize;
         self.0
@@ -66,6 +67,7 @@ impl Slots {
     }
 
     /// Adds a slot with a row.
+    #[inline]
     pub(super) fn push(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
         let slot = SlotId::try_from(self.len()).ok()?;
         match self.0.last() {

@@ -140,7 +140,7 @@ impl Table {
                 continue;
             }
             table.attempts.copy_crash_count(&bundle, &row);
-            table.rows.place(bundle, row);
+            table.rows.push(bundle, row);
         }
         for signal in table
             .facts
