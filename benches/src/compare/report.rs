@@ -85,7 +85,7 @@ fn format_value(value: f64, unit: Unit) -> String {
     let steps: &[(f64, &str)] = match unit {
         Unit::PerSecond => &[(1e6, " M/s"), (1e3, " k/s"), (1.0, " /s")],
         Unit::Nanoseconds => &[(1e9, " s"), (1e6, " ms"), (1e3, " us"), (1.0, " ns")],
-        Unit::Bytes => &[(1048576.0, " MiB"), (10240.0, " KiB"), (1.0, " B")],
+        Unit::Bytes => &[(1048576.0, " MiB"), (1024.0, " KiB"), (1.0, " B")],
         Unit::Count => &[(1e6, " M"), (1e3, " k"), (1.0, "")],
     };
     let step_that_fits = steps.iter().find(|(step, _)| value >= *step);
@@ -160,6 +160,7 @@ mod tests {
             (655_000.0, Unit::PerSecond, "655 k/s"),
             (32.0, Unit::Bytes, "32 B"),
             (32.31, Unit::Bytes, "32.3 B"),
+            (524_288.0, Unit::Bytes, "512 KiB"),
             (0.0, Unit::Count, "0"),
         ];
         for (number, unit, text) in cases {
