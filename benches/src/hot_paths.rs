@@ -4,6 +4,7 @@
 use crate::compare::brokers::{Brokers, Store, Workload};
 use crate::compare::corpus::{self, unguarded};
 use crate::compare::sections::route;
+use crate::compare::sections::table::list_by_owner;
 use crate::compare::{Setting, Stopwatch};
 use deedbook::clock::ManualClock;
 use deedbook::ids::{BundleId, Position};
@@ -35,7 +36,7 @@ pub struct HotPath {
 type Work = Box<dyn FnMut()>;
 
 /// All paths.
-pub const ALL: [HotPath; 16] = [
+pub const ALL: [HotPath; 17] = [
     path("here", "a name is routed to this broker", || route(1)),
     path("away", "a name is routed to another broker", || route(0)),
     path(
@@ -63,6 +64,7 @@ pub const ALL: [HotPath; 16] = [
     path("load", "a row of a snapshot gets into a table", load),
     path("owner", "a bundle's row is found", owner),
     path("key", "the row that holds a key is found", key),
+    path("owned", "a bundle is listed for one of 500 owners", owned),
     path("transfer", "a bundle moves between two brokers", || {
         brokers(Workload::Transfer)
     }),
@@ -120,6 +122,11 @@ const REPLAYED_CHANGES: usize = 24_000;
 
 /// How many bundles the brokers work on.
 const COMMANDS: usize = 500;
+
+fn owned() -> (usize, Work) {
+    let list = list_by_owner(&corpus::bundles(BUNDLES), 500);
+    (BUNDLES, Box::new(list))
+}
 
 fn route(asked: usize) -> (usize, Work) {
     let (brokers, requests) = route::cluster(&Setting::quick());

@@ -4,8 +4,12 @@ use deedbook_bench::compare::{self, Setting};
 
 #[test]
 fn every_section_runs() {
+    let setting = Setting {
+        program: env!("CARGO_BIN_EXE_compare").into(),
+        ..Setting::quick()
+    };
     for section in compare::sections() {
-        let results = compare::run(section, &Setting::quick());
+        let results = compare::run(section, &setting);
         assert!(!results.is_empty(), "{} has cases", section.name);
         for case in &results {
             for (subject, series) in &case.rows {

@@ -1,11 +1,11 @@
 //! Compares deedbook with other libraries and with the limits of the machine: `compare [SECTION...]
-//! [--quick] [--json] [--only TEXT] [--rounds N] [--dir PATH] [--list]`.
+//! [--quick] [--json] [--only TEXT] [--rounds N] [--dir PATH] [--keep PATH] [--list]`.
 
 use deedbook_bench::compare::{self, Section, Setting};
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-compare [SECTION...] [--quick] [--json] [--only TEXT] [--rounds N] [--dir PATH] [--list]
+compare [SECTION...] [--quick] [--json] [--only TEXT] [--rounds N] [--dir PATH] [--keep PATH] [--list]
 
 Measures the sections named, or all of them. Other libraries are included if this was built with
 the feature `peers`. For meaningful figures, build with --release and use a quiet machine.
@@ -15,6 +15,7 @@ the feature `peers`. For meaningful figures, build with --release and use a quie
   --only TEXT measures only the cases whose names contain TEXT
   --rounds N  how often each subject is measured
   --dir PATH  where files are written, instead of the directory for temporary ones
+  --keep PATH keeps the stores of the section `open` there, and reuses those that it finds
   --list      lists the sections
 ";
 
@@ -45,7 +46,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// None if the command line only asked for information.
+/// None if the command line asks for no section to be run.
 fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, String> {
     let mut args = Args {
         sections: Vec::new(),
@@ -53,6 +54,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, St
         is_json: false,
     };
     let (mut rounds, mut dir, mut only) = (None, None, None);
+    let mut keep = None;
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));
         match argument.as_str() {
@@ -61,6 +63,12 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, St
             "--rounds" => rounds = Some(value()?.parse().map_err(|_| "rounds: not a number")?),
             "--dir" => dir = Some(value()?),
             "--only" => only = Some(value()?),
+            "--keep" => keep = Some(value()?.into()),
+            // The section `open` starts this program again for each measurement.
+            "--open" => {
+                compare::open_store(&value()?, value()?.as_ref());
+                return Ok(None);
+            }
             "--list" => {
                 for section in compare::sections() {
                     println!("{:12} {}", section.name, section.what);
@@ -84,6 +92,7 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, St
     if let Some(dir) = dir {
         args.setting.dir = dir.into();
     }
+    args.setting.keep = keep;
     args.setting.only = only.unwrap_or_default();
     if args.sections.is_empty() {
         args.sections = compare::sections().to_vec();

@@ -4,12 +4,13 @@ use super::sections::log::open;
 use super::{Figure, Latencies, Setting, Stopwatch, corpus};
 use deedbook::channel::{Channel, Cluster, CommandError, CommandResult};
 use deedbook::clock::{BootClock, Clock};
+use deedbook::compactor::Policy;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, LogId, Namespace};
 use deedbook::log::MemoryLog;
 use deedbook::log::file::Durability;
 use deedbook::pending::{self, Pending};
 use deedbook::protocol::{Config, Refused};
-use deedbook::state::{Row, State};
+use deedbook::state::{RULES_VERSION, Row, State};
 use std::collections::VecDeque;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -78,12 +79,12 @@ pub(crate) fn run(
 pub(crate) struct Brokers {
     pub(crate) channels: Vec<Channel>,
     pub(crate) bundles: Vec<BundleId>,
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
     /// Removed at the end.
     _dir: Option<TempDir>,
 }
 
-fn name(index: usize) -> BrokerId {
+pub(crate) fn name(index: usize) -> BrokerId {
     static NAMES: LazyLock<[BrokerId; 2]> = LazyLock::new(|| [0, 1].map(corpus::broker));
     NAMES[index].clone()
 }
@@ -113,11 +114,23 @@ impl Brokers {
                 )
             }
         };
+        Self::join(cluster, dir, rules, &Policy::default())
+    }
+
+    /// Brokers that compact by this policy, on a log in files with default settings.
+    pub(crate) fn compacting(setting: &Setting, policy: &Policy) -> Self {
+        let dir = setting.scratch();
+        let cluster = Cluster::file(dir.path()).unwrap();
+        Self::join(cluster, Some(dir), RULES_VERSION, policy)
+    }
+
+    fn join(cluster: Cluster, dir: Option<TempDir>, rules: u32, policy: &Policy) -> Self {
         let start = |index| {
             // A takeover then starts as soon as a session ends, and can be timed from there.
             let mut config = Config::default();
             config.expiry_margin = Duration::ZERO;
             let channel = Channel::join(cluster.clone(), name(index)).config(config);
+            let channel = channel.compaction(policy.clone());
             let channel = channel.rules(rules).start().unwrap();
             assert!(channel.wait_ready(LIMIT_OF_ALL));
             channel

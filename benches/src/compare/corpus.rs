@@ -86,3 +86,15 @@ pub fn encoded(entries: &[Arc<Entry>]) -> Vec<Vec<u8>> {
     let encode = |entry: &Arc<Entry>| codec::encode(&Payload::Entry(Arc::clone(entry))).unwrap();
     entries.iter().map(encode).collect()
 }
+
+/// A deterministic pseudo-random generator.
+pub(super) struct XorShift(pub(super) u64);
+
+impl XorShift {
+    pub(super) fn below(&mut self, bound: usize) -> usize {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        (self.0 % bound as u64) as usize
+    }
+}

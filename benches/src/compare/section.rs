@@ -25,6 +25,10 @@ pub struct Setting {
     pub dir: PathBuf,
     /// Only cases whose names contain this text are measured.
     pub only: String,
+    /// Where the section `open` keeps its stores for later runs, if anywhere.
+    pub keep: Option<PathBuf>,
+    /// The program `compare`, for measurements that need a new process.
+    pub program: PathBuf,
 }
 
 /// How often each subject is measured by default.
@@ -39,6 +43,8 @@ impl Setting {
             rounds: ROUNDS,
             dir: std::env::temp_dir(),
             only: String::new(),
+            keep: None,
+            program: std::env::current_exe().unwrap(),
         }
     }
 

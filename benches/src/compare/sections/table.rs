@@ -1,7 +1,8 @@
-//! Lookups of rows by bundle and by key.
+//! Lookups of rows by bundle, by key and by owner.
 
-use crate::compare::{Bound, Case, Goal, Section, Setting, Stopwatch, Subject, corpus};
-use deedbook::ids::{BundleId, Fence, Holder, Position, SessionToken};
+use crate::compare::corpus::{self, XorShift};
+use crate::compare::{Bound, Case, Goal, Section, Setting, Stopwatch, Subject};
+use deedbook::ids::{BrokerId, BundleId, Fence, Holder, Position, SessionToken};
 use deedbook::state::{Facts, Phase, Record, Row};
 use deedbook::table::Table;
 use std::collections::HashMap;
@@ -22,11 +23,11 @@ const TWO_THREADS: &str = "table, by bundle, two threads";
 
 fn cases(setting: &Setting) -> Vec<Case> {
     let bundles = Rc::new(corpus::bundles(setting.count(corpus::BUNDLE_COUNT, 100)));
-    vec![lookups(setting, &bundles)]
+    vec![lookups(setting, &bundles), by_owner(&bundles)]
 }
 
-fn owned_row(index: usize) -> Row {
-    let owner = Holder::new(corpus::broker(index), SessionToken::new(1));
+fn owned_row(broker: BrokerId) -> Row {
+    let owner = Holder::new(broker, SessionToken::new(1));
     Row {
         record: Record::Owned { owner },
         version: Position::new(1),
@@ -34,7 +35,7 @@ fn owned_row(index: usize) -> Row {
     }
 }
 
-fn table(bundles: &[BundleId]) -> Table {
+fn table(bundles: &[BundleId], owner: impl Fn(usize) -> BrokerId) -> Table {
     let mut facts = Facts::default();
     for bundle in bundles {
         facts
@@ -42,27 +43,15 @@ fn table(bundles: &[BundleId]) -> Table {
             .insert(bundle.namespace().clone(), Phase::Live);
     }
     let rows = bundles.iter().enumerate();
-    let rows = rows.map(|(index, bundle)| (bundle.clone(), owned_row(index)));
+    let rows = rows.map(|(index, bundle)| (bundle.clone(), owned_row(owner(index))));
     Table::from_snapshot(Position::new(2), facts, rows).unwrap()
-}
-
-/// A deterministic pseudo-random generator.
-struct XorShift(u64);
-
-impl XorShift {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % bound as u64) as usize
-    }
 }
 
 fn lookups(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
     let count = setting.count(2_000_000, 100);
-    let table = Arc::new(table(bundles));
+    let table = Arc::new(table(bundles, corpus::broker));
     let std_map: HashMap<BundleId, Row> = (bundles.iter().enumerate())
-        .map(|(index, bundle)| (bundle.clone(), owned_row(index)))
+        .map(|(index, bundle)| (bundle.clone(), owned_row(corpus::broker(index))))
         .collect();
     let subject = |name, mut find: Box<dyn FnMut(&BundleId) -> bool>| {
         let bundles = Rc::clone(bundles);
@@ -133,4 +122,41 @@ fn from_two_threads(table: Arc<Table>, bundles: &[BundleId], count: usize) -> Su
         });
         vec![watch.rate("rate", 2 * count)]
     })
+}
+
+/// The time should depend on the number of bundles, and not on how many brokers share them.
+fn by_owner(bundles: &[BundleId]) -> Case {
+    const FEW: &str = "100 bundles per broker";
+    const MANY: &str = "10 bundles per broker";
+    let subject = |name, per_broker: usize| {
+        let list = list_by_owner(bundles, bundles.len() / per_broker);
+        Subject::new(name, move || {
+            let watch = Stopwatch::start();
+            list();
+            vec![watch.time("time")]
+        })
+    };
+    Case {
+        name: format!("owned_by for each broker ({} bundles)", bundles.len()),
+        subjects: vec![subject(FEW, 100), subject(MANY, 10)],
+        goals: vec![Goal {
+            figure: "time",
+            of: MANY,
+            to: FEW,
+            bound: Bound::AtMost(2.0),
+        }],
+    }
+}
+
+/// Divides the bundles among brokers, and returns a function that lists those of each broker.
+pub(crate) fn list_by_owner(bundles: &[BundleId], brokers: usize) -> impl Fn() + use<> {
+    let name = |index| BrokerId::new(format!("broker-{index}")).unwrap();
+    let brokers = Vec::from_iter((0..brokers).map(name));
+    let table = table(bundles, |index| brokers[index % brokers.len()].clone());
+    // This also builds the indexes.
+    assert_eq!(table.holders().count(), brokers.len());
+    move || {
+        let owned = brokers.iter().flat_map(|broker| table.owned_by(broker));
+        assert_eq!(owned.count(), table.row_count());
+    }
 }

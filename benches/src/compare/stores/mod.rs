@@ -16,7 +16,7 @@ mod rocksdb;
 mod sqlite;
 mod store;
 
-pub(super) use store::{Open, Peer, Store, Sync, THREADS_MAX};
+pub(super) use store::{KeyValue, KeyValuePeer, Open, Peer, Store, Sync, THREADS_MAX};
 
 pub(super) const RAFT_ENGINE: &str = "raft-engine";
 pub(super) const OKAYWAL: &str = "okaywal";
@@ -45,4 +45,16 @@ pub(super) const ALL: &[Peer] = &[
     ("rocksdb", |dir, sync| {
         Box::new(rocksdb::Log::open(dir, sync))
     }),
+];
+
+/// The key-value stores of this build.
+pub(super) const KEY_VALUE: &[KeyValuePeer] = &[
+    #[cfg(feature = "peers")]
+    (SQLITE, |dir| Box::new(sqlite::Rows::open(dir))),
+    #[cfg(feature = "peers")]
+    (REDB, |dir| Box::new(redb::Rows::open(dir))),
+    #[cfg(feature = "peers")]
+    (FJALL, |dir| Box::new(fjall::Rows::open(dir))),
+    #[cfg(feature = "peers")]
+    (RAFT_ENGINE, |dir| Box::new(raft_engine::Rows::open(dir))),
 ];

@@ -1,6 +1,6 @@
 //! raft-engine, the log of TiKV.
 
-use super::store::{Store, Sync, THREADS_MAX};
+use super::store::{KeyValue, Store, Sync, THREADS_MAX, Visit};
 use protobuf::well_known_types::BytesValue;
 use raft_engine::{Config, Engine, LogBatch, MessageExt};
 use std::path::Path;
@@ -79,5 +79,48 @@ impl Store for Log {
                 .iter()
                 .for_each(|entry| take(&entry.value[NUMBER_BYTES..]));
         }
+    }
+}
+
+/// The key-value pairs of one Raft group.
+pub(super) struct Rows(Engine);
+
+impl Rows {
+    pub(super) fn open(dir: &Path) -> Self {
+        let config = Config {
+            dir: dir.to_str().unwrap().to_owned(),
+            recovery_threads: 2,
+            // Otherwise purged files stay on the disk for reuse.
+            enable_log_recycle: false,
+            ..Config::default()
+        };
+        Self(Engine::open(config).unwrap())
+    }
+}
+
+impl KeyValue for Rows {
+    fn put(&mut self, rows: &[(Vec<u8>, Vec<u8>)]) {
+        let mut batch = LogBatch::with_capacity(rows.len());
+        for (key, value) in rows {
+            batch.put(FIRST, key.clone(), value.clone()).unwrap();
+        }
+        self.0.write(&mut batch, true).unwrap();
+    }
+
+    fn compact(&mut self) {
+        // `purge_expired_files` waits for 10 GB by default, and always leaves the newest files.
+        let purge = self.0.purge_manager();
+        purge.must_rewrite_append_queue(None, None);
+        purge.must_rewrite_rewrite_queue();
+    }
+
+    fn scan(&self, visit: &mut Visit<'_>) {
+        let scanned = self
+            .0
+            .scan_raw_messages(FIRST, None, None, false, |key, value| {
+                visit(key, value);
+                true
+            });
+        scanned.unwrap();
     }
 }

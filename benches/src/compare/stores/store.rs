@@ -1,4 +1,4 @@
-//! What every peer can do.
+//! The interfaces of the peers.
 
 use std::path::Path;
 
@@ -28,3 +28,21 @@ pub(in crate::compare) type Open = fn(&Path, Sync) -> Box<dyn Store>;
 
 /// A peer: its name, and how to open it.
 pub(in crate::compare) type Peer = (&'static str, Open);
+
+/// A store that keeps the last value of each key.
+pub(in crate::compare) trait KeyValue {
+    /// Writes keys and their values in order, and syncs them.
+    fn put(&mut self, rows: &[(Vec<u8>, Vec<u8>)]);
+
+    /// Frees as much space as the store can.
+    fn compact(&mut self);
+
+    /// Visits all rows in key order.
+    fn scan(&self, visit: &mut Visit<'_>);
+}
+
+/// Receives a key and its value.
+pub(in crate::compare) type Visit<'a> = dyn FnMut(&[u8], &[u8]) + 'a;
+
+/// The name of a key-value store, and how to open or create it in a directory.
+pub(in crate::compare) type KeyValuePeer = (&'static str, fn(&Path) -> Box<dyn KeyValue>);

@@ -189,7 +189,7 @@ fn compact_open(writer: &Arc<FileLog>) {
 }
 
 /// Elects a new leader.
-fn elect_leader(writer: &Arc<FileLog>) -> Epoch {
+pub(super) fn elect_leader(writer: &Arc<FileLog>) -> Epoch {
     let clock = Arc::new(BootClock);
     let registry = LogRegistry::new(writer.clone(), clock, Duration::from_secs(60));
     let broker = BrokerId::new("compactor").unwrap();
