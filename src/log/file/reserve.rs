@@ -1,0 +1,58 @@
+//! The free space that segments leave on the volume, so that a full log can still be compacted.
+//!
+//! It is not a file, which would add to the size of every log. So it protects a log from itself,
+//! but not from other programs on the volume.
+
+use crate::storage::Storage;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Estimates what the next compaction needs, and compares that with the free space.
+#[derive(Debug)]
+pub(super) struct Reserve {
+    storage: Arc<dyn Storage>,
+    /// The space that is needed beside the snapshot. `None` if nothing is reserved.
+    margin: Option<u64>,
+    /// The size of the newest snapshot, or 0.
+    snapshot_bytes: AtomicU64,
+    /// The size of the next snapshot according to the log's user, or 0.
+    expected_bytes: AtomicU64,
+}
+
+impl Reserve {
+    pub(super) const fn new(storage: Arc<dyn Storage>, margin: Option<u64>) -> Self {
+        Self {
+            storage,
+            margin,
+            snapshot_bytes: AtomicU64::new(0),
+            expected_bytes: AtomicU64::new(0),
+        }
+    }
+
+    /// Whether the reserve remains after `bytes` more are used. True if the free space is unknown.
+    pub(super) fn allows(&self, bytes: u64) -> bool {
+        self.margin.is_none_or(|margin| {
+            let needed = bytes + margin + self.next_snapshot_bytes();
+            self.storage.free_bytes().is_none_or(|free| free >= needed)
+        })
+    }
+
+    /// Whether anything is known about the size of the next snapshot.
+    pub(super) fn has_estimate(&self) -> bool {
+        self.next_snapshot_bytes() > 0
+    }
+
+    pub(super) fn set_snapshot_bytes(&self, bytes: u64) {
+        self.snapshot_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_expected_bytes(&self, bytes: u64) {
+        self.expected_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    fn next_snapshot_bytes(&self) -> u64 {
+        // The table may have grown since the newest snapshot.
+        let by_snapshot = 2 * self.snapshot_bytes.load(Ordering::Relaxed);
+        by_snapshot.max(self.expected_bytes.load(Ordering::Relaxed))
+    }
+}
