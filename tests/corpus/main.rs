@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 type Target = fn(&[u8]);
 
 /// The targets by name.
-const TARGETS: [(&str, Target); 8] = [
+const TARGETS: [(&str, Target); 9] = [
     ("entry", fuzz::entry::check),
     ("frame", fuzz::frame::check),
     ("import", fuzz::import::check),
     ("load_report", fuzz::load_report::check),
+    ("ownership_log", fuzz::ownership_log::check),
     ("plan", fuzz::plan::check),
     ("protocol", fuzz::protocol::check),
     ("snapshot", fuzz::snapshot::check),
@@ -85,6 +86,11 @@ fn import_corpus_passes() {
 #[test]
 fn load_report_corpus_passes() {
     replay("load_report");
+}
+
+#[test]
+fn ownership_log_corpus_passes() {
+    replay("ownership_log");
 }
 
 #[test]
