@@ -164,12 +164,13 @@ impl<T> RangeList<T> {
 
 impl<T: Clone> RangeList<T> {
     /// Sets the values of many ranges. An empty list is built from sorted ranges without a search.
-    pub(crate) fn set_all(&mut self, items: &[(KeyRange, T)]) {
+    /// Returns whether that was the case, which proves that no value was replaced.
+    pub(crate) fn set_all(&mut self, items: &[(KeyRange, T)]) -> bool {
         if !self.is_empty() || !items.is_sorted_by(|(range, _), (next, _)| range < next) {
             for (range, value) in items {
                 self.set(*range, Some(value.clone()));
             }
-            return;
+            return false;
         }
         let leaves = items
             .chunks(WIDTH)
@@ -183,6 +184,7 @@ impl<T: Clone> RangeList<T> {
             level.extend(nodes.map(Self::Branch));
         }
         *self = level.pop().unwrap_or_default();
+        true
     }
 
     /// Sets the value of a range, or removes it with `None`.

@@ -92,12 +92,12 @@ pub(super) enum StoredPhase {
 /// Each bundle occurs in a single row, so it gets no number. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredRow {
-    namespace: u32,
-    lower: u32,
-    upper: u32,
-    version: u64,
-    fence: u64,
-    state: StoredState,
+    pub(super) namespace: u32,
+    pub(super) lower: u32,
+    pub(super) upper: u32,
+    pub(super) version: u64,
+    pub(super) fence: u64,
+    pub(super) state: StoredState,
 }
 
 impl From<Phase> for StoredPhase {

@@ -18,6 +18,7 @@
 mod attempts;
 mod error;
 mod extension;
+mod fast_path;
 mod format;
 mod reader;
 mod writer;

@@ -3,6 +3,7 @@
 use super::attempts::{self, Item, Key};
 use super::error::Error;
 use super::extension;
+use super::fast_path;
 use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
 use crate::ids::{BundleId, Epoch, KeyRange, Namespace, Position, SessionToken};
 use crate::log::SnapshotSource;
@@ -226,6 +227,9 @@ impl BlockReader {
         let (found, body) = block.split_first_chunk().ok_or(malformed)?;
         let previous_chain = self.chain;
         self.verify_chain(body, u32::from_le_bytes(*found))?;
+        if let Some(rows) = fast_path::read(body) {
+            return Ok(rows);
+        }
         let stored: StoredBlockV1 =
             codec::from_bytes(body).map_err(|source| self.codec_error(source))?;
         let defined = self.dictionary.define_names(&stored.introduced);

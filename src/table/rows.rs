@@ -249,15 +249,15 @@ impl Rows {
     ///
     /// The first bundle that has two rows.
     pub(super) fn index_all(&mut self) -> Result<(), BundleId> {
-        self.index_ranges();
-        self.index_with_room(self.slots.len())
-    }
-
-    /// Lists the rows in their namespaces. Those of a snapshot form one sorted run for each.
-    fn index_ranges(&mut self) {
+        let slots = &self.slots;
+        self.by_bundle = HashTable::with_capacity(slots.len());
+        // The rows of a snapshot form one sorted run for each namespace.
+        let mut is_sorted = true;
         let mut run = Vec::new();
-        let mut rows = self.slots.iter().peekable();
+        let mut rows = slots.iter().peekable();
         while let Some((slot, bundle, _)) = rows.next() {
+            self.by_bundle
+                .insert_unique(id_hash(bundle), slot, |slot| hash_of(slots, *slot));
             run.push((bundle.range(), slot));
             let namespace = bundle.namespace();
             if rows
@@ -267,10 +267,16 @@ impl Rows {
                 continue;
             }
             if let Some(namespace_rows) = self.namespaces.get_mut(namespace) {
-                namespace_rows.ranges.set_all(&run);
+                is_sorted &= namespace_rows.ranges.set_all(&run);
             }
             run.clear();
         }
+        if is_sorted {
+            return Ok(());
+        }
+        drop(rows);
+        // Rows in any other order may repeat a bundle.
+        self.index_with_room(self.slots.len())
     }
 
     fn index_with_room(&mut self, room: usize) -> Result<(), BundleId> {

@@ -212,6 +212,7 @@ impl Dictionary {
         }
     }
 
+    #[inline]
     pub(crate) fn load_record(&self, stored: StoredState) -> Result<Record, Error> {
         let holder = |broker: u32, session: u64| {
             Ok::<_, Error>(Holder::new(

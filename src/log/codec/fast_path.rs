@@ -200,23 +200,23 @@ impl Encoder<'_> {
     }
 }
 
-/// The unread bytes of a record.
-struct Cursor<'b>(&'b [u8]);
+/// The unread bytes of a record, or of a snapshot's block.
+pub(crate) struct Cursor<'b>(&'b [u8]);
 
 impl<'b> Cursor<'b> {
-    fn new(bytes: &'b [u8]) -> Option<Self> {
+    pub(crate) fn new(bytes: &'b [u8]) -> Option<Self> {
         (bytes.len() <= ENTRY_BYTES_MAX).then_some(Self(bytes))
     }
 
     #[inline(always)]
-    fn byte(&mut self) -> Option<u8> {
+    pub(crate) fn byte(&mut self) -> Option<u8> {
         let (byte, rest) = self.0.split_first()?;
         self.0 = rest;
         Some(*byte)
     }
 
     #[inline(always)]
-    fn expect_tag(&mut self, expected: u8) -> Option<()> {
+    pub(crate) fn expect_tag(&mut self, expected: u8) -> Option<()> {
         (self.byte()? == expected).then_some(())
     }
 
@@ -229,7 +229,7 @@ impl<'b> Cursor<'b> {
 
     /// Reads a varint, and rejects one that is longer than necessary.
     #[inline(always)]
-    fn number(&mut self) -> Option<u64> {
+    pub(crate) fn number(&mut self) -> Option<u64> {
         match self.byte()? {
             byte @ 0..=250 => Some(u64::from(byte)),
             251 => Some(u64::from(u16::from_le_bytes(self.take()?))).filter(|value| *value > 250),
@@ -242,7 +242,7 @@ impl<'b> Cursor<'b> {
     }
 
     #[inline(always)]
-    fn number_u32(&mut self) -> Option<u32> {
+    pub(crate) fn number_u32(&mut self) -> Option<u32> {
         u32::try_from(self.number()?).ok()
     }
 

@@ -19,6 +19,7 @@ mod interner;
 pub(crate) use bytes::{from_bytes, to_bytes};
 pub use dictionary::{Dictionary, Mark};
 pub use error::Error;
+pub(crate) use fast_path::Cursor;
 pub(super) use interned::{EntryHeader, InternedChange, Names};
 
 use super::stored::StoredRecordV1;
