@@ -3,8 +3,9 @@
 use super::attempts::{self, Item, Key};
 use super::error::Error;
 use super::extension;
+use super::fast_path;
 use super::format::{FORMAT_VERSION, MAGIC, StoredBlockV1, StoredPart, StoredRow, chain_checksum};
-use crate::ids::{BundleId, Epoch, Position, SessionToken};
+use crate::ids::{BundleId, Epoch, KeyRange, Namespace, Position, SessionToken};
 use crate::log::SnapshotSource;
 use crate::log::codec::{self, Dictionary};
 use crate::state::{Attempts, Facts, Offer, Row};
@@ -69,7 +70,7 @@ impl Snapshot {
 pub struct Rows {
     blocks: BlockReader,
     buffered: vec::IntoIter<StoredRow>,
-    last: Option<BundleId>,
+    last: Option<(Namespace, KeyRange)>,
     offers: BTreeMap<BundleId, Offer>,
     count: u64,
     ended: bool,
@@ -101,6 +102,7 @@ impl Rows {
         (!items.is_empty()).then(|| attempts::from_items(items))
     }
 
+    #[inline]
     fn read(&mut self) -> Result<Option<(BundleId, Row)>, Error> {
         loop {
             if let Some(stored) = self.buffered.next() {
@@ -138,13 +140,20 @@ impl Rows {
         }
     }
 
+    #[inline]
     fn load(&mut self, stored: StoredRow) -> Result<(BundleId, Row), Error> {
         let loaded = stored.load(&self.blocks.dictionary);
         let (bundle, row) = loaded.map_err(|source| self.blocks.codec_error(source))?;
-        if self.last.as_ref().is_some_and(|last| *last >= bundle) {
-            return Err(self.blocks.not_in_order());
+        match &mut self.last {
+            Some((namespace, range))
+                if (&*namespace, *range) >= (bundle.namespace(), bundle.range()) =>
+            {
+                return Err(self.blocks.not_in_order());
+            }
+            // Replacing the name would cost two atomic operations for each row.
+            Some((namespace, range)) if namespace == bundle.namespace() => *range = bundle.range(),
+            last => *last = Some((bundle.namespace().clone(), bundle.range())),
         }
-        self.last = Some(bundle.clone());
         self.count += 1;
         Ok((bundle, row))
     }
@@ -153,6 +162,7 @@ impl Rows {
 impl Iterator for Rows {
     type Item = Result<(BundleId, Row), Error>;
 
+    #[inline]
     fn next(&mut self) -> Option<Self::Item> {
         let row = self.read();
         if row.is_err() {
@@ -217,6 +227,9 @@ impl BlockReader {
         let (found, body) = block.split_first_chunk().ok_or(malformed)?;
         let previous_chain = self.chain;
         self.verify_chain(body, u32::from_le_bytes(*found))?;
+        if let Some(rows) = fast_path::read(body) {
+            return Ok(rows);
+        }
         let stored: StoredBlockV1 =
             codec::from_bytes(body).map_err(|source| self.codec_error(source))?;
         let defined = self.dictionary.define_names(&stored.introduced);

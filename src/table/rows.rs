@@ -222,8 +222,14 @@ impl Rows {
     }
 
     /// Like [`insert`](Self::insert), but [`index_all`](Self::index_all) must be called before the
-    /// row can be found by its bundle.
-    pub(super) fn place(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
+    /// row can be found.
+    #[inline]
+    pub(super) fn push(&mut self, bundle: BundleId, row: Row) {
+        self.slots.push(bundle, row);
+    }
+
+    /// Puts a row into a slot, and lists it in its namespace.
+    fn place(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
         let namespace_rows = self.namespaces.get_mut(bundle.namespace())?;
         let range = bundle.range();
         let slot = match self.vacant.pop() {
@@ -237,12 +243,39 @@ impl Rows {
         Some(slot)
     }
 
-    /// Makes all rows available by their bundles.
+    /// Makes all rows available by their bundles and keys.
     ///
     /// # Errors
     ///
     /// The first bundle that has two rows.
     pub(super) fn index_all(&mut self) -> Result<(), BundleId> {
+        let slots = &self.slots;
+        self.by_bundle = HashTable::with_capacity(slots.len());
+        // The rows of a snapshot form one sorted run for each namespace.
+        let mut is_sorted = true;
+        let mut run = Vec::new();
+        let mut rows = slots.iter().peekable();
+        while let Some((slot, bundle, _)) = rows.next() {
+            self.by_bundle
+                .insert_unique(id_hash(bundle), slot, |slot| hash_of(slots, *slot));
+            run.push((bundle.range(), slot));
+            let namespace = bundle.namespace();
+            if rows
+                .peek()
+                .is_some_and(|(_, next, _)| next.namespace() == namespace)
+            {
+                continue;
+            }
+            if let Some(namespace_rows) = self.namespaces.get_mut(namespace) {
+                is_sorted &= namespace_rows.ranges.set_all(&run);
+            }
+            run.clear();
+        }
+        if is_sorted {
+            return Ok(());
+        }
+        drop(rows);
+        // Rows in any other order may repeat a bundle.
         self.index_with_room(self.slots.len())
     }
 
