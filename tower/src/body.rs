@@ -4,6 +4,7 @@ use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
+use std::fmt;
 use std::future::ready;
 use std::mem;
 use std::pin::Pin;
@@ -21,10 +22,16 @@ const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) type NextFrame = Poll<Option<Result<Frame<Bytes>, BoxError>>>;
 
 /// The body of the requests and responses that the layer passes on.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Body(Content);
 
-#[derive(Debug)]
+// A service that logs its requests must not log their content, which may hold secrets.
+impl fmt::Debug for Body {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Body").finish_non_exhaustive()
+    }
+}
+
 enum Content {
     Buffered(Bytes),
     Streamed(UnsyncBoxBody<Bytes, BoxError>),

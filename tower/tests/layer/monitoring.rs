@@ -8,6 +8,7 @@ use deedbook_tower::RoutingLayer;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tower::{Layer, ServiceExt, service_fn};
 
 #[tokio::test]
 async fn every_failure_is_counted_and_some_are_logged() {
@@ -91,4 +92,16 @@ fn name_is_checked_as_the_address_of_a_broker_but_not_of_a_guest() {
         RoutingLayer::new(builder.start().unwrap(), |_| Ok(None));
         assert_eq!(log::take().len(), warnings);
     }
+}
+
+#[tokio::test]
+async fn logged_request_does_not_show_its_body() {
+    let owner = Broker::join(&Cluster::memory(), "owner").await;
+    let describe = service_fn(async |request: http::Request<deedbook_tower::Body>| {
+        Err::<http::Response<String>, _>(format!("{request:?}"))
+    });
+    let request = owner.request("/carts/ann").body("secret".to_owned());
+    let result = owner.layer.layer(describe).oneshot(request.unwrap()).await;
+    let text = result.unwrap_err();
+    assert!(text.contains("ann") && !text.contains("secret"), "{text}");
 }
