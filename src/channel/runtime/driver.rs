@@ -299,6 +299,8 @@ impl Stepper {
         for command in self.commands.drain(..) {
             if trace::IS_ENABLED && matches!(command, Command::Closed(_)) {
                 self.trace.summarize_bundles(&core.protocol.read());
+                // The report cannot say why writes were lost, and no later step would log that.
+                self.reporting.health.update(core, core.clock.now());
             }
             trace::on_command(&command);
             match command {

@@ -4,7 +4,7 @@ use crate::ids::BundleId;
 
 // A report cannot carry its cause: programs may construct or destructure it, so it can gain no field.
 const CAUSES: &str = "a request outlasted `request_grace`, a `release` or task failed, or the \
-                      timeout elapsed; `Status::problems` has the cause of a loss";
+                      timeout elapsed; the warnings and `Status::problems` have the cause of a loss";
 
 /// How a broker closed. Check it with [`into_result`](Self::into_result).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
