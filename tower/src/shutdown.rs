@@ -19,8 +19,6 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long the server keeps listening after a loss of writes. It covers a usual scrape interval.
 const LAST_SCRAPE: Duration = Duration::from_secs(30);
 
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
-
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The timing of [`RoutingLayer::shutdown`], which takes at most the sum of these three durations
@@ -32,8 +30,8 @@ pub struct Shutdown {
     /// which covers three checks at intervals of 2 s.
     pub delay: Duration,
     /// How long handing the bundles over, and waiting for requests in flight, may take. Default:
-    /// 30 s. That value, and no other, grows to three times the
-    /// [`request_grace`](deedbook::protocol::Config::request_grace) if the grace is over 10 s.
+    /// 30 s. Make it at least twice the [`request_grace`](deedbook::protocol::Config::request_grace),
+    /// or it may cut the grace short.
     pub handover_timeout: Duration,
     /// How long the last responses may take once the server has stopped listening, and the requests
     /// in flight have had their grace. Default: 5 s.
@@ -44,7 +42,7 @@ impl Default for Shutdown {
     fn default() -> Self {
         Self {
             delay: Duration::from_secs(8),
-            handover_timeout: HANDOVER_TIMEOUT,
+            handover_timeout: Duration::from_secs(30),
             response_timeout: Duration::from_secs(5),
         }
     }
@@ -84,14 +82,15 @@ impl Shutdown {
         })
     }
 
-    /// A drain first moves one bundle as a probe, and then the others. Both rounds may wait for the
-    /// whole grace, and the last third is for the hooks.
-    fn fit_grace(mut self, grace: Duration) -> Self {
-        // The field is public, so only its value shows whether the program has set it.
-        if self.handover_timeout == HANDOVER_TIMEOUT {
-            self.handover_timeout = HANDOVER_TIMEOUT.max(grace.saturating_mul(3));
-        }
-        self
+    /// How long the drain may take before `close` does the rest.
+    ///
+    /// A drain moves a probe before the other bundles, and each round may wait for the whole grace.
+    /// `close` starts all moves in a third of its time, so twice the grace is enough for it. The
+    /// lower bound is for a drain that meets no slow request.
+    fn drain_timeout(self, grace: Duration) -> Duration {
+        let total = self.handover_timeout;
+        let spare = total.saturating_sub(grace.saturating_mul(2));
+        spare.clamp(total / 30, total / 3)
     }
 }
 
@@ -166,7 +165,6 @@ impl<T> RoutingLayer<T> {
         timing: Shutdown,
     ) -> Result<CloseReport, Abandoned> {
         let grace = self.request_grace();
-        let timing = timing.fit_grace(grace);
         self.lifecycle.is_stopping.store(true, Ordering::Relaxed);
         sleep(timing.delay).await;
 
@@ -174,20 +172,10 @@ impl<T> RoutingLayer<T> {
         // But only `close` copes with an outage, a slow `prepare` or the lack of another broker.
         let start = Instant::now();
         let time_left = || timing.handover_timeout.saturating_sub(start.elapsed());
-        let drain_timeout = async {
-            let third = timing.handover_timeout / 3;
-            sleep(third).await;
-            // The drain may be waiting for a slow request. Closing would fail those behind it.
-            self.lifecycle.wait_for_requests(grace.min(third)).await;
-        };
-        let is_drained = tokio::select! {
-            biased;
-            is_drained = self.drain(time_left) => is_drained,
-            () = drain_timeout => false,
-        };
+        let drained = timeout(timing.drain_timeout(grace), self.drain(time_left)).await;
         let close_timeout = time_left();
         let needs_scrape = || !timing.delay.is_zero() && self.channel.status().may_have_lost_writes;
-        if !is_drained || needs_scrape() {
+        if drained != Ok(true) || needs_scrape() {
             // The call below returns the same report.
             let report = self.channel.close(close_timeout).await;
             // Only this process knows of a failed `release`, so no alert would fire if it exited

@@ -4,10 +4,14 @@ use crate::setup::*;
 use crate::shutdown::{begin, is_clean};
 use deedbook::protocol::Config;
 use deedbook::{Cluster, Cuts, KeyRange, Route, Served};
+use deedbook_test_support::TIMEOUT;
 use deedbook_tower::Shutdown;
+use futures_util::FutureExt;
 use http::Response;
+use std::pin::pin;
 use std::time::Duration;
 use tokio::task::JoinHandle;
+use tower::{Layer, ServiceExt};
 
 async fn pair_with_grace(seconds: u64) -> (Broker, Broker) {
     let mut config = Config::default();
@@ -99,7 +103,7 @@ async fn slow_request_and_those_behind_it_survive_the_shutdown_of_their_owner() 
 
     let mut timing = Shutdown::default();
     timing.delay = Duration::ZERO;
-    // The request outlasts the third of this that a drain usually gets.
+    // The request outlasts the drain's part of this, so `close` ends the handover.
     timing.handover_timeout = Duration::from_secs(240);
     let shutdown = begin(&owner, server, timing);
     in_time(lost).await.unwrap();
@@ -116,7 +120,8 @@ async fn forwarding_broker_waits_for_a_request_within_its_limits() {
     let mut short = Shutdown::default();
     short.handover_timeout = Duration::from_secs(20);
     for (grace, timing, seconds, waits) in [
-        (120, Shutdown::default(), 120, true),
+        (25, Shutdown::default(), 25, true),
+        (25, Shutdown::default(), 36, false),
         (120, short, 26, false),
         (1, Shutdown::default(), 8, false),
     ] {
@@ -171,22 +176,52 @@ async fn error_of_the_shutdown_names_the_grace() {
     }
 }
 
+#[tokio::test]
+async fn cause_of_an_unclean_close_is_logged_before_it_returns() {
+    let mut config = Config::default();
+    config.request_grace = Duration::from_millis(50);
+    let broker = Broker::join_with(&Cluster::memory(), "impatient", config).await;
+    let _request = broker.channel.served();
+    assert_eq!(
+        broker.channel.close(TIMEOUT).await.unwrap().left,
+        [bundle()]
+    );
+    let log = crate::log::of_broker("impatient");
+    assert!(log.contains("raise `request_grace`"), "{log}");
+}
+
+#[tokio::test]
+async fn request_that_waits_at_a_closing_broker_reaches_the_next_owner() {
+    let (owner, other) = pair().await;
+    other.serve(echo()).await;
+    let slow = owner.channel.served();
+    let closed = owner.channel.close(TIMEOUT);
+    until_bundle_pauses(&owner).await;
+    let request = owner.request("/carts/ann").body(String::new()).unwrap();
+    let mut waiting = pin!(owner.layer.layer(echo()).oneshot(request));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    drop(slow);
+    closed.await.unwrap();
+    assert_eq!(in_time(waiting).await.unwrap().status(), 200);
+}
+
 /// Every bundle gets a slow request just before it moves.
 #[tokio::test]
 #[ignore = "slow; scripts/verify load-balancer runs it"]
 async fn shutdown_is_clean_if_every_move_waits_for_most_of_the_grace() {
-    let (owner, _other) = pair_with_grace(20).await;
+    let (owner, _other) = pair_with_grace(25).await;
     let cuts = Cuts::even(KeyRange::FULL, 32).unwrap();
     owner.channel.split(&bundle(), cuts).result().await.unwrap();
     until(|| owner.channel.served().len() == 32).await;
     for served in owner.channel.served() {
         tokio::spawn(async move {
             served.lost().await.unwrap();
-            tokio::time::sleep(Duration::from_secs(18)).await;
+            tokio::time::sleep(Duration::from_secs(20)).await;
             drop(served);
         });
     }
     let server = owner.serve(echo()).await;
-    let report = begin(&owner, server, Shutdown::default()).await.unwrap();
-    assert_eq!(report.left, []);
+    let shutdown = begin(&owner, server, Shutdown::default());
+    let supervised = tokio::time::timeout(Duration::from_secs(44), shutdown);
+    assert_eq!(supervised.await.unwrap().unwrap().left, []);
 }

@@ -1,16 +1,21 @@
-//! The warnings of each test's own thread, which runs its layers.
+//! The warnings that the tests cause.
 
+use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::io;
 use std::sync::Once;
 
 thread_local!(static LINES: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) });
 
+static ALL_LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
 struct Writer;
 
 impl io::Write for Writer {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        LINES.with_borrow_mut(|lines| lines.push(String::from_utf8_lossy(line).into_owned()));
+        let text = String::from_utf8_lossy(line).into_owned();
+        ALL_LINES.lock().push(text.clone());
+        LINES.with_borrow_mut(|lines| lines.push(text));
         Ok(line.len())
     }
 
@@ -28,6 +33,17 @@ pub(crate) fn install() {
     });
 }
 
+/// The warnings of the test's own thread, which runs its layers.
 pub(crate) fn take() -> Vec<String> {
     LINES.take()
+}
+
+/// The warnings of all threads about a broker, whose name no other test may use.
+pub(crate) fn of_broker(name: &str) -> String {
+    let lines = ALL_LINES.lock();
+    lines
+        .iter()
+        .filter(|line| line.contains(name))
+        .cloned()
+        .collect()
 }
