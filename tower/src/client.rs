@@ -1,12 +1,14 @@
 //! The HTTP client between brokers.
 
 use crate::body::Body;
+use crate::connection::ProbedStream;
 use http::Request;
 use hyper_util::client::legacy::connect::{Connect, HttpConnector};
 use hyper_util::client::legacy::{Client, ResponseFuture};
-use hyper_util::rt::{TokioExecutor, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use std::sync::Arc;
 use std::time::Duration;
+use tower::{BoxError, ServiceExt};
 
 /// Shorter than the watchdog's wait, so that a request for a lost host is known not to have run.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -16,8 +18,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 // These detect a failed network or a rebooted host within 30 s, although the owner keeps its topic.
-// `TCP_USER_TIMEOUT` would also cover unacknowledged data, but it breaks an upload whose handler is
-// slow to read.
+// `ProbedStream` covers the time in which data is unacknowledged.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_PROBES: u32 = 3;
@@ -34,6 +35,11 @@ impl Default for Forwarder {
         connector.set_keepalive(Some(KEEPALIVE_IDLE));
         connector.set_keepalive_interval(Some(KEEPALIVE_INTERVAL));
         connector.set_keepalive_retries(Some(KEEPALIVE_PROBES));
+        let probes = Arc::default();
+        let connector = connector.map_result(move |stream| {
+            let stream = ProbedStream::new(stream?.into_inner(), probes)?;
+            Ok::<_, BoxError>(TokioIo::new(stream))
+        });
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)

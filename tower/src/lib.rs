@@ -24,12 +24,14 @@
 
 mod body;
 mod client;
+mod connection;
 mod failure;
 mod forward;
 mod grpc;
 mod headers;
 mod layer;
 mod peers;
+mod probes;
 mod replay;
 mod responses;
 mod service;

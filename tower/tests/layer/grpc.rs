@@ -295,3 +295,27 @@ async fn owner_that_rejects_http1_is_explained_in_the_log() {
     let warnings = crate::log::take();
     assert!(warnings[0].contains("accepts HTTP/1.1"), "{warnings:?}");
 }
+
+#[tokio::test]
+async fn large_stream_flows_in_both_directions_at_once() {
+    let shop = Shop::start().await;
+    let items = stream::repeat("a".repeat(MIB / 4)).take(16);
+    let mut replies = shop.talk(items).await;
+    for _ in 0..16 {
+        assert_eq!(next(&mut replies).await.len(), MIB / 4);
+    }
+    assert_ends_with_ok(replies).await;
+}
+
+#[tokio::test]
+async fn cancelled_stream_does_not_seem_complete_to_the_owner() {
+    let (app, mut calls) = manual();
+    let shop = Shop::with(app, true).await;
+    let items = stream::iter(["jam".to_owned()]).chain(stream::pending());
+    let (request, _respond) = tokio::select! {
+        _ = shop.talk(items) => panic!("nothing has responded"),
+        call = calls.next() => call,
+    };
+    let body = axum::body::to_bytes(request.into_body(), usize::MAX);
+    assert!(in_time(body).await.is_err());
+}

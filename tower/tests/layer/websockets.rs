@@ -4,10 +4,11 @@ use crate::setup::*;
 use crate::shutdown::{begin, is_clean, patient};
 use axum::Router;
 use axum::extract::WebSocketUpgrade;
+use axum::response::IntoResponse;
 use futures_util::{SinkExt, StreamExt};
 use http::StatusCode;
 use hyper_util::client::legacy::Client;
-use hyper_util::rt::TokioExecutor;
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::fmt::Display;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -41,7 +42,7 @@ async fn is_open(socket: &mut Socket) -> bool {
     socket.send("ping".into()).await.is_ok() && next_text(socket).await.as_deref() == Some("ping")
 }
 
-fn mirror() -> Router {
+pub(crate) fn mirror() -> Router {
     Router::new().fallback(async |upgrade: WebSocketUpgrade| {
         upgrade.on_upgrade(async |socket| {
             let (output, input) = socket.split();
@@ -176,4 +177,34 @@ async fn handshake_of_an_http2_client_is_redirected() {
         .extension(protocol);
     let response = client.request(request.body(String::new()).unwrap());
     assert_eq!(in_time(response).await.unwrap().status(), 307);
+}
+
+#[tokio::test]
+async fn half_closed_connection_delivers_a_large_reply() {
+    let (owner, other) = pair().await;
+    let (app, mut calls) = manual();
+    owner.serve(app).await;
+    other.serve(echo()).await;
+    let data = vec![7; 8 * MIB];
+    let server = async {
+        let (request, respond) = calls.next().await;
+        respond
+            .send(StatusCode::SWITCHING_PROTOCOLS.into_response())
+            .unwrap();
+        let mut stream = TokioIo::new(hyper::upgrade::on(request).await.unwrap());
+        let mut received = Vec::new();
+        stream.read_to_end(&mut received).await.unwrap();
+        stream.write_all(&received).await.unwrap();
+    };
+    let client = async {
+        let request = other.request("/carts/ann").method("GET");
+        let response = send(request.header("upgrade", "game"), "").response().await;
+        let mut stream = TokioIo::new(hyper::upgrade::on(response).await.unwrap());
+        stream.write_all(&data).await.unwrap();
+        stream.shutdown().await.unwrap();
+        let mut received = Vec::new();
+        stream.read_to_end(&mut received).await.unwrap();
+        assert!(received == data);
+    };
+    tokio::join!(in_time(server), in_time(client));
 }
