@@ -20,6 +20,7 @@ const LINGER: Duration = Duration::from_secs(1);
 const LAST_SCRAPE: Duration = Duration::from_secs(30);
 
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The timing of [`RoutingLayer::shutdown`], which takes at most the sum of these three durations
 /// and one more second: 44 s by default.
@@ -95,14 +96,14 @@ impl Shutdown {
 }
 
 /// Makes the shutdown wait for a request.
-pub(crate) type InFlight = watch::Receiver<()>;
+pub(crate) type InFlight = Arc<()>;
 
 /// How far the shutdown has come.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     is_stopping: AtomicBool,
     is_stopped: watch::Sender<bool>,
-    requests: watch::Sender<()>,
+    requests: InFlight,
 }
 
 impl Lifecycle {
@@ -111,11 +112,17 @@ impl Lifecycle {
     }
 
     pub(crate) fn begin_request(&self) -> InFlight {
-        self.requests.subscribe()
+        Arc::clone(&self.requests)
     }
 
+    /// It polls, because a notification would cost every request a lock.
     async fn wait_for_requests(&self, limit: Duration) {
-        let _ = timeout(limit, self.requests.closed()).await;
+        let idle = async {
+            while Arc::strong_count(&self.requests) > 1 {
+                sleep(IDLE_CHECK_INTERVAL).await;
+            }
+        };
+        let _ = timeout(limit, idle).await;
     }
 }
 

@@ -97,8 +97,8 @@ fn name_is_checked_as_the_address_of_a_broker_but_not_of_a_guest() {
 #[tokio::test]
 async fn logged_request_does_not_show_its_body() {
     let owner = Broker::join(&Cluster::memory(), "owner").await;
-    let describe = service_fn(async |request: http::Request<deedbook_tower::Body>| {
-        Err::<http::Response<String>, _>(format!("{request:?}"))
+    let describe = service_fn(|request: http::Request<deedbook_tower::Body>| {
+        std::future::ready(Err::<http::Response<String>, _>(format!("{request:?}")))
     });
     let request = owner.request("/carts/ann").body("secret".to_owned());
     let result = owner.layer.layer(describe).oneshot(request.unwrap()).await;
