@@ -5,6 +5,7 @@
 
 use super::Error;
 use super::store::PostgresStore;
+use deedbook_postgres::tokio_postgres::{self, error::SqlState};
 use deedbook_postgres::{Options, PostgresCluster};
 use std::time::Duration;
 
@@ -34,9 +35,12 @@ async fn try_connect(
 }
 
 fn is_outage(error: &Error) -> bool {
-    let Some(error) = error.downcast_ref::<deedbook_postgres::Error>() else {
-        return false;
-    };
-    // PgBouncer reports a wrong password with the same code as a server that is down.
-    error.is_transient() && !error.to_string().contains("authentication failed")
+    if let Some(error) = error.downcast_ref::<deedbook_postgres::Error>() {
+        // PgBouncer reports a wrong password with the same code as a server that is down.
+        return error.is_transient() && !error.to_string().contains("authentication failed");
+    }
+    // The server may also stop while the example creates its table.
+    error
+        .downcast_ref::<tokio_postgres::Error>()
+        .is_some_and(|error| error.is_closed() || error.code() == Some(&SqlState::ADMIN_SHUTDOWN))
 }

@@ -32,6 +32,21 @@ fn broker_waits_for_a_database_that_is_down() {
 }
 
 #[test]
+fn broker_outlasts_a_restart_of_the_database_while_it_creates_its_table() {
+    let server = Postgres::start();
+    let _lock = server.hold("select pg_advisory_xact_lock(hashtext('topic_messages'))");
+    let mut broker = Running::example(&[&server.url(), &any_port()]);
+    until("the broker waits for the lock", || {
+        server.connections("wait_event = 'advisory'") == 1
+    });
+
+    server.stop();
+    server.run();
+    let [url] = broker.urls();
+    assert_eq!(publish(&url, "a", "first"), 0);
+}
+
+#[test]
 fn waiting_broker_stops_on_a_signal() {
     let server = Postgres::without_data();
     start_and_see_it_wait(&server, &any_port()).stop("TERM");
