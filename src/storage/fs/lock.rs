@@ -3,6 +3,9 @@
 //! A writer locks the file `LOCK`, which every release respects. Start scripts delete such files as
 //! stale, and the next writer would lock a new one. So it also locks the directory itself, where
 //! the file system allows that. NFS and Windows do not.
+//!
+//! A writer's lock on the directory is a shared one. That tells it from the exclusive lock of
+//! `flock DIR program`, or of a program that locks its own data directory, which is no obstacle.
 
 use super::os;
 use crate::clock::{BootClock, Clock};
@@ -42,13 +45,8 @@ impl FsLock {
             .map_err(|error| Error::of(&path, &error))?;
         let directory = Arc::new(directory);
         let lock = Self { file, directory };
-        let locked = lock_exclusively(&lock.file, &path).and_then(|()| {
-            match lock_exclusively(&lock.directory, dir) {
-                // This file system cannot lock a directory.
-                Err(TryLockError::Error(_)) => Ok(()),
-                locked => locked,
-            }
-        });
+        let locked =
+            lock_exclusively(&lock.file, &path).and_then(|()| lock_directory(&lock.directory));
         match locked {
             Ok(()) => Ok(lock),
             Err(TryLockError::WouldBlock) => Err(Error::Locked {
@@ -58,9 +56,9 @@ impl FsLock {
         }
     }
 
-    /// Whether a writer holds the lock of this directory.
+    /// Whether a writer holds the lock file of this directory.
     pub(super) fn is_held(dir: &Path) -> Result<bool, Error> {
-        Ok(probe(&dir.join(LOCK))? || probe(dir) == Ok(true))
+        probe(&dir.join(LOCK))
     }
 }
 
@@ -88,7 +86,24 @@ fn lock_exclusively(file: &fs::File, path: &Path) -> Result<(), TryLockError> {
     locked
 }
 
-/// Whether a file or a directory is locked exclusively.
+/// Takes a shared lock on the directory if that is possible, and fails if there is another one.
+/// The lock file keeps two writers from doing this at the same time.
+fn lock_directory(directory: &fs::File) -> Result<(), TryLockError> {
+    match directory.try_lock() {
+        Ok(()) => {
+            let _ = directory.unlock();
+            let _ = directory.try_lock_shared();
+            Ok(())
+        }
+        Err(TryLockError::WouldBlock) if directory.try_lock_shared().is_ok() => {
+            Err(TryLockError::WouldBlock)
+        }
+        // The lock is not a writer's, or this file system cannot lock a directory.
+        Err(_) => Ok(()),
+    }
+}
+
+/// Whether a file is locked exclusively.
 fn probe(path: &Path) -> Result<bool, Error> {
     let probed = match fs::File::open(path) {
         Ok(file) => file.try_lock_shared(),
@@ -118,6 +133,7 @@ mod tests {
         assert!(FsLock::is_held(dir.path()).unwrap());
         drop(lock);
         assert!(!FsLock::is_held(dir.path()).unwrap());
+        FsLock::acquire(dir.path()).unwrap();
     }
 
     #[cfg(unix)]
@@ -126,10 +142,20 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let lock = FsLock::acquire(dir.path()).unwrap();
         fs::remove_file(dir.path().join(LOCK)).unwrap();
-        assert!(FsLock::is_held(dir.path()).unwrap());
         assert!(is_refused(dir.path()));
+        assert!(is_refused(dir.path()), "also with the new file");
         drop(lock);
         FsLock::acquire(dir.path()).unwrap();
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn program_may_lock_the_directory_itself() {
+        let dir = tempfile::tempdir().unwrap();
+        let own_lock = fs::File::open(dir.path()).unwrap();
+        own_lock.try_lock().unwrap();
+        let _lock = FsLock::acquire(dir.path()).unwrap();
+        assert!(is_refused(dir.path()));
     }
 
     #[test]
