@@ -199,8 +199,19 @@ impl Storage for FsStorage {
     #[cfg(target_os = "linux")]
     fn free_bytes(&self) -> Option<u64> {
         let volume = rustix::fs::statvfs(&self.dir).ok()?;
-        // A file system without a limit reports a total of zero.
-        (volume.f_blocks > 0).then_some(volume.f_bavail.saturating_mul(volume.f_frsize))
+        let blocks = usable_blocks(volume.f_blocks, volume.f_bfree, volume.f_bavail)?;
+        Some(blocks.saturating_mul(volume.f_frsize))
+    }
+}
+
+/// How many blocks of a volume a log can count on. `None` if it has no limit.
+#[cfg(target_os = "linux")]
+const fn usable_blocks(total: u64, free: u64, unprivileged: u64) -> Option<u64> {
+    match (total, unprivileged) {
+        (0, _) => None,
+        // ext4 keeps 5 % for root, which can be many gigabytes. It refuses other users by itself.
+        (_, 0) => Some(free),
+        _ => Some(unprivileged),
     }
 }
 
@@ -340,5 +351,14 @@ mod tests {
         let path = PathBuf::from("/dev/full");
         let file = FsFile::new(file, path);
         assert!(matches!(file.write_at(0, b"x"), Err(Error::Full { .. })));
+    }
+
+    #[cfg(target_os = "linux")]
+    #[test]
+    fn blocks_reserved_for_root_count_once_no_others_are_left() {
+        assert_eq!(usable_blocks(1_000, 60, 10), Some(10));
+        assert_eq!(usable_blocks(1_000, 40, 0), Some(40));
+        assert_eq!(usable_blocks(1_000, 0, 0), Some(0));
+        assert_eq!(usable_blocks(0, 0, 0), None);
     }
 }
