@@ -83,6 +83,8 @@ impl Writer {
         fill: impl Fn(&mut Batch<'_>, &Holder, Epoch) -> Result<(), Error>,
     ) -> Result<Vec<StepVerdict>, Error> {
         self.with_compaction(|writer| {
+            // The records of an election may use the reserve, so retries would exhaust it.
+            writer.log.check_space()?;
             writer.as_leader(|writer, leader, epoch| {
                 writer.write_batch(|batch| fill(batch, leader, epoch))
             })

@@ -112,6 +112,11 @@ impl FileLog {
         self.shared.write_atomically(entries)
     }
 
+    /// Fails if the log has only the space left that a compaction needs.
+    pub(crate) fn check_space(&self) -> Result<(), AppendError> {
+        self.shared.check_space()
+    }
+
     /// Makes new segments leave space on the volume for a snapshot of this size.
     pub(crate) fn reserve_for_snapshot(&self, bytes: usize) {
         self.shared.spare.reserve.set_expected_bytes(bytes as u64);

@@ -37,6 +37,22 @@ impl Reserve {
         })
     }
 
+    /// Whether the table has outgrown the reserve, even with the `unused` bytes that a compaction
+    /// frees by ending the current segment.
+    pub(super) fn is_outgrown(&self, unused: u64) -> bool {
+        let missing = self.next_snapshot_bytes().saturating_sub(unused);
+        // Less than the margin is free only if other programs fill the volume. Refusing entries
+        // would then waste the space that the log already has.
+        self.margin.is_some_and(|margin| {
+            let too_little = margin..missing;
+            !too_little.is_empty()
+                && self
+                    .storage
+                    .free_bytes()
+                    .is_some_and(|free| too_little.contains(&free))
+        })
+    }
+
     /// Whether anything is known about the size of the next snapshot.
     pub(super) fn has_estimate(&self) -> bool {
         self.next_snapshot_bytes() > 0

@@ -147,6 +147,10 @@ impl Shared {
         Ok(count)
     }
 
+    pub(super) fn check_space(&self) -> Result<(), AppendError> {
+        Ok(self.writer.lock().check_space(&self.spare)?)
+    }
+
     /// Ends the current segment if it is large and has records below `horizon`. Otherwise every
     /// reader of a snapshot would have to decode them, and no trim could remove them.
     ///

@@ -10,6 +10,7 @@ use super::reserve::Reserve;
 use crate::ids::Position;
 use crate::storage::{self, Access, File, Storage, write_zeroes};
 use crate::sync::{Condvar, Mutex};
+use std::iter::successors;
 use std::sync::Arc;
 
 /// The factor by which a segment is larger than the previous one, until the full size is reached.
@@ -163,7 +164,7 @@ impl Spare {
         }
     }
 
-    fn full_error(&self) -> storage::Error {
+    pub(super) fn full_error(&self) -> storage::Error {
         let path = self.storage.path().to_owned();
         storage::Error::Full { path }
     }
@@ -176,7 +177,10 @@ impl Spare {
             Err(storage::Error::Full { .. })
                 if !fits(state.bytes) && self.reserve.has_estimate() =>
             {
-                state.restart_at(self.sizes.first);
+                let largest = successors(Some(self.sizes.first), |bytes| Some(bytes / 2))
+                    .take_while(|&bytes| bytes >= EMERGENCY_BYTES)
+                    .find(|&bytes| fits(bytes));
+                state.restart_at(largest.unwrap_or(self.sizes.first));
                 self.fill(state, fits)
             }
             filled => filled,

@@ -22,6 +22,7 @@ use crate::ids::{LogId, Position, SessionToken};
 use crate::log::codec::{self, Dictionary};
 use crate::log::{AppendError, AppendRefused, Indeterminate, Payload, ReadError};
 use crate::storage::{self, DirectWriter, File, Storage, write_zeroes};
+use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -234,13 +235,7 @@ impl Writer {
     ) -> Result<usize, AppendError> {
         self.check_poison().map_err(poison_refusal)?;
         self.zero_failed_write()?;
-        if self.segment.size < spare.sizes.first {
-            // The segment may come from the reserve. If entries could fill it, a program that keeps
-            // restarting on a full disk would use up the reserve.
-            spare
-                .check_reserve(0)
-                .map_err(|error| write_refusal(&error))?;
-        }
+        self.check_space(spare)?;
         let mut names = self.state.dictionary.mark();
         let mut count = encode(entries, &mut self.state.dictionary, &mut self.frame)?;
         if self.frame.size() > self.frame_capacity() {
@@ -259,6 +254,24 @@ impl Writer {
         written.inspect_err(|_| self.state.dictionary.roll_back(names))?;
         self.next = Position::new(self.next.get() + count as u64);
         Ok(count)
+    }
+
+    /// Refuses entries if a compaction needs the rest of the current segment.
+    pub(super) fn check_space(&self, spare: &Spare) -> Result<(), AppendRefused> {
+        let ActiveSegment { size, offset, .. } = self.segment;
+        let is_needed = match size.cmp(&spare.sizes.first) {
+            // The segment may come from the reserve. If entries could fill it, a program that keeps
+            // restarting on a full disk would use up the reserve.
+            Ordering::Less => !spare.reserve.allows(0),
+            Ordering::Equal => false,
+            // The table may have grown a lot since the segment was allocated.
+            Ordering::Greater => spare.reserve.is_outgrown(size.saturating_sub(offset)),
+        };
+        if is_needed {
+            self.check_poison().map_err(poison_refusal)?;
+            return Err(write_refusal(&spare.full_error()));
+        }
+        Ok(())
     }
 
     /// Whether the current segment has outgrown the first size, and has records below `horizon`.
