@@ -42,7 +42,7 @@ const OVERTAKEN: &str = "the bundle was released while all connections were in u
 /// open, so that a handover needs no new connection.
 pub(crate) struct Pool {
     pub(crate) connector: Arc<Connector>,
-    queue: Arc<Queue>,
+    pub(crate) queue: Arc<Queue>,
     /// Serves the admitted callers in order, when fewer connections are open than the pool allows.
     checkout: Mutex<()>,
     supply: Arc<Supply>,

@@ -27,6 +27,8 @@ pub(crate) enum Priority {
 ///
 /// A priority whose oldest caller has waited for the timeout is overloaded, and yields to releases.
 /// Its answers are late either way, whereas a flush that misses the deadline of `close` loses writes.
+/// Requests that come after the flushes of all ownerships belong to no served bundle. They yield too,
+/// except for one place.
 pub(crate) struct Queue {
     size: usize,
     /// Guards who waits and who is admitted. Never held during a call.
@@ -42,6 +44,10 @@ struct State {
     /// By the number of their tickets, so the oldest is first.
     waiters: BTreeMap<u64, Waiter>,
     shares: BTreeMap<Priority, Share>,
+    /// The ownerships whose `release` has not joined the queue yet.
+    expected_flushes: BTreeSet<(Fence, BundleId)>,
+    /// The ticket number of the expected flush that joined last.
+    last_flush: Option<u64>,
 }
 
 /// The ticket numbers of one priority.
@@ -73,6 +79,12 @@ pub(crate) struct Ticket {
     number: u64,
 }
 
+/// Lives as long as an ownership, which may end without a flush.
+pub(crate) struct ExpectedFlush {
+    queue: Arc<Queue>,
+    guard: (Fence, BundleId),
+}
+
 /// Completes when a ticket is admitted. Fails if the `release` of its ownership has overtaken it.
 pub(crate) type Admission = oneshot::Receiver<()>;
 
@@ -87,6 +99,13 @@ impl Queue {
 
     pub(crate) fn admitted(&self) -> usize {
         self.state.lock().admitted()
+    }
+
+    /// Counts an ownership as served, until its `release` joins or the result is dropped.
+    pub(crate) fn expect_flush(self: &Arc<Self>, guard: (Fence, BundleId)) -> ExpectedFlush {
+        self.state.lock().expected_flushes.insert(guard.clone());
+        let queue = Arc::clone(self);
+        ExpectedFlush { queue, guard }
     }
 
     /// Whether the oldest guarded or unguarded request has waited for the timeout. The two kinds take
@@ -141,6 +160,9 @@ impl Queue {
             && let Some(guard) = &waiter.guard
         {
             state.make_way_for_flush(guard);
+            if state.expected_flushes.remove(guard) {
+                state.last_flush = Some(state.next_number);
+            }
         }
         let number = state.next_number;
         state.next_number += 1;
@@ -165,9 +187,24 @@ impl State {
 
     fn yields_to_releases(&self, priority: Priority, share: &Share) -> bool {
         let releases = self.shares.get(&Priority::Release);
-        priority != Priority::Release
-            && releases.is_some_and(Share::has_waiters)
-            && (self.is_overloaded(share, true) || self.is_overloaded(share, false))
+        if priority == Priority::Release || !releases.is_some_and(Share::has_waiters) {
+            return false;
+        }
+        if self.is_overloaded(share, true) || self.is_overloaded(share, false) {
+            return true;
+        }
+        priority == Priority::Request
+            && !share.admitted.is_empty()
+            && self.follows_all_flushes(share)
+    }
+
+    /// Whether all of its waiters came when no bundle was served any more.
+    fn follows_all_flushes(&self, share: &Share) -> bool {
+        let mut oldest = share.oldest(true).into_iter().chain(share.oldest(false));
+        self.expected_flushes.is_empty()
+            && self
+                .last_flush
+                .is_some_and(|flush| oldest.all(|number| number > flush))
     }
 
     fn order_of(&mut self, waiter: &Waiter) -> &mut BTreeSet<u64> {
@@ -288,6 +325,12 @@ impl Drop for Ticket {
     }
 }
 
+impl Drop for ExpectedFlush {
+    fn drop(&mut self) {
+        self.queue.state.lock().expected_flushes.remove(&self.guard);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::Priority::{Handover, Release, Request};
@@ -301,6 +344,11 @@ mod tests {
     const LOAD: Call = (Handover, false);
     const READ: Call = (Request, false);
     const WRITE: Call = (Request, true);
+
+    fn ownership(fence: u64) -> (Fence, BundleId) {
+        let bundle = "shop/carts/0x00000000_0xffffffff".parse().unwrap();
+        (Fence::new(fence), bundle)
+    }
 
     /// The callers of one queue. Each has an ownership of its own.
     struct Callers {
@@ -327,8 +375,7 @@ mod tests {
 
         fn join(&mut self, call @ (priority, is_guarded): Call) {
             self.joined += 1;
-            let bundle = "shop/carts/0x00000000_0xffffffff".parse().unwrap();
-            let guard = is_guarded.then_some((Fence::new(self.joined), bundle));
+            let guard = is_guarded.then(|| ownership(self.joined));
             let (ticket, admission) = self.queue.join(priority, guard);
             self.waiting.push((call, ticket, admission));
             self.start_admitted();
@@ -402,6 +449,30 @@ mod tests {
         callers.queue.state.lock().timeout = Duration::ZERO;
         assert_eq!(callers.finish_oldest(100), [FLUSH; 100]);
         assert_eq!(callers.finish_oldest(4), [LOAD, READ].repeat(2));
+    }
+
+    #[test]
+    fn requests_keep_one_place_once_no_bundle_is_served() {
+        let mut callers = Callers::with_backlogs(10, &[FLUSH]);
+        let served = callers.queue.expect_flush(ownership(1_000));
+        let _flushing = callers.queue.expect_flush(ownership(callers.joined + 1));
+        callers.join(FLUSH);
+        (0..100).for_each(|_| callers.join(READ));
+        callers.finish_oldest(10);
+        assert_eq!(callers.held_by(READ), 5);
+
+        drop(served);
+        callers.finish_oldest(20);
+        assert_eq!(callers.held_by(READ), 1);
+    }
+
+    #[test]
+    fn requests_from_before_the_last_flush_keep_their_share() {
+        let mut callers = Callers::with_backlogs(10, &[FLUSH, READ]);
+        let _flushing = callers.queue.expect_flush(ownership(callers.joined + 1));
+        callers.join(FLUSH);
+        callers.finish_oldest(20);
+        assert_eq!(callers.held_by(READ), 5);
     }
 
     #[test]

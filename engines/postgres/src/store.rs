@@ -177,7 +177,10 @@ impl FencedStore {
         claimed?;
         self.ownerships
             .note_claim(bundle, fence, self.claims.server());
-        attach_in_acquire((bundle, fence), || self.ownerships.hold(bundle, fence));
+        attach_in_acquire((bundle, fence), || {
+            let flush = self.pool.queue.expect_flush((fence, bundle.clone()));
+            (self.ownerships.hold(bundle, fence), flush)
+        });
         Ok(())
     }
 
@@ -188,10 +191,10 @@ impl FencedStore {
     /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
     /// them.
     ///
-    /// If the pool is busy, releases, other hooks and requests get equal shares of it. A request is
-    /// refused while the oldest one in its queue has waited for longer than [`Options::timeout`], and
-    /// releases then go first. Once queued, a request gives up if no connection is returned for that
-    /// long, or if the `release` of its bundle overtakes it.
+    /// If the pool is busy, releases, other hooks and requests get equal shares of it while any
+    /// bundle is served. A request is refused while the oldest one in its queue has waited for longer
+    /// than [`Options::timeout`], and releases then go first. Once queued, a request gives up if no
+    /// connection is returned for that long, or if the `release` of its bundle overtakes it.
     ///
     /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
     /// stuck or a server that is absent. It cannot repeat your statements, so a

@@ -29,7 +29,7 @@ const FLUSHES: [Flush; 3] = [Flush::Begin, Flush::BeginInTask, Flush::Connection
 /// Leaves a test time for its calls between the end of an ownership and its `release`.
 const GRACE: Duration = Duration::from_secs(5);
 
-/// Records the order in which hooks and requests get the only connection of a store.
+/// Records the order in which hooks and requests get the only free connection of a store.
 #[derive(Clone)]
 struct Recorder {
     store: FencedStore,
@@ -91,12 +91,12 @@ struct Service {
 
 impl Service {
     fn start(url: &str, flush: Flush, request_grace: Duration) -> Self {
-        Self::start_with(url, options(), flush, request_grace)
+        Self::start_with(url, options().connections(1), flush, request_grace)
     }
 
     fn start_with(url: &str, options: Options, flush: Flush, request_grace: Duration) -> Self {
         let runtime = Runtime::new().unwrap();
-        let store = runtime.block_on(FencedStore::connect(url, options.connections(1)));
+        let store = runtime.block_on(FencedStore::connect(url, options));
         let recorder = Recorder {
             store: store.unwrap(),
             flush,
@@ -196,6 +196,36 @@ fn request_overtakes_a_backlog_of_hooks() {
 }
 
 #[test]
+fn requests_lose_their_share_once_no_bundle_is_served() {
+    for (one_stays, expected) in [
+        (true, ["release", "request", "flush"]),
+        (false, ["release", "flush", "request"]),
+    ] {
+        let server = Postgres::start();
+        let options = options().connections(3);
+        let service = Service::start_with(&server.url(), options, Flush::Begin, Duration::ZERO);
+        if one_stays {
+            service.serve("shop/staying");
+        }
+        let leaving = service.serve("shop/leaving");
+        let _running_request = service.occupy_pool();
+        service.delete("shop/leaving");
+        service.assert_order(&["release"]);
+
+        let Service {
+            recorder, runtime, ..
+        } = &service;
+        let begin_flush = || runtime.block_on(recorder.store.begin(&leaving)).unwrap();
+        let _running_flush = begin_flush();
+        let busy = begin_flush();
+        recorder.queue(|| runtime.spawn(recorder.clone().call("request", None)));
+        service.request("flush", &leaving);
+        drop(busy);
+        service.assert_order(&expected);
+    }
+}
+
+#[test]
 fn request_that_a_release_waits_for_moves_up() {
     let server = Postgres::start();
     let service = Service::start(&server.url(), Flush::Begin, TIMEOUT);
@@ -239,7 +269,8 @@ fn queued_transactions_run_before_the_flush_of_their_bundle() {
 #[test]
 fn lasting_backlog_is_refused_for_the_flush_of_its_bundle() {
     let server = Postgres::start();
-    let service = Service::start_with(&server.url(), Options::default(), Flush::Begin, GRACE);
+    let options = Options::default().connections(1);
+    let service = Service::start_with(&server.url(), options, Flush::Begin, GRACE);
     let served = service.serve("shop/carts");
     let busy = service.occupy_pool();
     // Once the ownership has ended, calls wait for longer than the store's timeout.
