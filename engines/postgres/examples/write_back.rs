@@ -5,8 +5,9 @@ use axum::http::StatusCode;
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError};
 use deedbook::{Namespace, Route, Served, Topic};
 use deedbook_postgres::{Error, FencedStore, Options};
+use parking_lot::Mutex;
 use std::{collections::HashMap, env, time::Duration};
-use tokio::{runtime::Handle, sync::Mutex, time::sleep};
+use tokio::{runtime::Handle, time::sleep};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -23,11 +24,16 @@ struct Cache {
     is_closed: bool,
 }
 
-type Visits = Mutex<Cache>;
+struct Visits {
+    /// Never held across an `.await`, so requests and flushes do not wait for each other's queries.
+    cache: Mutex<Cache>,
+    /// Held until the commit, so that a flush on a timer cannot overwrite a later one.
+    flushing: tokio::sync::Mutex<()>,
+}
 
 /// Counts a visit, and returns the status for an HTTP response.
-async fn visit(visits: &Visits, page: &Topic) -> StatusCode {
-    let mut cache = visits.lock().await;
+fn visit(visits: &Visits, page: &Topic) -> StatusCode {
+    let mut cache = visits.cache.lock();
     if cache.is_closed {
         // Nothing has changed, so the client can repeat the request. It then reaches the next owner.
         return StatusCode::SERVICE_UNAVAILABLE;
@@ -36,11 +42,11 @@ async fn visit(visits: &Visits, page: &Topic) -> StatusCode {
     StatusCode::OK
 }
 
-/// Holds the lock until the commit, so that a flush on a timer cannot overwrite a later one.
 async fn flush(store: &FencedStore, visits: &Served<Visits>) -> Result<(), HookError> {
     let transaction = store.begin(visits).await?;
-    let cache = visits.lock().await;
-    for (page, total) in &cache.totals {
+    let _flushing = visits.flushing.lock().await;
+    let totals = visits.cache.lock().totals.clone();
+    for (page, total) in &totals {
         transaction.execute(SAVE, &[&page.name(), total]).await?;
     }
     Ok(transaction.commit().await?)
@@ -65,15 +71,16 @@ impl AsyncHandler for Hooks {
                 totals.insert(page, row.get(1));
             }
         }
-        Ok(Mutex::new(Cache {
-            totals,
-            is_closed: false,
-        }))
+        let is_closed = false;
+        Ok(Visits {
+            cache: Mutex::new(Cache { totals, is_closed }),
+            flushing: tokio::sync::Mutex::new(()),
+        })
     }
 
     async fn release(&self, visits: Served<Visits>, _: Option<BrokerId>) -> Result<(), HookError> {
         // Rule 1: close the cache before the flush.
-        visits.lock().await.is_closed = true;
+        visits.cache.lock().is_closed = true;
 
         // Rule 2: repeat the flush until it succeeds or is fenced.
         while let Err(error) = flush(&self.store, &visits).await {
@@ -111,14 +118,14 @@ pub(crate) async fn main() -> Result<(), HookError> {
     let Route::Here(visits) = red.route_within(&home, TIMEOUT).await else {
         return Err("red does not serve the page".into());
     };
-    println!("in time: {}", visit(&visits, &home).await);
+    println!("in time: {}", visit(&visits, &home));
 
     // Red flushes its bundles and hands them to blue. An unsaved cache is an error here.
     let blue = start("blue", &pages).await?;
     red.close(TIMEOUT).await?.into_result()?;
 
     // Like a slow request, this one was routed before the handover.
-    println!("too late: {}", visit(&visits, &home).await);
+    println!("too late: {}", visit(&visits, &home));
 
     blue.close(TIMEOUT).await?.into_result()?;
     Ok(())
