@@ -14,8 +14,8 @@ LINK = re.compile(r"\]\(([^)#:\s]+)(#[^)\s]*)?\)")
 LANGUAGES = {".rs": "rust", ".sql": "sql", ".toml": "toml"}
 
 
-def relative(path, folder):
-    return Path(os.path.relpath(path, folder)).as_posix()
+def relative(path, directory):
+    return Path(os.path.relpath(path, directory)).as_posix()
 
 
 def new_chapter(name, path, content):
@@ -37,11 +37,11 @@ class Appendix:
         self.docs = root / "docs"
         self.chapters = {}
 
-    def rewrite_links(self, chapter, folder):
-        """Rewrites the links of a chapter, which are relative to `folder`."""
+    def rewrite_links(self, chapter, directory):
+        """Rewrites the links of a chapter, which are relative to `directory`."""
 
         def rewrite(link):
-            target = (folder / link[1]).resolve()
+            target = (directory / link[1]).resolve()
             if not target.is_relative_to(self.docs):
                 target = self.docs / self.add(target)["path"]
             path = relative(target, (self.docs / chapter["path"]).parent)
@@ -50,7 +50,7 @@ class Appendix:
         chapter["content"] = LINK.sub(rewrite, chapter["content"])
 
     def add(self, source):
-        """Returns the chapter that shows a file or folder."""
+        """Returns the chapter that shows a file or directory."""
         name = source.relative_to(self.root).as_posix()
         if name in self.chapters:
             return self.chapters[name]

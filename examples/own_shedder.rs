@@ -11,7 +11,8 @@ struct CpuShedder {
 
 impl Shedder for CpuShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
-        let (mut plan, limit) = (Plan::default(), self.limit);
+        let mut plan = Plan::default();
+        let limit = self.limit;
         for (from, broker) in &load.brokers {
             let points = broker.cpu.and_then(Resource::ratio).unwrap_or(0.0) * 100.0;
             let mut movable = broker.bundles.iter().filter(|(bundle, _)| {

@@ -69,8 +69,8 @@ fn documents() -> Vec<PathBuf> {
     found
 }
 
-fn collect(folder: &Path, deep: bool, found: &mut Vec<PathBuf>) {
-    for entry in fs::read_dir(folder).unwrap() {
+fn collect(directory: &Path, deep: bool, found: &mut Vec<PathBuf>) {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() && deep {
             collect(&path, deep, found);
@@ -234,14 +234,14 @@ fn links_resolve() {
 
 #[test]
 fn every_page_is_in_the_book() {
-    let folder = root().join("docs");
-    let summary = read(&folder.join("SUMMARY.md"));
+    let directory = root().join("docs");
+    let summary = read(&directory.join("SUMMARY.md"));
     let settings = read(&root().join("book.toml"));
     let mut pages = Vec::new();
-    collect(&folder, true, &mut pages);
+    collect(&directory, true, &mut pages);
     pages.retain(|page| !page.ends_with("SUMMARY.md"));
     for page in pages {
-        let name = page.strip_prefix(&folder).unwrap().with_extension("");
+        let name = page.strip_prefix(&directory).unwrap().with_extension("");
         let name = name.to_str().unwrap().replace('\\', "/");
         let is_listed = summary.contains(&format!("]({name}.md)"));
         let is_redirected = settings.contains(&format!("\"/{name}.html\" ="));
@@ -329,8 +329,8 @@ fn every_setting_is_listed_with_its_default() {
     }
 }
 
-/// Folders whose files documents name in backticks.
-const FOLDERS: [&str; 10] = [
+/// Directories whose files documents name in backticks.
+const DIRECTORIES: [&str; 10] = [
     "benches",
     "cli",
     "docs",
@@ -353,7 +353,7 @@ fn named_files_exist() {
                 if is_path
                     && name
                         .split_once('/')
-                        .is_some_and(|(top, _)| FOLDERS.contains(&top))
+                        .is_some_and(|(top, _)| DIRECTORIES.contains(&top))
                 {
                     assert!(
                         root().join(name).exists(),
@@ -396,10 +396,10 @@ fn every_module_has_a_layer_and_a_purpose() {
 
 #[test]
 fn every_decision_is_in_the_index() {
-    let folder = root().join("docs/decisions");
-    let index = read(&folder.join("README.md"));
+    let directory = root().join("docs/decisions");
+    let index = read(&directory.join("README.md"));
     let mut pages = Vec::new();
-    collect(&folder, false, &mut pages);
+    collect(&directory, false, &mut pages);
     pages.retain(|page| !page.ends_with("README.md"));
     assert!(!pages.is_empty());
     for page in pages {
@@ -412,10 +412,10 @@ fn every_decision_is_in_the_index() {
     }
 }
 
-/// The Rust sources below a folder, with single spaces.
-fn sources(folder: &Path) -> String {
+/// The Rust sources below a directory, with single spaces.
+fn sources(directory: &Path) -> String {
     let mut found = String::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.push_str(&sources(&path));
@@ -477,8 +477,8 @@ fn quoted_errors_match_the_code() {
 /// The lines that each hunk removes, with their context, must occur exactly once in the file.
 #[test]
 fn every_mutant_applies() {
-    let folder = root().join("tests/mutants");
-    let mut patches: Vec<_> = fs::read_dir(folder)
+    let directory = root().join("tests/mutants");
+    let mut patches: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();

@@ -292,12 +292,14 @@ fn table() -> Table {
 
 fn load() -> (usize, Work) {
     let table = table();
-    let (horizon, facts) = (table.next(), table.facts().clone());
+    let horizon = table.next();
+    let facts = table.facts().clone();
     let rows = table
         .rows()
         .map(|(bundle, row)| (bundle.clone(), row.clone()));
     let mut rows: Vec<_> = rows.collect();
-    let (count, mut kept) = (rows.len(), Vec::new());
+    let count = rows.len();
+    let mut kept = Vec::new();
     let work = move || {
         let rows = rows.drain(..);
         kept.push(Table::from_snapshot(horizon, facts.clone(), rows).unwrap());

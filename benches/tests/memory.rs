@@ -48,7 +48,8 @@ const BUNDLES: [usize; 2] = [132_000, 1_000_000];
 fn table_memory_per_bundle_is_bounded() {
     let _alone = alone();
     for count in BUNDLES {
-        let (before, resident) = (ALLOCATOR.current_usage(), resident_bytes());
+        let before = ALLOCATOR.current_usage();
+        let resident = resident_bytes();
         let table = table(count);
         let held: usize = table.holders().map(|who| table.held_by(who).count()).sum();
         let bytes = ALLOCATOR.current_usage() - before;
@@ -169,7 +170,8 @@ fn known_route_allocates_nothing() {
     // The clock stands still, so that the brokers have nothing to do meanwhile.
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(1), clock.clone()));
-    let (limit, name) = (Duration::from_secs(3600), "persistent://acme/orders/eu");
+    let limit = Duration::from_secs(3600);
+    let name = "persistent://acme/orders/eu";
     let cluster = Cluster::embedded(log, clock, limit);
     let channels = [0, 1].map(|n| Channel::join(cluster.clone(), broker(n)).start().unwrap());
     let route = |channel: &Channel| channel.route_within(&name.parse().unwrap(), limit).wait();

@@ -69,7 +69,8 @@ impl Range {
 
     /// The median, and the least and greatest value if they differ.
     pub(crate) fn cell(&self) -> (String, Option<String>) {
-        let (median, least) = (shown(self.median), shown(self.least));
+        let median = shown(self.median);
+        let least = shown(self.least);
         let greatest = shown(self.greatest);
         let spread = (least != greatest).then(|| format!("({least} to {greatest})"));
         (median, spread)

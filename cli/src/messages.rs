@@ -124,7 +124,8 @@ impl Dumped {
 /// All messages of a text; none if no tool has printed it.
 pub(crate) fn messages(text: &str) -> Option<Vec<Message>> {
     let mut printout = Printout::default();
-    let (mut all, mut has_other) = (Vec::new(), false);
+    let mut all = Vec::new();
+    let mut has_other = false;
     for line in text.lines() {
         if printout.ends_at(line) {
             all.extend(printout.end());

@@ -104,7 +104,9 @@ pub(crate) fn keep_busy(
     thread::scope(|scope| {
         for client in 0..CLIENTS {
             let rng = Rng(load.seed ^ (client << 32));
-            let (namespace, counters, is_running) = (&namespace, &counters, &is_running);
+            let namespace = &namespace;
+            let counters = &counters;
+            let is_running = &is_running;
             scope.spawn(move || run_client(rng, nodes, names, namespace, counters, is_running));
         }
         move_bundles(Rng(!load.seed), nodes, names, &counters, &is_running);

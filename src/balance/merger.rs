@@ -159,13 +159,13 @@ impl Reports {
 struct Small {
     since: Tick,
     /// Its owner and its version, if this round has a report of it.
-    reported: Option<Ownership>,
+    reported: Option<ReportedOwner>,
     /// Whether it was asked to move to its neighbour.
     was_moved: bool,
 }
 
 #[derive(Clone, Debug)]
-struct Ownership {
+struct ReportedOwner {
     owner: BrokerId,
     version: Position,
 }
@@ -282,7 +282,7 @@ impl Merger {
                         was_moved: false,
                     };
                     let small = self.small.entry(bundle.clone()).or_insert(new);
-                    small.reported = Some(Ownership {
+                    small.reported = Some(ReportedOwner {
                         owner: broker.clone(),
                         version: row.version,
                     });

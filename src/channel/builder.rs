@@ -69,7 +69,8 @@ impl Channel {
     /// use deedbook::{Channel, Cluster};
     /// use std::time::Duration;
     ///
-    /// let (cluster, timeout) = (Cluster::memory(), Duration::from_secs(10));
+    /// let cluster = Cluster::memory();
+    /// let timeout = Duration::from_secs(10);
     /// let builder = Channel::join(cluster.clone(), "pod-7".parse()?);
     /// let broker = builder.address("10.0.0.7:80").start()?;
     /// assert!(broker.wait_ready(timeout));

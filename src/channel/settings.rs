@@ -254,7 +254,8 @@ impl Settings {
     /// The first builder method with an invalid argument, and what it expects.
     fn invalid_argument(&self) -> Option<(&'static str, &'static str)> {
         let address = self.metadata.address.as_ref();
-        let (metadata, jobs) = (&self.metadata, &self.jobs);
+        let metadata = &self.metadata;
+        let jobs = &self.jobs;
         if address.is_some_and(|address| BrokerId::new(address).is_err()) {
             Some(("address", "1 to 255 bytes without whitespace"))
         } else if jobs.iter().any(|job| job.bundles().is_none()) {
@@ -290,7 +291,8 @@ impl Settings {
         handler: Arc<dyn OwnershipHandler>,
         open: Arc<dyn Ownerships>,
     ) -> Dispatch {
-        let (jobs, claims) = (mem::take(&mut self.jobs), mem::take(&mut self.claims));
+        let jobs = mem::take(&mut self.jobs);
+        let claims = mem::take(&mut self.claims);
         let handler = match self.wrap_handler.take() {
             Some(wrap) => wrap(handler),
             None => handler,

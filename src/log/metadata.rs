@@ -42,7 +42,8 @@ impl Metadata {
 
     /// A text of another version counts as empty.
     pub(crate) fn parse(text: &str) -> Self {
-        let (mut metadata, mut lines) = (Self::default(), text.lines());
+        let mut metadata = Self::default();
+        let mut lines = text.lines();
         if lines.next() != Some(HEADER) {
             return metadata;
         }

@@ -99,7 +99,8 @@ fn read_batch(
     end: Position,
     visit: Visitor<'_>,
 ) -> Result<bool, ReadError> {
-    let (mut count, mut next) = (0, Position::ZERO);
+    let mut count = 0;
+    let mut next = Position::ZERO;
     loop {
         let has_payloads = tail.replay(&mut |position, replayed| {
             count += replayed.weight();
@@ -119,7 +120,8 @@ fn send_chunks<T>(
     send: &dyn Fn(Vec<Decoded>),
     read: impl FnOnce(Visitor<'_>) -> T,
 ) -> T {
-    let (mut chunk, mut count) = (Vec::new(), 0);
+    let mut chunk = Vec::new();
+    let mut count = 0;
     let result = read(&mut |position, replayed| {
         match replayed {
             Replayed::Payload(payload) => chunk.push(Decoded::Payload(position, payload.clone())),

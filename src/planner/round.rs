@@ -145,7 +145,8 @@ fn cold_avoided<'a>(
 
 /// Removes the moves to avoided brokers, except one probe where that is due.
 fn drop_moves_to_avoided(plan: &mut Plan, context: &Context) {
-    let (mut probed, mut stopped) = (BTreeSet::new(), BTreeSet::new());
+    let mut probed = BTreeSet::new();
+    let mut stopped = BTreeSet::new();
     plan.moves.retain(|planned| {
         let avoided = context.avoided.get(&planned.to);
         let stays = avoided

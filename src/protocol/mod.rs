@@ -37,9 +37,9 @@
 // # Parts
 //
 // `Machine` dispatches each event to its part. A part is a struct of borrows: `&mut` for what it
-// changes, and `&BrokerView` for what all parts read. Each folder imports only those above it.
+// changes, and `&BrokerView` for what all parts read. Each directory imports only those above it.
 //
-// | folder | job |
+// | directory | job |
 // | --- | --- |
 // | `signals` | cluster-wide flags, stored as reserved namespaces |
 // | `io` | events, commands, timers, configuration and result types |

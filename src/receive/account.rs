@@ -36,7 +36,8 @@ pub(super) struct QueueAccount {
 
 impl QueueAccount {
     pub(super) fn new(limit: MemoryLimit) -> Self {
-        let (halvings, shrink_requests) = (limit.halvings(), limit.shrink_requests());
+        let halvings = limit.halvings();
+        let shrink_requests = limit.shrink_requests();
         let overruns = limit.overruns();
         limit.join();
         Self {
@@ -110,7 +111,8 @@ impl QueueAccount {
     /// Refunds removed items. Returns how many bytes to release once the queue's lock is released.
     pub(super) fn refund(&mut self, bytes: u64) -> u64 {
         self.charged -= bytes;
-        let (idle, reserve) = (self.reserved - self.charged, self.reserve_size());
+        let idle = self.reserved - self.charged;
+        let reserve = self.reserve_size();
         if idle <= 2 * reserve {
             return 0;
         }

@@ -62,11 +62,13 @@ impl<T: Send + 'static> Queue<T> {
     /// ```
     pub fn listen(&self, handle: impl FnMut(T) + Send + 'static) -> std::io::Result<Listener> {
         let stopped = Arc::new(AtomicBool::new(false));
-        let (queue, stop) = (self.clone(), Arc::clone(&stopped));
+        let queue = self.clone();
+        let stop = Arc::clone(&stopped);
         let thread = thread::Builder::new()
             .name("deedbook-receiver".to_owned())
             .spawn(move || run(&queue, &stop, handle))?;
-        let (queue, stop) = (self.clone(), Arc::clone(&stopped));
+        let queue = self.clone();
+        let stop = Arc::clone(&stopped);
         let wake = move || {
             let takers = {
                 let mut state = queue.shared.state.lock();

@@ -108,7 +108,8 @@ fn uneven_pair(cluster: &Cluster, script: impl Fn() + Send + Sync + 'static) -> 
         }
     };
     let a = start("a:1", cluster, Scripted(Arc::new(script)), Ignore);
-    let (namespace, cuts) = (whole().namespace().clone(), Cuts::even(KeyRange::FULL, 4));
+    let namespace = whole().namespace().clone();
+    let cuts = Cuts::even(KeyRange::FULL, 4);
     a.ensure_namespace(&namespace, cuts).wait_result().unwrap();
     a.place_namespace(&namespace).wait().unwrap();
     until(&a, |balancing| balancing.last.is_some());
@@ -118,7 +119,8 @@ fn uneven_pair(cluster: &Cluster, script: impl Fn() + Send + Sync + 'static) -> 
 
 /// A script whose first call waits twice at the barrier: when it begins, and before it ends.
 fn first_waits_at(barrier: &Arc<Barrier>) -> impl Fn() + Send + Sync + use<> {
-    let (barrier, has_waited) = (Arc::clone(barrier), AtomicBool::new(false));
+    let barrier = Arc::clone(barrier);
+    let has_waited = AtomicBool::new(false);
     move || {
         if !has_waited.swap(true, Ordering::SeqCst) {
             barrier.wait();
@@ -177,7 +179,8 @@ fn hung_strategy_does_not_block_shutdown() {
 #[test]
 fn hung_dry_run_does_not_stop_balancing() {
     let barrier = Arc::new(Barrier::new(2));
-    let (script, is_armed) = (first_waits_at(&barrier), Arc::new(AtomicBool::new(false)));
+    let script = first_waits_at(&barrier);
+    let is_armed = Arc::new(AtomicBool::new(false));
     let armed = Arc::clone(&is_armed);
     let script = move |_: &ClusterLoad| armed.load(Ordering::SeqCst).then(&script).unwrap_or(());
     let cluster = cluster();
@@ -205,7 +208,8 @@ fn strategy_failure_clears_when_balancing_stops() {
 #[test]
 fn plan_is_discarded_after_switch_off_or_loss_of_leadership() {
     for resigns in [false, true] {
-        let (cluster, barrier) = (cluster(), Arc::new(Barrier::new(2)));
+        let cluster = cluster();
+        let barrier = Arc::new(Barrier::new(2));
         let [a, b] = uneven_pair(&cluster, first_waits_at(&barrier));
         barrier.wait();
         assert!(b.wait_ready(LIMIT));
@@ -241,7 +245,8 @@ fn deploy_without_load_reports_moves_each_bundle_once() {
     while pods[0].members().sessions().len() < 3 {
         pause();
     }
-    let (namespace, cuts) = (whole().namespace().clone(), Cuts::even(KeyRange::FULL, 30));
+    let namespace = whole().namespace().clone();
+    let cuts = Cuts::even(KeyRange::FULL, 30);
     pods[0]
         .ensure_namespace(&namespace, cuts)
         .wait_result()

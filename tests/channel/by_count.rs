@@ -73,7 +73,8 @@ fn backlog(bundles: &[BundleId], amounts: [f64; 4]) -> LoadReport {
 
 #[test]
 fn bundles_that_are_big_in_a_metric_are_not_merged() {
-    let (mut schedule, mut merges) = (Schedule::default(), MergeConfig::default());
+    let mut schedule = Schedule::default();
+    let mut merges = MergeConfig::default();
     schedule.interval = Duration::from_millis(1);
     (
         merges.small_for,

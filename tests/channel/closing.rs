@@ -73,7 +73,8 @@ impl Clock for BreakingClock {
 #[test]
 fn close_of_a_poisoned_broker_is_abandoned() {
     let ((cluster, _), clock) = (manual_cluster(), Arc::new(BreakingClock::default()));
-    let (log, registry) = (cluster.log().clone(), cluster.registry().clone());
+    let log = cluster.log().clone();
+    let registry = cluster.registry().clone();
     let cluster = Cluster::on(log, registry, clock.clone());
     let a = start(Channel::join(cluster, name("a")));
     a.place(&whole()).wait_result().unwrap();

@@ -366,9 +366,9 @@ fn leader_compacts_and_new_readers_start_from_the_snapshot() {
 
 #[test]
 fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let fence = {
-        let cluster = Cluster::file(folder.path()).unwrap();
+        let cluster = Cluster::file(directory.path()).unwrap();
         let a = Channel::join(cluster, broker("a")).start().unwrap();
         assert!(a.wait_ready(LIMIT));
         a.create_namespace(&namespace(), None)
@@ -379,7 +379,7 @@ fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
         a.row(&whole()).unwrap().fence
         // Dropped, not closed: as if the process had died.
     };
-    let cluster = Cluster::file(folder.path()).unwrap();
+    let cluster = Cluster::file(directory.path()).unwrap();
     // The lock on the files proves that the old process is gone: the new one takes over at once.
     let a = Channel::join(cluster.clone(), broker("a")).start().unwrap();
     assert!(a.wait_ready(LIMIT));
@@ -447,7 +447,8 @@ fn leader_balances_by_the_reports_of_all_brokers() {
         assert!(channel.wait_ready(LIMIT));
         channel
     };
-    let (a, b) = (start("a"), start("b"));
+    let a = start("a");
+    let b = start("b");
     let cuts = Cuts::even(KeyRange::FULL, 2).unwrap();
     let created = a.create_namespace(&namespace(), Some(cuts.clone())).wait();
     created.unwrap().unwrap();

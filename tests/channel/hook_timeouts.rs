@@ -140,16 +140,15 @@ impl AsyncHandler for HangsOnce {
 fn overdue_async_hook_is_dropped_before_its_bundle_is_acquired_again() {
     for kind in ["acquire", "release"] {
         let ((cluster, clock), (sender, events)) = (manual_cluster(), mpsc::channel());
-        let (runtime, hooks) = (
-            runtime(),
-            HangsOnce {
-                kind: Mutex::new(Some(kind)),
-                events: sender,
-            },
-        );
+        let runtime = runtime();
+        let hooks = HangsOnce {
+            kind: Mutex::new(Some(kind)),
+            events: sender,
+        };
         let builder = Channel::join(cluster, name("a"));
         let a = start(builder.async_handler(hooks, runtime.handle().clone()));
-        let (next, placed) = (|| events.recv_timeout(LIMIT).unwrap(), a.place(&whole()));
+        let next = || events.recv_timeout(LIMIT).unwrap();
+        let placed = a.place(&whole());
         if kind == "release" {
             placed.wait_result().unwrap();
             assert_eq!(next(), "acquire");

@@ -81,7 +81,8 @@ impl Shop {
     }
 
     fn worker(&self, pod: &'static str, partitions: u32) -> Builder {
-        let (claims, ledger) = (Arc::clone(&self.ledger), Arc::clone(&self.ledger));
+        let claims = Arc::clone(&self.ledger);
+        let ledger = Arc::clone(&self.ledger);
         let claim = move |bundle, fence| {
             claims.lock().claimed.insert(bundle, fence);
             ready(Ok(()))
@@ -152,10 +153,8 @@ fn job_grows_in_a_rolling_deploy_and_its_partitions_keep_their_fences() {
 
 #[test]
 fn task_is_cancelled_while_the_lease_is_in_doubt() {
-    let (shop, is_broken) = (
-        Shop::new(Duration::from_secs(20)),
-        Arc::new(AtomicBool::new(false)),
-    );
+    let shop = Shop::new(Duration::from_secs(20));
+    let is_broken = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&is_broken);
     let check = move || match flag.load(Ordering::SeqCst) {
         true => Err("stuck".into()),
@@ -172,7 +171,8 @@ fn task_is_cancelled_while_the_lease_is_in_doubt() {
 
 #[test]
 fn successor_waits_for_a_task_that_blocks_its_thread() {
-    let (shop, blocked_runtime) = (Shop::new(YEAR), runtime());
+    let shop = Shop::new(YEAR);
+    let blocked_runtime = runtime();
     let (calls, gates) = mpsc::channel();
     let block = move |_, _| {
         let (gate, opened) = mpsc::channel::<()>();
@@ -184,10 +184,8 @@ fn successor_waits_for_a_task_that_blocks_its_thread() {
         shop.join("a")
             .run("shop/outbox", 1, blocked_runtime.handle().clone(), block),
     );
-    let (gate, b) = (
-        gates.recv_timeout(LIMIT).unwrap(),
-        start(shop.worker("b", 1)),
-    );
+    let gate = gates.recv_timeout(LIMIT).unwrap();
+    let b = start(shop.worker("b", 1));
     let moved = a.transfer(&a.owned()[0], &name("b"));
     until(|| !a.status().unserved.is_empty());
     catch_up(&a);
@@ -209,7 +207,9 @@ async fn fail(attempt: usize) -> Result<(), HookError> {
 #[test]
 fn failed_task_is_reported_and_restarted_with_backoff() {
     let ((cluster, clock), starts) = (manual_cluster(), Arc::new(Mutex::new(Vec::new())));
-    let (time, log, runtime) = (Arc::clone(&clock), Arc::clone(&starts), runtime());
+    let time = Arc::clone(&clock);
+    let log = Arc::clone(&starts);
+    let runtime = runtime();
     let task = move |_, _| {
         log.lock().push(time.now());
         fail(log.lock().len())
@@ -250,7 +250,8 @@ fn partition_whose_task_keeps_failing_moves_to_another_worker() {
 
 #[test]
 fn panic_in_spawn_fails_the_task() {
-    let (shop, calls) = (Shop::new(YEAR), AtomicUsize::new(0));
+    let shop = Shop::new(YEAR);
+    let calls = AtomicUsize::new(0);
     // The first call runs the claim, the second one the task.
     let spawn = move |task| match calls.fetch_add(1, Ordering::SeqCst) {
         1 => panic!("no thread"),
@@ -284,7 +285,8 @@ fn second_claim_runs_after_the_first() {
 #[test]
 fn wanted_bundle_that_no_live_broker_serves_is_reported() {
     let shop = Shop::new(YEAR);
-    let (worker, a) = (start(shop.worker("worker", 1)), start(shop.join("a")));
+    let worker = start(shop.worker("worker", 1));
+    let a = start(shop.join("a"));
     a.place(&whole()).wait_result().unwrap();
     a.close(LIMIT).wait().unwrap();
     let problem = format!("no live broker serves the namespace of {}", whole());
@@ -300,7 +302,8 @@ fn wanted_bundle_that_no_live_broker_serves_is_reported() {
 
 #[test]
 fn services_that_share_a_cluster_get_only_their_own_bundles() {
-    let (shop, rooms) = (Shop::new(YEAR), Namespace::new("game/rooms").unwrap());
+    let shop = Shop::new(YEAR);
+    let rooms = Namespace::new("game/rooms").unwrap();
     let game = start(shop.join("game").handler(Ignore));
     let worker = start(shop.worker("worker", 8));
     game.ensure_namespace(&rooms, Cuts::even(KeyRange::FULL, 4))

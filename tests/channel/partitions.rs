@@ -44,7 +44,8 @@ fn partitions_are_the_bundles_of_their_namespace_in_order() {
 
 #[test]
 fn partition_count_cannot_change() {
-    let (broker, partitions) = (broker(), Partitions::new("t/n", 2).unwrap());
+    let broker = broker();
+    let partitions = Partitions::new("t/n", 2).unwrap();
     let namespace = partitions.namespace().clone();
     for _ in 0..2 {
         broker.ensure_partitions(&partitions).wait_result().unwrap();
@@ -66,7 +67,8 @@ fn partition_count_cannot_change() {
 
 #[test]
 fn splitter_skips_partitions() {
-    let (broker, partitions) = (broker(), Partitions::new("t/n", 1).unwrap());
+    let broker = broker();
+    let partitions = Partitions::new("t/n", 1).unwrap();
     let ordinary = BundleId::new("t/n".parse().unwrap(), KeyRange::FULL);
     let mut load = BrokerLoad::default();
     for bundle in [partitions.bundle(0).unwrap(), ordinary.clone()] {
@@ -99,7 +101,8 @@ fn splitter_skips_partitions() {
 
 #[test]
 fn leader_merges_other_bundles_instead_of_partitions() {
-    let (mut schedule, mut merges) = (Schedule::default(), MergeConfig::default());
+    let mut schedule = Schedule::default();
+    let mut merges = MergeConfig::default();
     schedule.interval = Duration::from_millis(1);
     merges.small_for = Duration::ZERO;
     // The partitions come first by name, and would take up every round.
@@ -108,7 +111,8 @@ fn leader_merges_other_bundles_instead_of_partitions() {
     let balancer = Balancer::new(shedder, balance::Config::default());
     let broker = Channel::join(Cluster::memory(), "a:1".parse().unwrap());
     let broker = broker.balance(LeaderBalancer::new(balancer, schedule).merging(merges));
-    let (broker, timeout) = (broker.start().unwrap(), Duration::from_secs(60));
+    let broker = broker.start().unwrap();
+    let timeout = Duration::from_secs(60);
     assert!(broker.wait_ready(timeout));
     let whole = BundleId::new("t/z".parse().unwrap(), KeyRange::FULL);
     for namespace in [

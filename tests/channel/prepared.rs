@@ -46,8 +46,10 @@ impl AsyncHandler for Warming {
 fn preparation_is_activated_unless_cancelled() {
     for kind in RUNTIME_KINDS {
         kind.run(|| async {
-            let (cluster, is_warm) = (Cluster::memory(), Arc::<AtomicBool>::default());
-            let (first, second) = (BrokerId::new("a")?, BrokerId::new("b")?);
+            let cluster = Cluster::memory();
+            let is_warm = Arc::<AtomicBool>::default();
+            let first = BrokerId::new("a")?;
+            let second = BrokerId::new("b")?;
             let a = Channel::join(cluster.clone(), first.clone()).start()?;
             let hooks = Warming {
                 is_warm: Arc::clone(&is_warm),

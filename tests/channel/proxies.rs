@@ -20,7 +20,8 @@ fn gateway(cluster: &Cluster) -> Channel {
 #[test]
 fn new_guest_finds_the_owner_and_follows_moves() {
     let cluster = Cluster::memory();
-    let (a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
+    let a = broker(&cluster, "a");
+    let gateway = gateway(&cluster);
     let find = || {
         gateway
             .find_owner(whole().namespace(), 7, LIMIT)
@@ -31,7 +32,8 @@ fn new_guest_finds_the_owner_and_follows_moves() {
     assert_eq!(first.address(), "a.svc:80");
     assert!(gateway.members().is_guest(&name("gateway")) && !a.members().is_guest(&name("a")));
 
-    let (moved, _b) = (first.moved(), broker(&cluster, "b"));
+    let moved = first.moved();
+    let _b = broker(&cluster, "b");
     catch_up(&gateway);
     assert_eq!(moved.get(), None);
     gateway
@@ -50,14 +52,16 @@ fn new_guest_finds_the_owner_and_follows_moves() {
 #[test]
 fn moved_completes_when_a_silent_owner_is_replaced() {
     let (cluster, clock) = manual_cluster_with(Duration::from_secs(60));
-    let (a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
+    let a = broker(&cluster, "a");
+    let gateway = gateway(&cluster);
     let find = || {
         gateway
             .find_owner(whole().namespace(), 7, LIMIT)
             .wait_result()
             .unwrap()
     };
-    let (moved, b) = (find().moved(), broker(&cluster, "b"));
+    let moved = find().moved();
+    let b = broker(&cluster, "b");
     drop(a);
     advance_until(&clock, &[&b, &gateway], || moved.get() == Some(Ok(())));
     advance_until(&clock, &[&b, &gateway], || b.served().len() == 1);
@@ -67,10 +71,12 @@ fn moved_completes_when_a_silent_owner_is_replaced() {
 #[test]
 fn moved_completes_when_the_owner_dies_and_no_leader_is_left() {
     let (cluster, clock) = manual_cluster();
-    let (a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
+    let a = broker(&cluster, "a");
+    let gateway = gateway(&cluster);
     let owner = gateway.find_owner(whole().namespace(), 7, LIMIT);
     let owner = owner.wait_result().unwrap();
-    let (moved, session) = (owner.moved(), a.status().session.unwrap());
+    let moved = owner.moved();
+    let session = a.status().session.unwrap();
     drop(a);
     cluster.registry().close_session(session).unwrap();
     advance_until(&clock, &[&gateway], || moved.get() == Some(Ok(())));
@@ -80,12 +86,14 @@ fn moved_completes_when_the_owner_dies_and_no_leader_is_left() {
 #[test]
 fn find_owner_waits_for_the_replacement_of_the_only_broker() {
     let (cluster, clock) = manual_cluster();
-    let (old, gateway) = (broker(&cluster, "old"), gateway(&cluster));
+    let old = broker(&cluster, "old");
+    let gateway = gateway(&cluster);
     let find = |timeout| gateway.find_owner(whole().namespace(), 7, timeout);
     find(LIMIT).wait_result().unwrap();
     old.close(LIMIT).wait().unwrap();
     until(|| gateway.members().session_of(&name("old")).is_none());
-    let (impatient, patient) = (find(Duration::from_secs(1)), find(Duration::MAX));
+    let impatient = find(Duration::from_secs(1));
+    let patient = find(Duration::MAX);
     catch_up(&gateway);
     assert!(impatient.get().is_none());
     advance_until(&clock, &[&gateway], || impatient.get().is_some());
@@ -109,13 +117,15 @@ fn end_drain_has_no_effect_on_a_guest() {
 #[test]
 fn close_ends_all_waits_and_lookups_of_a_guest() {
     let cluster = Cluster::memory();
-    let (_a, gateway) = (broker(&cluster, "a"), gateway(&cluster));
+    let _a = broker(&cluster, "a");
+    let gateway = gateway(&cluster);
     let find = || {
         gateway
             .find_owner(whole().namespace(), 7, LIMIT)
             .wait_result()
     };
-    let (moved, closed) = (find().unwrap().moved(), gateway.closed());
+    let moved = find().unwrap().moved();
+    let closed = gateway.closed();
     assert_eq!(closed.get(), None);
     gateway.close(LIMIT).wait().unwrap();
     assert_eq!([closed.wait(), gateway.closed().wait()], [Ok(()); 2]);
@@ -127,7 +137,8 @@ fn close_ends_all_waits_and_lookups_of_a_guest() {
 
 #[test]
 fn wait_is_freed_when_its_last_clone_is_dropped() {
-    let (a, captured) = (broker(&Cluster::memory(), "a"), Arc::new(()));
+    let a = broker(&Cluster::memory(), "a");
+    let captured = Arc::new(());
     let kept = Arc::clone(&captured);
     let wait = a.wait_until(&whole(), move |_| Arc::strong_count(&kept) == 0);
     let clone = wait.clone();

@@ -64,7 +64,8 @@ proptest! {
     fn range_fences_act_like_a_fence_for_each_key(
         claims in prop::collection::vec((0..8_usize, 0..8_usize, 0..6_u64), 0..20),
     ) {
-        let (mut fences, mut model) = (RangeFences::default(), KEYS.map(|key| (key, None)));
+        let mut fences = RangeFences::default();
+        let mut model = KEYS.map(|key| (key, None));
         for (lower, upper, fence) in claims {
             let Ok(range) = KeyRange::new(KEYS[lower], KEYS[upper]) else { continue };
             let mut inside = model.iter().filter(|(key, _)| range.contains(*key));

@@ -76,7 +76,8 @@ fn route_within_waits_until_the_broker_is_ready_or_the_timeout_elapses() {
     let b = start(Channel::join(cluster.clone(), name("b")));
     let a = checked(&cluster, &is_broken);
     let route = |timeout| a.route_key_within(whole().namespace(), 7, timeout);
-    let (short, mut long) = (route(Duration::from_secs(2)), pin!(route(1000 * MINUTE)));
+    let short = route(Duration::from_secs(2));
+    let mut long = pin!(route(1000 * MINUTE));
     catch_up(&a);
     clock.advance(Duration::from_secs(2));
     catch_up(&a);
@@ -164,7 +165,8 @@ fn registry_that_drops_metadata_is_reported() {
 
 #[test]
 fn place_namespace_at_startup_ends_with_the_bundles_of_a_replaced_pod_served() {
-    let (cluster, namespace) = (Cluster::memory(), "acme/jobs".parse().unwrap());
+    let cluster = Cluster::memory();
+    let namespace = "acme/jobs".parse().unwrap();
     let mut old = start(Channel::join(cluster.clone(), name("pod-0")));
     let cuts = Cuts::even(KeyRange::FULL, 8);
     old.ensure_namespace(&namespace, cuts)

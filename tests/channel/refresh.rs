@@ -25,7 +25,8 @@ fn refresh_completes_once_the_entry_is_applied() {
         assert!(channel.wait_ready(LIMIT), "{name} is ready");
         channel
     };
-    let (a, b) = (start("a"), start("b"));
+    let a = start("a");
+    let b = start("b");
     let namespace: Namespace = "acme/orders".parse().unwrap();
     let whole = BundleId::new(namespace.clone(), KeyRange::FULL);
     let (sender, refreshes) = mpsc::channel();

@@ -86,7 +86,9 @@ fn concurrent_commands_keep_the_table_consistent() {
     let (sender, results) = mpsc::channel();
     thread::scope(|scope| {
         for number in 0..THREADS {
-            let (channels, names, sender) = (&channels, &names, &sender);
+            let channels = &channels;
+            let names = &names;
+            let sender = &sender;
             scope.spawn(move || {
                 let mut rng = ChaCha8Rng::seed_from_u64(seed * THREADS + number);
                 for at in 0..STEPS {

@@ -67,7 +67,8 @@ fn writes_survive_a_split_a_merge_and_an_immediate_close() {
 
 #[test]
 fn request_in_flight_ends_before_the_flush() {
-    let (cluster, store) = (Cluster::memory(), Store::default());
+    let cluster = Cluster::memory();
+    let store = Store::default();
     let a = store.broker(&cluster, "a", LIMIT);
     let request = here(&a, 7);
     let b = store.broker(&cluster, "b", LIMIT);
@@ -100,7 +101,8 @@ fn rejected_fence_causes_reassignment_with_a_higher_fence() {
     let ((cluster, clock), store) = (manual_cluster(), Store::default());
     let a = store.broker(&cluster, "a", LIMIT);
     let served = here(&a, 7);
-    let (fence, lost) = (served.fence(), served.lost());
+    let fence = served.fence();
+    let lost = served.lost();
     assert_eq!(lost.get(), None);
     served.fence_rejected();
     assert_eq!(lost.get(), Some(Ok(Loss::Ended)));
@@ -124,7 +126,8 @@ impl Wake for Task {
 #[test]
 fn dropped_loss_waits_do_not_leak_tasks() {
     let a = start(Channel::join(Cluster::memory(), name("a")));
-    let (served, background) = (here(&a, 7), here(&a, 7).lost());
+    let served = here(&a, 7);
+    let background = here(&a, 7).lost();
     let request = |_| {
         let task = Arc::new(Task);
         let waker = Waker::from(Arc::clone(&task));

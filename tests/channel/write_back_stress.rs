@@ -108,7 +108,8 @@ impl World {
 
     /// Sends a request to every broker. Its owner takes a while to handle it.
     fn request(&mut self) -> Vec<tokio::task::JoinHandle<()>> {
-        let (key, delay) = (self.rng.next_u32() & 0xf000_0000, self.rng.next_u32() % 64);
+        let key = self.rng.next_u32() & 0xf000_0000;
+        let delay = self.rng.next_u32() % 64;
         let send = |(_, channel): &(usize, Channel<Cache>)| {
             let route = channel.route_key_within(whole().namespace(), key, COMMAND_TIMEOUT);
             let storage = Arc::clone(&self.storage);
@@ -147,8 +148,10 @@ impl World {
     }
 
     fn step(&mut self) {
-        let (broker, other) = (self.pick(&BROKERS), name(self.pick(&BROKERS)));
-        let (action, key) = (self.rng.next_u32() % 10, self.rng.next_u32());
+        let broker = self.pick(&BROKERS);
+        let other = name(self.pick(&BROKERS));
+        let action = self.rng.next_u32() % 10;
+        let key = self.rng.next_u32();
         let channel = &self.brokers[broker].1;
         let at_key = |table: &deedbook::table::Table| {
             Some(table.at_key(whole().namespace(), key)?.0.clone())

@@ -222,7 +222,8 @@ fn failed_sync_fails_all_current_and_later_appends() {
         };
         // The sync that failed may be that of the next segment, or that of the first of these
         // appends.
-        let (first, second) = (further(1), further(2));
+        let first = further(1);
+        let second = further(2);
         assert!(is_poisoned(&first) || lost_count == 0, "{first:?}");
         assert!(
             is_poisoned(&second) || first.is_ok(),

@@ -123,7 +123,8 @@ fn reservations_all_succeed_and_are_released() {
                 thread::spawn(move || drop(block_on(limit.reserve_async(60))))
             })
             .collect();
-        let (hasty, charging) = (limit.clone(), queue.clone());
+        let hasty = limit.clone();
+        let charging = queue.clone();
         threads.push(thread::spawn(move || {
             // No time passes here: the reservation is dropped, or gets its memory while it is being
             // dropped.

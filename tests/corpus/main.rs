@@ -39,10 +39,10 @@ fn fuzz_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fuzz")
 }
 
-/// The files of a folder, in order of their names.
-fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder)
-        .unwrap_or_else(|error| panic!("{}: {error}", folder.display()))
+/// The files of a directory, in order of their names.
+fn files(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory)
+        .unwrap_or_else(|error| panic!("{}: {error}", directory.display()))
         .map(|entry| entry.unwrap().path());
     let mut files: Vec<_> = entries.collect();
     files.sort();
@@ -123,15 +123,15 @@ fn all() -> Vec<&'static str> {
 
 #[test]
 fn every_target_is_replayed() {
-    let names = |folder: &str| -> Vec<String> {
-        let files = files(&fuzz_dir().join(folder)).into_iter();
+    let names = |directory: &str| -> Vec<String> {
+        let files = files(&fuzz_dir().join(directory)).into_iter();
         files
             .map(|file| file.file_stem().unwrap().to_str().unwrap().to_owned())
             .collect()
     };
     let known = all();
     assert_eq!(names("fuzz_targets"), known, "targets");
-    assert_eq!(names("corpus"), known, "folders of the corpus");
+    assert_eq!(names("corpus"), known, "directories of the corpus");
 }
 
 #[test]

@@ -90,7 +90,8 @@ fn guards_are_checked_in_log_order() {
             let broker = broker(broker_index);
             SessionToken::new(case.member(Member::Joined { broker }))
         };
-        let (first, other) = (session(1), session(2));
+        let first = session(1);
+        let other = session(2);
         let epoch = Epoch::new(case.member(Member::Elected { session: first }));
         case.append(&entry(1, 1), Guard::Session(first)).unwrap();
         case.append(&entry(1, 2), Guard::Epoch(epoch)).unwrap();

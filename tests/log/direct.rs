@@ -70,7 +70,8 @@ fn acknowledged_entries_survive_power_loss_with_and_without_direct_io() {
         if has_direct_io {
             storage = Arc::new(Watched::new(storage));
         }
-        let (log, appended) = (open(storage, Durability::Direct), &workload()[..count]);
+        let log = open(storage, Durability::Direct);
+        let appended = &workload()[..count];
         appended
             .iter()
             .for_each(|entry| _ = append_now(&log, entry).unwrap());

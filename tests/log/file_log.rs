@@ -360,7 +360,8 @@ fn compact_while(operation: u64, action: impl FnOnce(&FileLog) + Send + 'static)
         append_now(&log, &entry(1, counter)).unwrap();
     }
     let before = storage.operations();
-    let (mut action, other) = (Some(action), log.clone());
+    let mut action = Some(action);
+    let other = log.clone();
     storage.before(
         before + operation,
         Box::new(move || {

@@ -184,7 +184,8 @@ fn standalone_payloads_match_golden_bytes() {
 #[test]
 fn segment_payloads_match_golden_bytes() {
     let golden = golden_lines();
-    let (mut writer, mut reader) = (Dictionary::default(), Dictionary::default());
+    let mut writer = Dictionary::default();
+    let mut reader = Dictionary::default();
     for (name, payload) in segment_payloads() {
         let bytes = &golden[name];
         assert_eq!(

@@ -235,7 +235,8 @@ impl ChildOutput {
         match words[0] {
             "joined" => _ = self.threads.insert(SessionToken::new(number(2)), number(1)),
             "appended" => {
-                let (session, counter) = (SessionToken::new(number(1)), number(2));
+                let session = SessionToken::new(number(1));
+                let counter = number(2);
                 let id = EntryId { session, counter };
                 self.positions.insert(id, Position::new(number(3)));
             }

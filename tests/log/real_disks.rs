@@ -26,7 +26,8 @@ fn builder(dir: &Path) -> FileLogBuilder {
 #[test]
 fn moved_directory_is_reported_and_log_resumes_when_it_returns() {
     let place = tempfile::tempdir().unwrap();
-    let (dir, elsewhere) = (place.path().join("log"), place.path().join("elsewhere"));
+    let dir = place.path().join("log");
+    let elsewhere = place.path().join("elsewhere");
     let log = builder(&dir).open().unwrap();
     let epoch = lead(&log).unwrap();
     let mut acknowledged = Vec::new();
@@ -111,7 +112,8 @@ fn removed_log_refuses_appends_and_names_the_missing_file() {
         let epoch = lead(&log).unwrap();
         append_now(&log, &entry(1, 1)).unwrap();
         remove(&dir);
-        let (path, kind) = (dir.join(FIRST_SEGMENT), ErrorKind::NotFound);
+        let path = dir.join(FIRST_SEGMENT);
+        let kind = ErrorKind::NotFound;
         let unknown = append_now(&log, &entry(1, 2)).unwrap_err();
         let doubt = Doubt::Unsynced {
             path: path.clone(),
@@ -174,7 +176,8 @@ fn removed_log_is_detected_by_the_next_snapshot_or_segment() {
 fn awaited_appends_continue_during_an_interval_sync() {
     let place = tempfile::tempdir().unwrap();
     let storage = Watched::new(Arc::new(FsStorage::create(place.path()).unwrap()));
-    let (clock, wait) = (ManualClock::default(), Duration::from_millis(1));
+    let clock = ManualClock::default();
+    let wait = Duration::from_millis(1);
     let log = FileLogBuilder::on(Arc::new(storage.clone()))
         .segment_bytes(1 << 16)
         .durability(Durability::Interval(wait))
@@ -182,7 +185,8 @@ fn awaited_appends_continue_during_an_interval_sync() {
         .open()
         .unwrap();
     let (sender, answers) = std::sync::mpsc::channel();
-    let (same, limit) = (log.clone(), Duration::from_secs(30));
+    let same = log.clone();
+    let limit = Duration::from_secs(30);
     let event = move || {
         sender
             .send(files::append(&same, &entry(1, 1)).wait_for(limit))
@@ -256,7 +260,8 @@ fn missing_files_are_named_and_nothing_is_trimmed() {
     }
     let newest = log.snapshot().unwrap().unwrap().horizon();
     let name = format!("{:020}.snapshot", newest.get());
-    let (file, aside) = (dir.join(&name), dir.join("aside"));
+    let file = dir.join(&name);
+    let aside = dir.join("aside");
     fs::rename(&file, &aside).unwrap();
     let count = fs::read_dir(dir).unwrap().count();
     let error = log.trim(newest).unwrap_err();

@@ -21,7 +21,8 @@ use std::time::Duration;
 
 /// Writes a history with this many records in a frame. Membership records fill the gaps.
 fn write(log: &FileLog, steps: &[Step], group: usize) {
-    let (mut end, mut waiting) = (log.end(), 0);
+    let mut end = log.end();
+    let mut waiting = 0;
     let mut world = World::starting_after(end.previous().get());
     for step in steps {
         let written = world.write(step);
@@ -88,7 +89,8 @@ proptest! {
         ends.sort_unstable();
         ends.push(whole.next());
 
-        let (mut table, mut count) = (Table::default(), 0);
+        let mut table = Table::default();
+        let mut count = 0;
         let mut feed = Feed::new(Arc::clone(&log), table.next());
         for end in ends {
             while table.next() < end {
@@ -124,7 +126,8 @@ proptest! {
         }
         let log = Arc::new(files::builder(&storage).open_read_only().unwrap());
 
-        let (mut expected, mut counts) = (Vec::new(), [0; 3]);
+        let mut expected = Vec::new();
+        let mut counts = [0; 3];
         let mut reader = Reader::new(log.clone());
         while let Some(event) = reader.poll().unwrap() {
             let (kind, position, rows) = match event {
@@ -140,11 +143,14 @@ proptest! {
             expected.extend(rows.into_iter().map(|row| (position, row)));
         }
 
-        let (mut table, mut found) = (Table::default(), Vec::new());
+        let mut table = Table::default();
+        let mut found = Vec::new();
         let mut feed = Feed::new(log, table.next());
         while table.next() < reader.table().next() {
             feed.replay_changes(&mut table, at(u64::MAX), Duration::ZERO, |at, bundle, old, new| {
-                let (bundle, before, after) = (bundle.clone(), old.cloned(), new.cloned());
+                let bundle = bundle.clone();
+                let before = old.cloned();
+                let after = new.cloned();
                 found.push((at, RowChange { bundle, before, after }));
             })
             .unwrap();
@@ -207,7 +213,8 @@ fn long_log(storage: &MemoryStorage) -> Arc<dyn EventLog> {
 fn pipelined_replay_stops_at_its_end_and_at_damage() {
     let storage = MemoryStorage::new();
     let log = long_log(&storage);
-    let (mut feed, mut table) = (Feed::new(Arc::clone(&log), at(1)), Table::default());
+    let mut feed = Feed::new(Arc::clone(&log), at(1));
+    let mut table = Table::default();
     for end in [at(40_123), at(50_003)] {
         while table.next() < end {
             feed.replay(&mut table, end, Duration::ZERO).unwrap();
@@ -230,7 +237,8 @@ fn pipelined_replay_stops_at_its_end_and_at_damage() {
     let first: u64 = firsts.filter(|first| *first > 25_000).min().unwrap();
     let before = table_at(&*log, at(first));
     assert!(storage.flip(&format!("{first:020}.log"), 8 * 100));
-    let (mut feed, mut table) = (Feed::new(log, at(1)), Table::default());
+    let mut feed = Feed::new(log, at(1));
+    let mut table = Table::default();
     while let Ok(replay) = feed.replay(&mut table, at(u64::MAX), Duration::ZERO) {
         assert_ne!(replay, Replay::CaughtUp);
     }

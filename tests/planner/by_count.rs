@@ -13,7 +13,8 @@ fn shedder() -> Box<dyn Shedder> {
 
 /// For each broker, the number of its bundles in the namespaces `t/0`, `t/1` and so on.
 fn cluster(counts: &[Vec<u32>]) -> ClusterLoad {
-    let (mut load, mut keys) = (ClusterLoad::default(), 0..);
+    let mut load = ClusterLoad::default();
+    let mut keys = 0..;
     for (index, counts) in counts.iter().enumerate() {
         let broker_load = load
             .brokers
@@ -154,7 +155,8 @@ fn takeover_stays_within_topics_max_while_reports_list_the_former_owner() {
             placement.follow(bundle, Some(owner));
         }
     }
-    let (survivor, orphans) = ([broker("b00")], &load.brokers[&broker("b01")].bundles);
+    let survivor = [broker("b00")];
+    let orphans = &load.brokers[&broker("b01")].bundles;
     let placed = orphans.keys().filter(|orphan| {
         placement.observe(&load);
         let placed = placement.place(orphan, &survivor);

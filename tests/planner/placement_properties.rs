@@ -90,7 +90,8 @@ fn equal_seeds_give_equal_placements() {
 fn placement_is_independent_of_names() {
     for_each_seed("placement_is_independent_of_names", |rng| {
         let load = distinct_cluster(rng);
-        let (brokers, other) = (named(&load), reversed(&load));
+        let brokers = named(&load);
+        let other = reversed(&load);
         let rename = |name: &BrokerId| {
             let at = brokers
                 .iter()
@@ -207,7 +208,8 @@ fn placement_alternates_between_copies_of_a_cluster() {
             let twin = BrokerId::new(format!("{name}-twin")).unwrap();
             both.brokers.insert(twin, broker_load.clone());
         }
-        let (brokers, all) = (named(&load), named(&both));
+        let brokers = named(&load);
+        let all = named(&both);
         for kind in BY_LOAD {
             let alone = places(&mut *shown(kind, Mode::Safe, 1, &load), &brokers);
             let shared = places(&mut *shown(kind, Mode::Safe, 1, &both), &all);

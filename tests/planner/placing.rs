@@ -36,7 +36,8 @@ fn cluster(brokers: &[(&str, f64, f64)]) -> ClusterLoad {
             ..BundleLoad::default()
         };
         let bundles = (0..10_u32).map(|index| {
-            let (lower, upper) = (index * 16, index * 16 + 16);
+            let lower = index * 16;
+            let upper = index * 16 + 16;
             let upper = if index == 9 { u32::MAX } else { upper };
             let name = format!("t/n{space}/{lower:#010x}_{upper:#010x}");
             (name.parse().unwrap(), Some(known))

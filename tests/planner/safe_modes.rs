@@ -67,7 +67,8 @@ fn plans_converge() {
         for strategy in every_strategy() {
             let mut load = start.clone();
             let mut shedder = eager(strategy, rng).build().unwrap();
-            let (mut quiet, mut rounds) = (0, 0);
+            let mut quiet = 0;
+            let mut rounds = 0;
             while quiet < 40 {
                 rounds += 1;
                 assert!(rounds < 4000, "{strategy}: still moving");
@@ -385,7 +386,8 @@ fn duplicated_cluster_triggers_the_same_brokers() {
                 due.map(|(name, _)| name.to_string())
                     .collect::<BTreeSet<_>>()
             };
-            let (one, two) = (due(&load), due(&both));
+            let one = due(&load);
+            let two = due(&both);
             if matches!(strategy, Strategy::Uniform | Strategy::Transfer) {
                 assert_eq!(one.is_empty(), two.is_empty(), "{strategy}");
             } else {
@@ -415,7 +417,8 @@ fn invalid_values_cause_no_moves() {
         settle(&mut load, Measure::Messages);
         for report in load.brokers.values_mut() {
             let mut pick = || senseless[rng.next_u32() as usize % senseless.len()];
-            let (number, other) = (pick(), pick());
+            let number = pick();
+            let other = pick();
             match rng.next_u32() % 6 {
                 0 => report.traffic.message_rate_in = number,
                 1 => report.cpu.as_mut().unwrap().usage = number,
@@ -439,7 +442,8 @@ fn invalid_values_cause_no_moves() {
             let plan = plan(&eager(strategy, rng), &load, &Constraints::default());
             assert_eq!(plan.brokers.len(), load.brokers.len(), "{strategy}");
             for one in &plan.moves {
-                let (from, to) = (&load.brokers[&one.from], &load.brokers[&one.to]);
+                let from = &load.brokers[&one.from];
+                let to = &load.brokers[&one.to];
                 // `count` reads no traffic, and `payback` and `greedy` only that of bundles.
                 let is_counted = strategy == Strategy::Count;
                 assert!(one.load.is_sound() || is_counted, "{strategy}: {one}");

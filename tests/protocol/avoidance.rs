@@ -43,7 +43,8 @@ fn held(cluster: &SimulatedCluster) -> [usize; 3] {
 }
 
 pub(crate) fn drain_a(cluster: &mut SimulatedCluster) {
-    let (broker, expected) = (broker("a"), None);
+    let broker = broker("a");
+    let expected = None;
     cluster.ask(&broker.clone(), Request::Drain { broker, expected });
 }
 

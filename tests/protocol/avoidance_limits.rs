@@ -93,7 +93,8 @@ fn reference_mode_sends_no_probe() {
             load.bundles
                 .extend(held.map(|(bundle, _)| (bundle.clone(), None)));
             load.cpu = Some(Resource::new(load.bundles.len() as f64, 10.0));
-            let (broker, at) = (broker(name), cluster.now());
+            let broker = broker(name);
+            let at = cluster.now();
             Reported { broker, load, at }
         };
         let reports = BROKERS.map(report).into();
@@ -118,7 +119,8 @@ fn drain_keeps_its_bundles_until_a_probe_of_the_only_destination_succeeds() {
 
 #[test]
 fn cancellations_at_the_destination_do_not_count_against_it() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
     cluster.break_hooks(HookFault::hangs().in_hook(HookKind::Prepare));
     for _ in 0..4 {
         ask(&mut cluster, "b", &bundle, transfer("b"));
@@ -136,7 +138,8 @@ fn cancellations_at_the_destination_do_not_count_against_it() {
 
 #[test]
 fn forced_transfer_to_the_owner_withdraws_the_offer() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "b", 5_000);
     ask(&mut cluster, "a", &bundle, transfer("b"));
     cluster.advance(seconds(1)).unwrap();

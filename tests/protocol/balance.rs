@@ -464,7 +464,8 @@ fn splits_and_drains_do_not_count_as_moves_of_the_leader() {
     cluster.add_broker(&broker("b:1"));
     cluster.advance(seconds(1)).unwrap();
     let mut cluster = own(cluster, &["b:1"]);
-    let (whole, mut recent) = (bundle(0, 1), RecentMoves::new(seconds(600)));
+    let whole = bundle(0, 1);
+    let mut recent = RecentMoves::new(seconds(600));
     let cuts = halves(&whole);
     change(&mut cluster, "a:1", &whole, Action::Split { cuts });
     cluster.close(&broker("b:1"), seconds(30));

@@ -34,7 +34,8 @@ impl Scene {
 
     /// Runs the balancer once a second, and returns the moves that it starts.
     fn run(&mut self, time: u64) -> Vec<Transfer> {
-        let (leader, mut moves) = (broker("a"), Vec::new());
+        let leader = broker("a");
+        let mut moves = Vec::new();
         for _ in 0..time {
             self.cluster.advance(seconds(1)).unwrap();
             let now = self.cluster.clock_of(&leader).unwrap();

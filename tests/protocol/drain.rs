@@ -220,7 +220,8 @@ fn drain_ends_when_another_process_takes_the_name() {
 #[test]
 fn only_broker_refuses_a_drain_but_can_close() {
     let mut cluster = owned_by(&["a"], &["a", "a"]);
-    let (bundle, rule) = (bundle(0, 2), None);
+    let bundle = bundle(0, 2);
+    let rule = None;
     let refused = Refused::NowhereToGo {
         bundle: bundle.clone(),
         rule,
@@ -254,7 +255,8 @@ fn drain_without_a_destination_names_the_constraint() {
 #[test]
 fn drained_broker_keeps_serving_while_its_only_destination_is_gone() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
-    let (a, bundle) = (broker("a"), bundle(0, 1));
+    let a = broker("a");
+    let bundle = bundle(0, 1);
     hooks.hold("prepare");
     cluster.ask(&a, drain("a"));
     cluster.advance(seconds(1)).unwrap();
@@ -272,7 +274,8 @@ fn drained_broker_keeps_serving_while_its_only_destination_is_gone() {
 #[test]
 fn drained_broker_without_a_destination_serves_in_its_next_session() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
-    let (a, bundle) = (broker("a"), bundle(0, 1));
+    let a = broker("a");
+    let bundle = bundle(0, 1);
     hooks.hold("prepare");
     cluster.ask(&a, drain("a"));
     cluster.advance(seconds(1)).unwrap();

@@ -51,10 +51,12 @@ fn hook_count(cluster: &SimulatedCluster) -> u64 {
 #[test]
 fn bundle_that_fails_everywhere_is_retried_a_few_times_a_minute() {
     for brokers in [&["a"][..], &["a", "b", "c"]] {
-        let (mut cluster, bundle) = (with_broken(brokers, brokers, 1), bundle(0, 1));
+        let mut cluster = with_broken(brokers, brokers, 1);
+        let bundle = bundle(0, 1);
         locate(&mut cluster, "a", &bundle);
         cluster.advance(seconds(60)).unwrap();
-        let (attempts, end) = (hook_count(&cluster), cluster.end().get());
+        let attempts = hook_count(&cluster);
+        let end = cluster.end().get();
         assert!(attempts <= 12, "{attempts}");
         for _ in 0..120 {
             locate(&mut cluster, "a", &bundle);
@@ -70,7 +72,8 @@ fn bundle_that_fails_everywhere_is_retried_a_few_times_a_minute() {
 
 #[test]
 fn retries_survive_a_crash_during_the_backoff() {
-    let (mut cluster, bundle) = (with_broken(&["a"], &["a"], 1), bundle(0, 1));
+    let mut cluster = with_broken(&["a"], &["a"], 1);
+    let bundle = bundle(0, 1);
     ask(&mut cluster, "a", &bundle, assign("a"));
     cluster.advance(seconds(30)).unwrap();
     cluster.crash(&broker("a"));
@@ -151,7 +154,8 @@ fn orphaned_split_is_passed_on_if_acquire_fails() {
 
 #[test]
 fn bundle_that_hangs_everywhere_is_retried_with_backoff() {
-    let (mut cluster, bundle) = (with_broken(&["a", "b"], &[], 1), bundle(0, 1));
+    let mut cluster = with_broken(&["a", "b"], &[], 1);
+    let bundle = bundle(0, 1);
     cluster.break_hooks(HookFault::hangs().lasting(seconds(900)));
     locate(&mut cluster, "a", &bundle);
     cluster.advance(seconds(240)).unwrap();
@@ -167,7 +171,8 @@ fn bundle_that_hangs_everywhere_is_retried_with_backoff() {
 #[test]
 fn bundle_that_needs_a_new_fence_survives_another_crash() {
     for changes in 1..=2 {
-        let (mut cluster, bundle) = (with_broken(&["a"], &[], 1), bundle(0, 1));
+        let mut cluster = with_broken(&["a"], &[], 1);
+        let bundle = bundle(0, 1);
         slow_hooks(&mut cluster, "a", 500);
         locate(&mut cluster, "a", &bundle);
         until(&mut cluster, seconds(1), &bundle, State::Assigning);
@@ -187,7 +192,8 @@ fn bundle_that_needs_a_new_fence_survives_another_crash() {
 /// each assignment before they call `acquire`.
 #[test]
 fn backoff_applies_to_brokers_that_confirm_before_acquire() {
-    let (mut cluster, bundle) = (with_broken(&["a"], &[], 1), bundle(0, 1));
+    let mut cluster = with_broken(&["a"], &[], 1);
+    let bundle = bundle(0, 1);
     for name in ["b", "c"] {
         cluster.add_broker(&broker(name));
         cluster.cut_log(&broker(name), seconds(2));

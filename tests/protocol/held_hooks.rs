@@ -32,7 +32,8 @@ impl Hooks {
     }
 
     pub(crate) fn cluster_with(builder: Builder, owners: &[&str]) -> (SimulatedCluster, Self) {
-        let (hooks, one) = (Self::default(), Span::millis(1, 1));
+        let hooks = Self::default();
+        let one = Span::millis(1, 1);
         let mut builder = builder.delays(Delays {
             log: one,
             tail: one,

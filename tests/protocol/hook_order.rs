@@ -96,7 +96,8 @@ fn ends_with_its_hooks(mut cluster: SimulatedCluster, hooks: &Hooks, ticket: Tic
 
 #[test]
 fn command_completes_after_its_hooks_on_every_broker() {
-    let (left, right) = (bundle(0, 2), bundle(1, 2));
+    let left = bundle(0, 2);
+    let right = bundle(1, 2);
     let cuts = halves(&left);
     let requests = [
         request(&left, Action::Split { cuts }),

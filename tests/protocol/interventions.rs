@@ -103,7 +103,8 @@ fn forced_transfer_waits_for_a_quick_release() {
 
 #[test]
 fn forced_transfer_never_gives_a_key_two_owners() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["b"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["b"]);
+    let bundle = bundle(0, 1);
     cluster.cut_log(&broker("b"), seconds(20));
     let forced = cluster.intervene(&broker("a"), &bundle, Intervention::Transfer(broker("a")));
     cluster.advance(seconds(19)).unwrap();
@@ -113,7 +114,8 @@ fn forced_transfer_never_gives_a_key_two_owners() {
 
 #[test]
 fn suspended_bundle_stays_out_of_service_until_it_is_resumed() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
     slow_hooks(&mut cluster, "a", 10_000);
     let began = cluster.now();
     assert_eq!(intervene(&mut cluster, "b", Intervention::Suspend), "done");
@@ -139,7 +141,8 @@ fn suspended_bundle_stays_out_of_service_until_it_is_resumed() {
 
 #[test]
 fn suspend_stops_a_bundle_that_kills_its_brokers() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b", "c"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
+    let bundle = bundle(0, 1);
     cluster.break_hooks(HookFault::crashes().in_hook(HookKind::Acquire));
     cluster.restart(&broker("a"));
     cluster.advance(seconds(200)).unwrap();
@@ -156,7 +159,8 @@ fn suspend_stops_a_bundle_that_kills_its_brokers() {
 #[test]
 fn suspend_waits_for_an_acquire_and_its_release() {
     for asked in ["a", "b"] {
-        let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+        let mut cluster = owned_by(&["a", "b"], &["a"]);
+        let bundle = bundle(0, 1);
         slow_hooks(&mut cluster, "b", 5_000);
         ask(&mut cluster, "a", &bundle, transfer("b"));
         until(&mut cluster, seconds(10), &bundle, State::Assigning);

@@ -100,7 +100,8 @@ fn assignments_of_one_entry_time_out_separately() {
     cluster.advance(seconds(2)).unwrap();
     cluster.slow_tail(&broker("b"), seconds(600));
     cluster.advance(seconds(1)).unwrap();
-    let (slow, quick) = (bundle(0, 2), bundle(1, 2));
+    let slow = bundle(0, 2);
+    let quick = bundle(1, 2);
     let changes = [(&slow, "b"), (&quick, "c")].map(|(bundle, to)| Change {
         bundle: bundle.clone(),
         expected: row(&cluster, bundle).version,

@@ -34,7 +34,9 @@ fn merging() -> (SimulatedCluster, Hooks, Ticket) {
 #[test]
 fn merge_replaces_both_parts_in_one_entry() {
     let (mut cluster, hooks, ticket) = merging();
-    let (left, right, whole) = (bundle(0, 2), bundle(1, 2), bundle(0, 1));
+    let left = bundle(0, 2);
+    let right = bundle(1, 2);
+    let whole = bundle(0, 1);
     let fence = row(&cluster, &right).fence;
     hooks.finish();
     let release_and_acquire = Duration::from_millis(2);
@@ -128,7 +130,8 @@ fn bundle_counts_within(limits: Config, rounds: usize, rate: impl Fn(usize) -> f
     let mut balancer = LeaderBalancer::new(balancer, Schedule::default()).merging(config);
     let after = |number| {
         let report = |name| {
-            let (broker, mut load) = (broker(name), BrokerLoad::default());
+            let broker = broker(name);
+            let mut load = BrokerLoad::default();
             for (bundle, _) in cluster.protocol(&broker).unwrap().held() {
                 let mut bundle_load = BundleLoad::default();
                 let sixteenths = (bundle.range().width() as f64 / f64::from(1 << 28)).round();

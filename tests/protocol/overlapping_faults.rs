@@ -74,7 +74,8 @@ fn leader_and_follower(cluster: &SimulatedCluster) -> (&'static str, &'static st
 
 #[test]
 fn bundle_assigned_to_an_idle_leader_without_its_log_is_served() {
-    let (mut cluster, bundle) = (cluster(&["a", "b"]), bundle(0, 1));
+    let mut cluster = cluster(&["a", "b"]);
+    let bundle = bundle(0, 1);
     create(&mut cluster, 1);
     let (leader, follower) = leader_and_follower(&cluster);
     cluster.cut_log(&broker(leader), FOREVER);
@@ -85,7 +86,8 @@ fn bundle_assigned_to_an_idle_leader_without_its_log_is_served() {
 
 #[test]
 fn resume_works_while_an_idle_leader_has_no_log() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
     let (leader, follower) = leader_and_follower(&cluster);
     let suspend = cluster.intervene(&broker(follower), &bundle, Intervention::Suspend);
     assert_eq!(outcome(&mut cluster, suspend), "done");
@@ -103,7 +105,8 @@ fn bundle_returns_to_the_drained_broker_from_an_acquire_that_retries() {
     let mut config = config();
     config.prepare_limit = seconds(300);
     let cluster = async_cluster(seeded(1).config(config), &["old", "new"]);
-    let (mut cluster, bundle) = (own(cluster, &["old"]), bundle(0, 1));
+    let mut cluster = own(cluster, &["old"]);
+    let bundle = bundle(0, 1);
     break_hook(&mut cluster, "new", HookKind::Acquire, HookFault::retries());
     drain(&mut cluster, "old");
     cluster.advance(seconds(5)).unwrap();
@@ -131,7 +134,8 @@ fn bundle_reaches_a_secondary_when_acquire_retries_on_both_primaries() {
 
 #[test]
 fn bundle_returns_to_the_drained_broker_when_crashed_pods_get_new_names() {
-    let (mut cluster, bundle) = (owned_by(&["old", "pod-0"], &["old"]), bundle(0, 1));
+    let mut cluster = owned_by(&["old", "pod-0"], &["old"]);
+    let bundle = bundle(0, 1);
     let slow = || HookFault::takes(seconds(10));
     break_hook(&mut cluster, "pod-0", HookKind::Acquire, slow());
     drain(&mut cluster, "old");
@@ -158,7 +162,8 @@ fn bundle_returns_to_the_drained_broker_when_crashed_pods_get_new_names() {
 
 #[test]
 fn drain_is_not_done_when_its_bundle_has_come_back() {
-    let (mut cluster, bundle) = (owned_by(&["old", "new"], &["old"]), bundle(0, 1));
+    let mut cluster = owned_by(&["old", "new"], &["old"]);
+    let bundle = bundle(0, 1);
     break_hook(&mut cluster, "new", HookKind::Acquire, HookFault::hangs());
     let drained = drain(&mut cluster, "old");
     let outcome = outcome(&mut cluster, drained);
@@ -253,7 +258,8 @@ fn forced_transfer_does_not_blame_the_first_destination() {
 
 #[test]
 fn forced_unload_does_not_end_a_suspension() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
     break_hook(&mut cluster, "a", HookKind::Release, HookFault::retries());
     let suspend = cluster.intervene(&broker("b"), &bundle, Intervention::Suspend);
     assert_ne!(outcome(&mut cluster, suspend), "done");
@@ -296,7 +302,8 @@ fn ask_deletion(cluster: &mut SimulatedCluster, name: &str) {
 
 #[test]
 fn place_waits_for_the_acquire_of_an_inherited_split() {
-    let (mut cluster, bundle) = (owned_by(&["a"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a"], &["a"]);
+    let bundle = bundle(0, 1);
     cluster.break_hooks(HookFault::takes(seconds(20)));
     let cuts = halves(&bundle);
     ask(&mut cluster, "a", &bundle, Action::Split { cuts });
@@ -319,7 +326,8 @@ fn work_for_a_hung_acquire_does_not_grow_with_time() {
         cluster.advance(seconds(30)).unwrap();
         cluster.event_count() - before
     };
-    let (early, late) = (events_after(70), events_after(400));
+    let early = events_after(70);
+    let late = events_after(400);
     assert!(late <= early * 2, "{early} events, later {late}");
 }
 
@@ -340,7 +348,8 @@ fn forced_transfer_works_while_an_idle_leader_without_its_log_owns_the_bundle() 
 #[test]
 fn forced_transfer_gives_a_lagging_owner_time_to_release() {
     let cluster = async_cluster(seeded(1), &["a", "b"]);
-    let (mut cluster, bundle) = (own(cluster, &["a"]), bundle(0, 1));
+    let mut cluster = own(cluster, &["a"]);
+    let bundle = bundle(0, 1);
     let quick = HookFault::takes(Duration::from_millis(500));
     break_hook(&mut cluster, "a", HookKind::Release, quick);
     cluster.pause(&broker("a"), seconds(3));
@@ -383,11 +392,13 @@ fn timed_out_drain_does_not_return_after_an_undrain() {
 
 /// How many processes die in 20 minutes of a bundle whose slow `acquire` kills them.
 fn deaths_in_a_slow_acquire(is_placed: bool) -> u32 {
-    let (mut cluster, poison) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let poison = bundle(0, 1);
     let slow = HookFault::takes(seconds(50)).in_hook(HookKind::Acquire);
     cluster.break_hooks(slow);
     cluster.restart(&broker("a"));
-    let (mut deaths, mut opening) = (0, 0);
+    let mut deaths = 0;
+    let mut opening = 0;
     for second in 0..1_200 {
         if is_placed && second % 10 == 0 {
             ask(&mut cluster, "b", &poison, PLACE);
@@ -431,7 +442,8 @@ fn release_of_an_earlier_session_delays_a_recreated_namespace() {
 #[test]
 fn leader_that_reassigns_from_itself_does_not_cancel_its_release() {
     let cluster = async_cluster(seeded(1), &["a"]);
-    let (mut cluster, bundle) = (own(cluster, &["a"]), bundle(0, 1));
+    let mut cluster = own(cluster, &["a"]);
+    let bundle = bundle(0, 1);
     let slow = HookFault::takes(seconds(100));
     break_hook(&mut cluster, "a", HookKind::Release, slow);
     cluster.end_session(&broker("a"));
@@ -444,7 +456,8 @@ fn leader_that_reassigns_from_itself_does_not_cancel_its_release() {
 /// Under protocol version 1, `a` inherits a split whose `acquire` hangs. Returns whether it still
 /// has the same session after three timeouts.
 fn keeps_its_session_in_a_hung_split(cluster: SimulatedCluster) -> bool {
-    let (mut cluster, bundle) = (own(cluster, &["a", "a"]), bundle(0, 2));
+    let mut cluster = own(cluster, &["a", "a"]);
+    let bundle = bundle(0, 2);
     cluster.break_hooks(HookFault::hangs().for_keys_of(bundle.clone()));
     let cuts = halves(&bundle);
     ask(&mut cluster, "a", &bundle, Action::Split { cuts });

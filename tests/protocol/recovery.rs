@@ -26,7 +26,8 @@ fn break_acquire(cluster: &mut SimulatedCluster, name: &str, fault: HookFault) {
 }
 
 fn drain(cluster: &mut SimulatedCluster, name: &str) -> deedbook::protocol::Ticket {
-    let (broker, expected) = (broker(name), None);
+    let broker = broker(name);
+    let expected = None;
     let request = Request::Drain {
         broker: broker.clone(),
         expected,
@@ -75,7 +76,8 @@ fn drain_towards_a_broken_broker_leaves_the_bundles_served() {
         drain(&mut cluster, "old");
         // The samples miss the moments at which one trial follows another.
         cluster.advance(seconds(2)).unwrap();
-        let (mut least, mut sum) = (12, 0);
+        let mut least = 12;
+        let mut sum = 0;
         for _ in 0..120 {
             cluster.advance(seconds(5)).unwrap();
             let served = served(&cluster, 12);
@@ -111,7 +113,8 @@ fn drain_does_not_wait_for_a_later_transfer_of_its_bundle() {
             .in_hook(HookKind::Prepare),
     );
     ask(&mut cluster, "a", &early, transfer("b"));
-    let (drained, asked) = (drain(&mut cluster, "a"), cluster.now());
+    let drained = drain(&mut cluster, "a");
+    let asked = cluster.now();
     cluster.advance(seconds(2)).unwrap();
     cluster.add_broker(&broker("c"));
     cluster.advance(seconds(2)).unwrap();
@@ -147,7 +150,8 @@ fn place_ends_with_the_bundle_served_in_every_state() {
         Some(transfer("b")),
         Some(splitting),
     ] {
-        let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+        let mut cluster = owned_by(&["a", "b"], &["a"]);
+        let bundle = bundle(0, 1);
         slow_hooks(&mut cluster, "a", 3_000);
         if let Some(action) = before.clone() {
             ask(&mut cluster, "a", &bundle, action);
@@ -170,7 +174,8 @@ fn lookup_is_refused_while_no_broker_may_have_a_wanted_bundle() {
     let mut cluster = own(cluster_with(seeded(1).config(config), &["a", "b"]), &["a"]);
     cluster.close(&broker("a"), seconds(5));
     cluster.advance(seconds(5)).unwrap();
-    let (ticket, end) = (locate(&mut cluster, "b", &bundle(0, 1)), cluster.end());
+    let ticket = locate(&mut cluster, "b", &bundle(0, 1));
+    let end = cluster.end();
     let refused = Answer::Refused(Refused::NoDestination);
     assert_eq!(wait(&mut cluster, ticket), refused);
     cluster.advance(seconds(600)).unwrap();
@@ -190,14 +195,16 @@ fn bundle_that_kills_its_brokers_backs_off_and_is_named() {
             continue;
         }
         let owners = Vec::from_iter(brokers.iter().copied().cycle().take(6));
-        let (mut cluster, poison) = (owned_by(brokers, &owners), bundle(0, 6));
+        let mut cluster = owned_by(brokers, &owners);
+        let poison = bundle(0, 6);
         let fault = match is_slow {
             true => slow.clone(),
             false => HookFault::crashes().in_hook(HookKind::Acquire),
         };
         cluster.break_hooks(fault.for_keys_of(poison.clone()));
         cluster.restart(&broker("a"));
-        let (mut sum, mut opening) = (0, 0);
+        let mut sum = 0;
+        let mut opening = 0;
         for second in 0..1_200 {
             cluster.advance(seconds(1)).unwrap();
             // The slow hook kills its process shortly before it would end.
@@ -280,7 +287,8 @@ fn requested_bundle_is_opened_before_idle_ones() {
     cluster.crash(&broker("b"));
     let last = bundle(39, 40);
     until(&mut cluster, seconds(15), &last, State::Assigning);
-    let (ticket, asked) = (locate(&mut cluster, "a", &last), cluster.now());
+    let ticket = locate(&mut cluster, "a", &last);
+    let asked = cluster.now();
     assert_eq!(outcome(&mut cluster, ticket), "served");
     // It waits for one running hook, and for its own.
     assert!(cluster.now().since(asked) < seconds(3));

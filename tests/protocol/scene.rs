@@ -289,7 +289,8 @@ pub(crate) fn unserved_during(cluster: &mut SimulatedCluster, time: Duration) ->
                     .any(|name| cluster.is_mine(name, bundle).is_some())
             })
     };
-    let (mut sum, mut last) = (Duration::ZERO, (cluster.now(), is_served(cluster)));
+    let mut sum = Duration::ZERO;
+    let mut last = (cluster.now(), is_served(cluster));
     let watch = |cluster: &SimulatedCluster| {
         if let (since, false) = last {
             sum += cluster.now().since(since);

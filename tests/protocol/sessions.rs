@@ -133,7 +133,8 @@ fn two_processes_of_one_name_do_not_keep_replacing_each_other() {
     let bundle = bundle(0, 1);
     cluster.replace(&broker("b"), seconds(30));
     cluster.advance(seconds(60)).unwrap();
-    let (session, end) = (cluster.members().session_of(&broker("b")), cluster.end());
+    let session = cluster.members().session_of(&broker("b"));
+    let end = cluster.end();
     cluster.advance(seconds(600)).unwrap();
     assert_eq!(cluster.members().session_of(&broker("b")), session);
     assert_eq!(cluster.end(), end, "nobody registers again");
@@ -157,7 +158,8 @@ fn requests_in_outage(minutes: u64) -> (usize, Tick) {
         Tick::ZERO,
     );
     let end = Tick::ZERO.after(seconds(60 * minutes));
-    let (mut now, mut asked) = (Tick::ZERO, 0);
+    let mut now = Tick::ZERO;
+    let mut asked = 0;
     let mut answers: std::collections::BTreeSet<(Tick, Tick)> = Default::default();
     loop {
         for effect in effects {

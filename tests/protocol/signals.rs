@@ -115,7 +115,8 @@ fn undrain_keeps_the_session_and_cancels_the_remaining_handovers() {
     let mut cluster = own(cluster_with(builder, &["a", "b"]), &["a", "a"]);
     let fences =
         |cluster: &SimulatedCluster| [0, 1].map(|i| cluster.is_mine(&broker("a"), &bundle(i, 2)));
-    let (before, session) = (fences(&cluster), cluster.members().session_of(&broker("a")));
+    let before = fences(&cluster);
+    let session = cluster.members().session_of(&broker("a"));
     cluster.break_hooks(HookFault::takes(seconds(30)).in_hook(HookKind::Prepare));
     let drained = cluster.ask(&broker("b"), drain("a"));
     cluster.advance(seconds(10)).unwrap();

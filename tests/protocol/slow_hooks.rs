@@ -203,7 +203,8 @@ fn transfers_of_children_do_not_complete_a_split_during_acquire() {
 #[test]
 fn child_can_be_transferred_once_the_split_is_read() {
     let (mut cluster, _hooks) = Hooks::cluster(&["a"]);
-    let (cuts, child) = (halves(&bundle(0, 1)), bundle(0, 2));
+    let cuts = halves(&bundle(0, 1));
+    let child = bundle(0, 2);
     let split = ask(&mut cluster, "c", &bundle(0, 1), Action::Split { cuts });
     let read_by_b =
         |cluster: &SimulatedCluster| cluster.protocol(&broker("b")).unwrap().table().clone();

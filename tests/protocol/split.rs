@@ -171,7 +171,8 @@ fn leader_does_not_poll_while_it_removes_a_tombstone() {
         until(&mut cluster, seconds(200), &parent, State::Init);
         cluster.event_count() - before
     };
-    let (eager, usual) = (events(Duration::from_micros(1)), events(seconds(1)));
+    let eager = events(Duration::from_micros(1));
+    let usual = events(seconds(1));
     assert!(eager < usual + 200, "{eager} events, and usually {usual}");
 }
 

@@ -70,7 +70,8 @@ fn member_list_has_a_broker_that_joined_during_the_replay() {
 fn next_command_succeeds_after_a_slow_acquire_on_the_asked_broker() {
     let mut failed = Vec::new();
     for seed in 0..10 {
-        let (mut cluster, bundle) = (cluster_with(seeded(seed), &["a", "b"]), bundle(0, 1));
+        let mut cluster = cluster_with(seeded(seed), &["a", "b"]);
+        let bundle = bundle(0, 1);
         create(&mut cluster, 1);
         break_acquire(&mut cluster, "a", HookFault::takes(seconds(20)));
         done(&mut cluster, "a", request(&bundle, assign("a")));
@@ -137,7 +138,8 @@ fn restarted_broker_is_not_ready_with_the_mark_of_its_predecessor() {
 
 #[test]
 fn transfer_to_a_restarted_broker_waits_for_the_member_list() {
-    let (mut cluster, bundle) = (owned_by(&["a", "b"], &["a"]), bundle(0, 1));
+    let mut cluster = owned_by(&["a", "b"], &["a"]);
+    let bundle = bundle(0, 1);
     done(&mut cluster, "a", drain("b"));
     cluster.cut_registry(&broker("a"), seconds(1));
     cluster.restart(&broker("b"));
@@ -156,7 +158,8 @@ fn drain_towards_a_new_broker_waits_for_the_member_list() {
 
 #[test]
 fn leader_with_a_slow_registry_leaves_an_assignment_to_a_new_broker() {
-    let (mut cluster, bundle) = (cluster(&["old"]), bundle(0, 1));
+    let mut cluster = cluster(&["old"]);
+    let bundle = bundle(0, 1);
     create(&mut cluster, 1);
     cluster.cut_registry(&broker("old"), seconds(3));
     cluster.add_broker(&broker("new"));

@@ -42,7 +42,8 @@ impl Scene {
     }
 
     fn balance_for(&mut self, minutes: u64) {
-        let (cluster, balancer) = (&mut self.cluster, &mut self.balancer);
+        let cluster = &mut self.cluster;
+        let balancer = &mut self.balancer;
         let leader = broker(&leader(cluster).unwrap());
         for _ in 0..minutes * 12 {
             let now = cluster.clock_of(&leader).unwrap();
@@ -185,7 +186,8 @@ fn offer_is_not_withdrawn_for_a_move_that_cannot_start() {
 /// The two waiting transfers are all that the leader accepts.
 #[test]
 fn refused_withdrawal_is_repeated_only_in_the_next_round() {
-    let (mut config, mut limits) = (config(), Config::default());
+    let mut config = config();
+    let mut limits = Config::default();
     (config.waiting_max, limits.moves_at_once_max) = (2, 2);
     let mut scene = Scene::with_config(config, &[8, 0, 0], limits);
     scene.stall_offers_to_c(2, 8);

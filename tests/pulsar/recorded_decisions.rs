@@ -31,8 +31,8 @@ const FILES: [&str; 10] = [
     "placement_round_robin.jsonl",
 ];
 
-fn scenarios(folder: &Path, file: &str) -> Vec<Value> {
-    let text = fs::read_to_string(folder.join(file)).unwrap();
+fn scenarios(directory: &Path, file: &str) -> Vec<Value> {
+    let text = fs::read_to_string(directory.join(file)).unwrap();
     let parse = |line| serde_json::from_str(line).unwrap();
     text.lines().map(parse).collect()
 }
@@ -187,7 +187,8 @@ fn comparison_detects_each_changed_value() {
 #[test]
 #[ignore = "slow; part of scripts/verify slow"]
 fn list_order_is_compared_unless_flagged() {
-    let (mut counted, mut open) = (0, 0);
+    let mut counted = 0;
+    let mut open = 0;
     for scenario in scenarios(&sample(), FILES[0]) {
         let before = judge(&scenario);
         let diverges = from(&scenario, "order_dependent_from");
@@ -317,7 +318,8 @@ fn flagged_list_must_still_be_descending() {
 
 /// The standard output, standard error and exit status of the command.
 fn run(arguments: &[&Path]) -> (String, String, u8) {
-    let (mut out, mut errors) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut errors = Vec::new();
     let arguments = arguments.iter().map(OsString::from);
     let status = vectors::command::run(arguments, &mut out, &mut errors).unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -339,8 +341,8 @@ fn command_ends_each_file_with_its_counts() {
     let is_reason = |line: &&str| reasons.iter().any(|what| line.starts_with(what));
     assert!(named.iter().all(is_reason), "{named:?}");
 
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("changed");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("changed");
     let mut scenario = scenarios(&sample(), FILES[1]).remove(0);
     let rounds = scenario["rounds"].as_array().unwrap().len();
     scenario["expected"][1] = json!({"pick": "nobody"});
@@ -361,8 +363,8 @@ fn command_ends_each_file_with_its_counts() {
 #[test]
 #[ignore = "slow; part of scripts/verify slow"]
 fn files_are_recognised_by_content_and_every_round_is_counted() {
-    let folder = tempfile::tempdir().unwrap();
-    let unknown = folder.path().join("decisions");
+    let directory = tempfile::tempdir().unwrap();
+    let unknown = directory.path().join("decisions");
     for file in vectors::known_files(&sample()).unwrap() {
         fs::copy(&file, &unknown).unwrap();
         let summary = vectors::judge_file(&unknown).unwrap();
@@ -387,7 +389,7 @@ fn files_are_recognised_by_content_and_every_round_is_counted() {
 
 #[test]
 fn invalid_file_is_an_error_of_one_line() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let unknown = "no scenarios of a known form (avg_shedder, placement_avg_select, ";
     let cases = [
         ("other.jsonl", "", "holds no scenario"),
@@ -414,7 +416,7 @@ fn invalid_file_is_an_error_of_one_line() {
         ),
     ];
     for (name, text, said) in cases {
-        let file = folder.path().join(name);
+        let file = directory.path().join(name);
         fs::write(&file, text).unwrap();
         let (out, errors, status) = run(&[&file]);
         assert_eq!((out.as_str(), status), ("", 2), "{text}");

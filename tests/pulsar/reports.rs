@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// The folder with the sample clusters.
+/// The directory with the sample clusters.
 fn samples() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/reports")
 }
@@ -17,8 +17,8 @@ fn read_file(path: &Path) -> Reading {
     read(&mut json).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-fn cluster(folder: &Path) -> ClusterReports {
-    let files = fs::read_dir(folder)
+fn cluster(directory: &Path) -> ClusterReports {
+    let files = fs::read_dir(directory)
         .unwrap()
         .map(|entry| read_file(&entry.unwrap().path()));
     merge(files, None).unwrap()

@@ -11,8 +11,8 @@ use serde_json::Value;
 use std::fs;
 use std::path::Path;
 
-fn read(folder: &Path, file: &str) -> String {
-    fs::read_to_string(folder.join(file)).unwrap()
+fn read(directory: &Path, file: &str) -> String {
+    fs::read_to_string(directory.join(file)).unwrap()
 }
 
 #[test]

@@ -30,11 +30,9 @@ fn reservation_larger_than_the_limit_succeeds_and_blocks_others() {
 fn waiters_are_served_in_order_regardless_of_size() {
     let limit = MemoryLimit::new(10);
     let held = limit.try_reserve(11).unwrap();
-    let (mut first, mut second, mut third) = (
-        limit.reserve_async(50),
-        limit.reserve_async(1),
-        limit.reserve_async(1),
-    );
+    let mut first = limit.reserve_async(50);
+    let mut second = limit.reserve_async(1);
+    let mut third = limit.reserve_async(1);
     for waiter in [&mut first, &mut second, &mut third] {
         assert!(poll_once(waiter).is_pending());
     }
@@ -59,11 +57,9 @@ fn waiters_are_served_in_order_regardless_of_size() {
 fn cancelled_waiter_reserves_nothing() {
     let limit = MemoryLimit::new(10);
     let held = limit.try_reserve(11).unwrap();
-    let (mut never, mut served, mut last) = (
-        limit.reserve_async(5),
-        limit.reserve_async(20),
-        limit.reserve_async(3),
-    );
+    let mut never = limit.reserve_async(5);
+    let mut served = limit.reserve_async(20);
+    let mut last = limit.reserve_async(3);
     let wakes = Arc::new(WakeCounter::default());
     let waker = Waker::from(Arc::clone(&wakes));
     for waiter in [&mut never, &mut served, &mut last] {
@@ -128,7 +124,8 @@ fn late_queue_gets_its_fair_share() {
             .weigh(|_: &()| 1)
             .limit(&limit)
     };
-    let (early, late) = (queue().build(), queue().build());
+    let early = queue().build();
+    let late = queue().build();
     // Fill the queue, then take everything.
     let fill = |queue: &Queue<()>| while queue.try_put(()).is_ok() {};
     let drain = |queue: &Queue<()>| while queue.try_take() != Ok(None) {};

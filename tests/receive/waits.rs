@@ -15,8 +15,10 @@ fn poll<F: Future + Unpin>(future: &mut F, wakes: &Arc<WakeCounter>) -> Poll<F::
 #[test]
 fn put_wakes_one_waiting_task() {
     let queue = builder().size_min(4).build();
-    let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
-    let (mut first, mut second) = (queue.take_async(), queue.take_async());
+    let first_wakes = Arc::default();
+    let second_wakes = Arc::default();
+    let mut first = queue.take_async();
+    let mut second = queue.take_async();
     assert!(poll(&mut first, &first_wakes).is_pending());
     assert!(
         poll(&mut first, &first_wakes).is_pending(),
@@ -35,8 +37,10 @@ fn put_wakes_one_waiting_task() {
 #[test]
 fn cancelled_take_passes_its_wakeup_on() {
     let queue = builder().size_min(4).build();
-    let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
-    let (mut first, mut second) = (queue.take_async(), queue.take_async());
+    let first_wakes = Arc::default();
+    let second_wakes = Arc::default();
+    let mut first = queue.take_async();
+    let mut second = queue.take_async();
     assert!(poll(&mut first, &first_wakes).is_pending());
     assert!(poll(&mut second, &second_wakes).is_pending());
     queue.try_put(5).unwrap();
@@ -52,8 +56,10 @@ fn cancelled_take_passes_its_wakeup_on() {
 fn cancelled_put_passes_its_wakeup_on() {
     let queue = builder().build();
     queue.try_put(1).unwrap();
-    let (first_wakes, second_wakes) = (Arc::default(), Arc::default());
-    let (mut first, mut second) = (queue.put_async(2), queue.put_async(3));
+    let first_wakes = Arc::default();
+    let second_wakes = Arc::default();
+    let mut first = queue.put_async(2);
+    let mut second = queue.put_async(3);
     assert!(poll(&mut first, &first_wakes).is_pending());
     assert!(poll(&mut second, &second_wakes).is_pending());
     assert_eq!(queue.status().putters, 2);
@@ -98,7 +104,8 @@ fn closing_ends_every_wait() {
         );
 
         let queue: Queue<usize> = builder().build();
-        let (mut one, mut batch) = (queue.take_async(), queue.batch_async());
+        let mut one = queue.take_async();
+        let mut batch = queue.batch_async();
         assert!(poll(&mut one, &wakes).is_pending());
         assert!(poll(&mut batch, &wakes).is_pending());
         end(&queue);
@@ -166,7 +173,8 @@ fn stopped_listener_takes_no_more_items() {
 #[test]
 fn cancelled_waits_are_unregistered() {
     let queue = builder().build();
-    let (mut one, mut batch) = (queue.take_async(), queue.batch_async());
+    let mut one = queue.take_async();
+    let mut batch = queue.batch_async();
     assert!(poll_once(&mut one).is_pending() && poll_once(&mut batch).is_pending());
     assert_eq!(queue.status().takers, 2);
     drop(one);

@@ -73,7 +73,8 @@ fn worker(
 ) -> Builder {
     let outbox = Arc::clone(outbox);
     builder.configured_by(name(pod), move |builder, runtime| {
-        let (claims, outbox) = (Arc::clone(&outbox), Arc::clone(&outbox));
+        let claims = Arc::clone(&outbox);
+        let outbox = Arc::clone(&outbox);
         let claim = move |bundle, fence: Fence| {
             let claimed = &mut claims.lock().claimed;
             let highest = claimed.entry(bundle).or_insert(fence);
@@ -152,7 +153,8 @@ fn failed_tasks_and_hung_claims_are_retried_in_virtual_time() {
     let (sender, starts) = mpsc::channel();
     let builder = SimulatedCluster::builder(1).rules(2);
     let builder = builder.configured_by(name("a"), move |builder, runtime| {
-        let (sender, is_first) = (sender.clone(), Mutex::new(true));
+        let sender = sender.clone();
+        let is_first = Mutex::new(true);
         let claim = move |_, _| {
             let hangs = std::mem::take(&mut *is_first.lock());
             async move { if hangs { pending().await } else { Ok(()) } }

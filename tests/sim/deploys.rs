@@ -176,10 +176,8 @@ fn broker_in_a_crash_loop_gets_no_bundles_after_its_second_crash() {
 
 #[test]
 fn second_deploy_is_refused_because_its_names_are_taken() {
-    let (mut scenario, deploy) = (
-        scenario(8, None, 1),
-        from_value(json!({ "round": 1 })).unwrap(),
-    );
+    let mut scenario = scenario(8, None, 1);
+    let deploy = from_value(json!({ "round": 1 })).unwrap();
     scenario.add_deploy(&deploy).unwrap();
     assert!(matches!(
         scenario.add_deploy(&deploy),

@@ -93,7 +93,8 @@ fn fast_run(scenario: &Scenario, settings: Settings) -> History {
 /// All moves: round, bundle, source, destination and reason.
 fn moves(history: &History) -> BTreeSet<(u32, String, String, String, &str)> {
     let moves = history.moves.iter().map(|moved| {
-        let (bundle, from) = (moved.bundle.to_string(), moved.from.to_string());
+        let bundle = moved.bundle.to_string();
+        let from = moved.from.to_string();
         let because = moved.because.as_str();
         (moved.round, bundle, from, moved.to.to_string(), because)
     });
@@ -124,7 +125,8 @@ fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
             if ["unavailable", "entries", "compactions"].contains(&measure.name) {
                 continue;
             }
-            let (one, other) = (measure.of(&fast), measure.of(&whole));
+            let one = measure.of(&fast);
+            let other = measure.of(&whole);
             let off = one.unwrap_or(-1.0) - other.unwrap_or(-1.0);
             let name = measure.name;
             assert!(off.abs() < 1e-3, "{strategy}, {name}: {one:?} {other:?}");
@@ -141,10 +143,8 @@ fn moved_bundles_are_unavailable_until_clients_reconnect() {
     for run in [fast_run, cluster_run] {
         scenario.reconnect = Duration::ZERO;
         let history = run(&scenario, safe(Strategy::Avg));
-        let (moves, at_first) = (
-            history.moves.len() as f64,
-            measured("unavailable", &history),
-        );
+        let moves = history.moves.len() as f64;
+        let at_first = measured("unavailable", &history);
         assert!(
             (0.1..0.6).contains(&(at_first / moves)),
             "{at_first} {moves}"

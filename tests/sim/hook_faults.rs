@@ -116,7 +116,8 @@ fn bundle_of_a_broken_broker_moves_without_a_request() {
         (HookFault::hangs(), Some(50), 15),
         (HookFault::retries(), Some(3_500), 200),
     ] {
-        let (mut scene, name) = (Scene::new(), fault.to_string());
+        let mut scene = Scene::new();
+        let name = fault.to_string();
         scene.cluster.break_hooks(fault.on_broker(broker("a")));
         scene.assign_to_a(&bundle);
         if let Some(time) = unserved_for {

@@ -18,7 +18,9 @@ const STEPS: u64 = 3_000;
 
 /// Runs these seeds; panics with the trace of the first that fails.
 fn check(seeds: impl IntoIterator<Item = u64>) {
-    let (mut increments, mut lost, mut kinds) = (0, 0, BTreeSet::new());
+    let mut increments = 0;
+    let mut lost = 0;
+    let mut kinds = BTreeSet::new();
     for seed in seeds {
         let report = Chaos::new(seed, STEPS).run(|_| {}).unwrap();
         increments += report.increments;

@@ -92,7 +92,8 @@ fn converges_with_few_extra_moves(strategy: Strategy) {
         }
         let instant = run(&scenario, strategy).moves.len();
         let slow = run(&preparing_for(scenario, prepare * stretch), strategy);
-        let (moves, rounds) = (slow.moves.len(), slow.moments.len());
+        let moves = slow.moves.len();
+        let rounds = slow.moments.len();
         let case = format!("seed {seed}, prepare of {prepare} rounds");
         assert!(
             rounds < 1000 * stretch as usize,

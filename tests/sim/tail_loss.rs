@@ -54,7 +54,8 @@ fn former_owner_reclaims_its_bundle_without_the_hold() {
         let mut cluster = builder.build()?;
         cluster.advance(Duration::from_secs(5))?;
         let bundle = BundleId::new("t/n".parse().unwrap(), KeyRange::FULL);
-        let (namespace, expected) = (bundle.namespace().clone(), None);
+        let namespace = bundle.namespace().clone();
+        let expected = None;
         let create = Request::CreateNamespace {
             namespace,
             cuts: None,

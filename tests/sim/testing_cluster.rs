@@ -112,7 +112,8 @@ impl Scene {
         let (tell, reports) = mpsc::channel();
         let mut builder = SimulatedCluster::builder(3);
         for &(name, behaviour) in brokers {
-            let (tell, failed) = (tell.clone(), Arc::new(AtomicBool::new(false)));
+            let tell = tell.clone();
+            let failed = Arc::new(AtomicBool::new(false));
             builder = builder.handled_by(broker(name), move || Files {
                 name,
                 behaviour,

@@ -88,7 +88,8 @@ fn delayed_command_does_not_revive_a_split_parent() {
         for epoch in [None, Some(9)] {
             // The delayed command as it was written, and one for an absent bundle.
             let late = book.expect_rejection("b5", epoch, changes(3, Some(next.clone())));
-            let (expected, found) = (at(3), at(0));
+            let expected = at(3);
+            let found = at(0);
             assert_eq!(
                 late,
                 Rejection::StaleVersion {
@@ -149,7 +150,8 @@ fn command_from_a_stale_view_is_rejected() {
     // An older version, the position before the current one, and one that never existed.
     for version in [0, 5, 45, 49, 51] {
         let rejection = book.expect_rejection("c5", None, changes(version, unload()));
-        let (expected, found) = (at(version), at(50));
+        let expected = at(version);
+        let found = at(50);
         assert_eq!(
             rejection,
             Rejection::StaleVersion {
@@ -221,7 +223,8 @@ fn only_one_change_of_a_version_is_accepted() {
         book.compact();
         book.write("b5", None, first); // 4
         let conflict = book.expect_rejection("c5", None, second);
-        let (expected, found) = (at(3), at(4));
+        let expected = at(3);
+        let found = at(4);
         assert_eq!(
             conflict,
             Rejection::StaleVersion {

@@ -13,7 +13,8 @@ fn stale_version_is_rejected() {
         let mut book = TestLog::with_owner();
         let change = changes(version, Some(releasing("a5", None)));
         let rejection = book.expect_rejection("b5", epoch, change);
-        let (expected, found) = (at(version), at(3));
+        let expected = at(version);
+        let found = at(3);
         assert_eq!(
             rejection,
             Rejection::StaleVersion {
@@ -30,7 +31,8 @@ fn stale_version_is_rejected() {
 fn invalid_transition_is_rejected() {
     let mut book = TestLog::with_owner();
     let rejection = book.expect_rejection("a5", None, changes(3, Some(free())));
-    let (from, to) = (State::Owned, State::Free);
+    let from = State::Owned;
+    let to = State::Free;
     assert_eq!(
         rejection,
         Rejection::InvalidTransition {
@@ -112,7 +114,8 @@ fn stale_session_is_rejected() {
     // Even a rejected entry announces session 6.
     book.expect_rejection("a6", None, changes(1, None));
     let rejection = book.expect_rejection("a5", None, changes(3, Some(releasing("a5", None))));
-    let (session, highest) = (SessionToken::new(5), SessionToken::new(6));
+    let session = SessionToken::new(5);
+    let highest = SessionToken::new(6);
     assert_eq!(
         rejection,
         Rejection::StaleSession {
@@ -129,7 +132,8 @@ fn stale_epoch_is_rejected() {
     let mut book = TestLog::with_owner();
     book.write("b5", Some(8), Body::LeaderStarted);
     let rejection = book.expect_rejection("a5", Some(7), changes(3, Some(free())));
-    let (epoch, highest) = (Epoch::new(7), Epoch::new(8));
+    let epoch = Epoch::new(7);
+    let highest = Epoch::new(8);
     assert_eq!(rejection, Rejection::StaleEpoch { epoch, highest });
     assert_eq!(rejection.name(), "stale_epoch");
 }
@@ -251,7 +255,8 @@ fn namespace_in_use_cannot_be_removed() {
     let mut book = TestLog::with_owner();
     book.write("a5", None, delete("t/n"));
     let rejection = book.expect_rejection("a5", Some(9), end("t/n"));
-    let (bundle, state) = (lower(), State::Owned);
+    let bundle = lower();
+    let state = State::Owned;
     assert_eq!(
         rejection,
         Rejection::NamespaceInUse {

@@ -16,8 +16,8 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
-/// The folders that the rules apply to.
-const FOLDERS: [&str; 5] = ["cli", "engines", "examples", "src", "tower"];
+/// The directories that the rules apply to.
+const DIRECTORIES: [&str; 5] = ["cli", "engines", "examples", "src", "tower"];
 
 /// A violation of a rule.
 #[derive(Debug)]
@@ -40,12 +40,12 @@ impl fmt::Display for Finding {
     }
 }
 
-/// Collects the Rust files below `folder`, by their paths relative to the repository.
-fn collect_rust_files(folder: &str, files: &mut BTreeMap<String, String>) {
+/// Collects the Rust files below `directory`, by their paths relative to the repository.
+fn collect_rust_files(directory: &str, files: &mut BTreeMap<String, String>) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    for entry in fs::read_dir(root.join(folder)).unwrap() {
+    for entry in fs::read_dir(root.join(directory)).unwrap() {
         let entry = entry.unwrap();
-        let path = format!("{folder}/{}", entry.file_name().display());
+        let path = format!("{directory}/{}", entry.file_name().display());
         if entry.file_type().unwrap().is_dir() {
             collect_rust_files(&path, files);
         } else if path.ends_with(".rs") {
@@ -56,8 +56,8 @@ fn collect_rust_files(folder: &str, files: &mut BTreeMap<String, String>) {
 
 static FILES: LazyLock<BTreeMap<String, String>> = LazyLock::new(|| {
     let mut files = BTreeMap::new();
-    for folder in FOLDERS {
-        collect_rust_files(folder, &mut files);
+    for directory in DIRECTORIES {
+        collect_rust_files(directory, &mut files);
     }
     assert!(files.contains_key("src/lib.rs"), "the sources are missing");
     files

@@ -40,11 +40,11 @@ impl<'a> Source<'a> {
     }
 
     fn is_test_file(&self) -> bool {
-        let folders = ["tests/", "benches/", "examples/", "fuzz/"];
-        let below = |folder: &&str| {
-            self.path.starts_with(*folder) || self.path.contains(&format!("/{folder}"))
+        let directories = ["tests/", "benches/", "examples/", "fuzz/"];
+        let below = |directory: &&str| {
+            self.path.starts_with(*directory) || self.path.contains(&format!("/{directory}"))
         };
-        self.path.ends_with("/tests.rs") || folders.iter().any(below)
+        self.path.ends_with("/tests.rs") || directories.iter().any(below)
     }
 
     /// Every path in the code, with its line. A `use` tree is expanded: `use a::{b, c::d}` gives

@@ -53,7 +53,9 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, St
         setting: Setting::full(),
         is_json: false,
     };
-    let (mut rounds, mut dir, mut only) = (None, None, None);
+    let mut rounds = None;
+    let mut dir = None;
+    let mut only = None;
     let mut keep = None;
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{argument} needs a value"));

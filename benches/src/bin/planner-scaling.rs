@@ -48,11 +48,13 @@ enum Kind {
 const KINDS: [Kind; 3] = [Kind::EqualBundles, Kind::UnequalBundles, Kind::Constrained];
 
 fn cluster((brokers, bundles, namespaces): Size, kind: Kind) -> Result<(ClusterLoad, Constraints)> {
-    let (mut load, mut constraints) = (ClusterLoad::default(), Constraints::default());
+    let mut load = ClusterLoad::default();
+    let mut constraints = Constraints::default();
     let name = |number: u32| BrokerId::new(format!("broker-{number:03}"));
     let old = brokers * 4 / 5;
     for number in 0..bundles {
-        let (tenant, part) = (number % namespaces, number / namespaces);
+        let tenant = number % namespaces;
+        let part = number / namespaces;
         let namespace = Namespace::new(format!("tenant-{tenant}/main"))?;
         let bundle = BundleId::new(namespace, KeyRange::new(part, part + 1)?);
         let size = match kind {
@@ -103,7 +105,9 @@ fn cpu_time() -> Result<Duration> {
 
 /// The average seconds of the first round that moves something.
 fn measure(settings: &Settings, (load, constraints): &(ClusterLoad, Constraints)) -> Result<f64> {
-    let (mut total, mut plans, end) = (Duration::ZERO, 0.0, cpu_time()? + TIME_PER_PLAN);
+    let mut total = Duration::ZERO;
+    let mut plans = 0.0;
+    let end = cpu_time()? + TIME_PER_PLAN;
     while cpu_time()? < end {
         let mut shedder = settings.clone().build()?;
         for round in 1..=ROUNDS_MAX {

@@ -217,7 +217,8 @@ impl Brokers {
             drop(self.channels.pop());
         }
         move || {
-            let (watch, broker) = (Stopwatch::start(), &self.channels[0]);
+            let watch = Stopwatch::start();
+            let broker = &self.channels[0];
             let on_each = |operation| {
                 let bundles = self.bundles.iter();
                 let commands = bundles.map(|bundle| self.command(operation, bundle));
@@ -247,7 +248,8 @@ impl Brokers {
     /// Completes once each bundle has a new owner.
     fn all_owned(&self) -> Pending<()> {
         let (completer, pending) = pending::channel();
-        let (mut completer, mut left) = (Some(completer), self.bundles.len());
+        let mut completer = Some(completer);
+        let mut left = self.bundles.len();
         self.channels[0].listen(move |_, row| {
             left -= usize::from(left > 0 && Row::state_of(row) == State::Owned);
             if left == 0

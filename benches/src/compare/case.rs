@@ -83,7 +83,8 @@ fn ratio(goal: &Goal, rows: &[(&'static str, Vec<Series>)]) -> Option<Ratio> {
         let (_, series) = rows.iter().find(|(name, _)| *name == subject)?;
         series.iter().find(|series| series.name == goal.figure)
     };
-    let (numerator, denominator) = (find(goal.of)?, find(goal.to)?);
+    let numerator = find(goal.of)?;
+    let denominator = find(goal.to)?;
     let ratios = numerator
         .values
         .iter()

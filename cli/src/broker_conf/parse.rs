@@ -31,7 +31,8 @@ pub(super) fn parse(text: &str) -> Result<Parsed, String> {
         reason
     })?;
     let mentioned = mentioned_keys(&pairs);
-    let (mut plain, mut prefixed) = (BTreeMap::new(), BTreeMap::new());
+    let mut plain = BTreeMap::new();
+    let mut prefixed = BTreeMap::new();
     for (key, value) in pairs {
         let value = without_java_wrapping(&value).to_owned();
         match key.strip_prefix(ENVIRONMENT) {

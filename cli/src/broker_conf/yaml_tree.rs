@@ -66,7 +66,8 @@ impl Tree {
     }
 
     fn parse_strictly(text: &str) -> Result<Self, String> {
-        let (mut tree, mut expansion) = (Self::default(), Expansion::default());
+        let mut tree = Self::default();
+        let mut expansion = Expansion::default();
         let mut anchors = BTreeMap::new();
         // The anchor and the children of each collection that has not ended yet.
         let mut open: Vec<(usize, Vec<Id>)> = Vec::new();
@@ -160,7 +161,8 @@ impl Tree {
         children: &[Id],
         expansion: &mut Expansion,
     ) -> Result<Vec<(Id, Id)>, String> {
-        let (mut entries, mut sources) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut sources = Vec::new();
         for &[key, value] in children.as_chunks().0 {
             if self.text(key) != Some("<<") {
                 expansion.add(self.text(key).unwrap_or_default())?;

@@ -79,7 +79,9 @@ struct Published {
 /// Runs the experiment and prints what it found.
 pub(super) fn run(printer: &mut Printer<'_>, seed: u64, seconds: u32) -> Result<Status, Error> {
     let bench = Bench { seed, seconds };
-    let (rates, backlog, memory) = (bench.rates(), bench.backlog(), bench.memory());
+    let rates = bench.rates();
+    let backlog = bench.backlog();
+    let memory = bench.memory();
     let mut output = Output {
         seed,
         seconds,

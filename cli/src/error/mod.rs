@@ -42,7 +42,7 @@ pub enum Error {
         "there is no load report in {}; {}",
         path.display(),
         match folder {
-            Some(folder) => format!("pass one of its subdirectories, such as {}", folder.display()),
+            Some(directory) => format!("pass one of its subdirectories, such as {}", directory.display()),
             None => "save the load report of each broker there, one file for each".to_owned(),
         }
     )]

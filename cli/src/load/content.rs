@@ -118,7 +118,8 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
     }
     let recorded = recorded_topics(&messages);
     for (index, Message { key, content }) in messages.into_iter().enumerate() {
-        let (key, number) = (key.ok_or(NO_KEY)?, index + 1);
+        let key = key.ok_or(NO_KEY)?;
+        let number = index + 1;
         let added = if content.is_empty() {
             let recording = recorded.iter().find(|(_, last)| index < *last);
             let removed = match recording.or(recorded.first().filter(|_| recorded.len() == 1)) {
@@ -170,7 +171,8 @@ fn message_reason(error: &ReadError<serde_json::Error>) -> String {
 /// A message as an object with `key` and `value`, which may be a text with JSON.
 fn as_message(value: &Value) -> Option<Message> {
     let fields = value.as_object()?;
-    let (key, value) = (fields.get("key")?.as_str()?, fields.get("value")?);
+    let key = fields.get("key")?.as_str()?;
+    let value = fields.get("value")?;
     let content = match value {
         Value::Null => String::new(),
         Value::String(text) => text.clone(),

@@ -23,7 +23,7 @@ pub(super) enum Kind {
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub(super) files: Vec<PathBuf>,
-    pub(super) folders: Vec<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
 }
 
 impl Kind {
@@ -42,23 +42,23 @@ impl Kind {
 
 impl Listing {
     /// Lists a directory in the order of its names, where `9` comes before `10`.
-    pub(super) fn new(folder: &Path) -> Result<Self, Error> {
-        let unreadable = Error::reading(folder);
+    pub(super) fn new(directory: &Path) -> Result<Self, Error> {
+        let unreadable = Error::reading(directory);
         let mut listing = Self::default();
-        for entry in fs::read_dir(folder).map_err(unreadable)? {
+        for entry in fs::read_dir(directory).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
             if entry.file_name().as_encoded_bytes().starts_with(b".") {
                 continue;
             }
             let path = entry.path();
             if path.is_dir() {
-                listing.folders.push(path);
+                listing.directories.push(path);
             } else {
                 listing.files.push(path);
             }
         }
         listing.files.sort_by(|a, b| by_name(a, b));
-        listing.folders.sort_by(|a, b| by_name(a, b));
+        listing.directories.sort_by(|a, b| by_name(a, b));
         Ok(listing)
     }
 }
@@ -66,17 +66,17 @@ impl Listing {
 /// The directories with the reports of one moment each, in the order of their names: the
 /// directories in this one, or this one if it has reports itself or is a file. The text says what
 /// was not read.
-pub(crate) fn moments(folder: &Path) -> Result<(Vec<PathBuf>, Option<String>), Error> {
-    if folder.is_file() {
-        return Ok((vec![folder.to_owned()], None));
+pub(crate) fn moments(directory: &Path) -> Result<(Vec<PathBuf>, Option<String>), Error> {
+    if directory.is_file() {
+        return Ok((vec![directory.to_owned()], None));
     }
-    let Listing { files, folders } = Listing::new(folder)?;
-    if folders.is_empty()
+    let Listing { files, directories } = Listing::new(directory)?;
+    if directories.is_empty()
         || files
             .iter()
             .any(|file| Kind::from_path(file) == Kind::Report)
     {
-        return Ok((vec![folder.to_owned()], None));
+        return Ok((vec![directory.to_owned()], None));
     }
     let skipped = files.first().map(|file| {
         let rest = match files.len() - 1 {
@@ -88,7 +88,7 @@ pub(crate) fn moments(folder: &Path) -> Result<(Vec<PathBuf>, Option<String>), E
             file.display()
         )
     });
-    Ok((folders, skipped))
+    Ok((directories, skipped))
 }
 
 /// Compares names by their texts and numbers in turn, so that `9` comes before `10`.

@@ -28,7 +28,8 @@ impl UnlistedTraffic {
 
     /// Returns "X of Y messages/s"; `None` if all traffic is listed.
     pub(crate) fn describe(self) -> Option<String> {
-        let (unlisted, total) = (rate(self.unlisted), rate(self.total));
+        let unlisted = rate(self.unlisted);
+        let total = rate(self.total);
         (self.unlisted > 0.0).then(|| format!("{unlisted} of {total} messages/s"))
     }
 }
@@ -46,7 +47,8 @@ pub(crate) const fn lacks_bundle_load(note: &Note) -> bool {
 
 /// A warning about the brokers that `--max-age` has removed, given their messages per second.
 pub(super) fn stale_brokers(rates: &BTreeMap<BrokerId, f64>) -> Option<String> {
-    let (first, lost) = (rates.keys().next()?, rate(rates.values().sum()));
+    let first = rates.keys().next()?;
+    let lost = rate(rates.values().sum());
     let others = match rates.len() - 1 {
         0 => String::new(),
         others => format!(" and {}", count(others, "other broker")),

@@ -115,7 +115,7 @@ pub(crate) fn read_reports(paths: &[PathBuf], others: &[&Path]) -> Result<Report
     };
     for path in paths {
         if path.is_dir() {
-            collector.add_folder(path)?;
+            collector.add_directory(path)?;
         } else {
             collector.add_file(path)?;
         }
@@ -145,11 +145,11 @@ struct Collector {
 }
 
 impl Collector {
-    fn add_folder(&mut self, folder: &Path) -> Result<(), Error> {
-        let Listing { files, folders } = Listing::new(folder)?;
+    fn add_directory(&mut self, directory: &Path) -> Result<(), Error> {
+        let Listing { files, directories } = Listing::new(directory)?;
         if files.len() > BROKERS_MAX {
             return Err(Error::TooManyReports {
-                path: folder.to_owned(),
+                path: directory.to_owned(),
                 count: files.len(),
                 max: BROKERS_MAX,
             });
@@ -179,12 +179,12 @@ impl Collector {
         }
         if !is_read {
             return Err(Error::NoReports {
-                path: folder.to_owned(),
-                folder: folders.first().cloned(),
+                path: directory.to_owned(),
+                folder: directories.first().cloned(),
             });
         }
-        for folder in folders {
-            self.skip(&folder, "it is a directory; pass it too to include it");
+        for directory in directories {
+            self.skip(&directory, "it is a directory; pass it too to include it");
         }
         Ok(())
     }
@@ -225,7 +225,8 @@ impl Collector {
             ));
         }
         if let Some(first) = failures.first() {
-            let (file, nodes) = (path.display(), count(failures.len(), "node"));
+            let file = path.display();
+            let nodes = count(failures.len(), "node");
             let warning = format!("{file}: the session could not read {nodes}: {first}");
             self.warnings.push(warning);
         }

@@ -77,7 +77,8 @@ fn word<'a>(rest: &mut &'a str) -> Option<Cow<'a, str>> {
 fn quoted<'a>(rest: &mut &'a str) -> Option<Cow<'a, str>> {
     let text = rest.trim_start().strip_prefix('"')?;
     let (plain, after) = text.split_at(text.find(['"', '\\'])?);
-    let (mut value, mut chars) = (Cow::Borrowed(plain), after.chars());
+    let mut value = Cow::Borrowed(plain);
+    let mut chars = after.chars();
     loop {
         let next = match chars.next()? {
             '"' => break,

@@ -18,7 +18,8 @@ pub(super) fn is_session(text: &str) -> bool {
 
 /// Returns the JSON objects of a session, one per line, and the failures that it reports.
 pub(super) fn split(text: &str) -> (String, Vec<String>) {
-    let (mut objects, mut failures) = (String::new(), Vec::new());
+    let mut objects = String::new();
+    let mut failures = Vec::new();
     for line in strip_str(text).to_string().lines() {
         let mut line = line.trim();
         // A command without output leaves its prompt before the next one.

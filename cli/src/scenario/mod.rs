@@ -164,7 +164,8 @@ impl Loaded {
         let mut seen = Vec::from_iter(rounds.filter(|round| *round < max.into()));
         seen.dedup();
         if seen.len() < self.moments.len() {
-            let (seen, all) = (seen.len(), self.moments.len());
+            let seen = seen.len();
+            let all = self.moments.len();
             let advice = "run more rounds, or raise reports_every";
             let warning = format!("the rounds see only {seen} of {all} points in time; {advice}");
             warn(err, &warning);
@@ -486,17 +487,17 @@ impl File {
             path: path.to_owned(),
             reason,
         };
-        let folder = path.parent().unwrap_or(Path::new(""));
+        let directory = path.parent().unwrap_or(Path::new(""));
         match (&self.trace, &self.reports) {
             (Some(trace), None) if self.namespaces.is_empty() => {
                 let interval = self.rounds.interval.unwrap_or(Rounds::default().interval);
-                let table = load_table::read(&folder.join(trace), piped_table, flags, interval)?;
+                let table = load_table::read(&directory.join(trace), piped_table, flags, interval)?;
                 let cpu_percent = self.trace_cpu_percent.unwrap_or(trace::CPU_PERCENT);
                 trace::traced(table, interval, &self.brokers, cpu_percent).map_err(no_scenario)
             }
             (None, Some(reports)) if self.brokers.is_empty() && self.namespaces.is_empty() => {
                 let others = Vec::from_iter(conf.into_iter().chain([path]));
-                recorded(&folder.join(reports), self.reports_every, &others)
+                recorded(&directory.join(reports), self.reports_every, &others)
             }
             _ => Ok(Recording {
                 scenario: self.described().map_err(no_scenario)?,
@@ -591,7 +592,8 @@ impl File {
             scenario.add_crash_loop(crash_loop);
         }
         scenario.undone_within = self.undone_within.unwrap_or(scenario.undone_within);
-        let (form, balance) = (self.balance, &mut scenario.balance);
+        let form = self.balance;
+        let balance = &mut scenario.balance;
         let limits = [
             (form.moves_per_round_max, &mut balance.moves_per_round_max),
             (form.moves_at_once_max, &mut balance.moves_at_once_max),

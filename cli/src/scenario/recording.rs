@@ -28,25 +28,28 @@ pub(super) struct Sampling {
 
 /// Reads the load in one directory, or in a directory for each point in time.
 pub(super) fn recorded(
-    folder: &Path,
+    directory: &Path,
     every: Duration,
     others: &[&Path],
 ) -> Result<Recording, Error> {
-    let (folders, skipped) = moments(folder)?;
+    let (directories, skipped) = moments(directory)?;
     let mut notes = Vec::from_iter(skipped);
     let mut moments = Vec::new();
-    if let [first, .., last] = folders.as_slice() {
-        let (first, last) = (first.display(), last.display());
+    if let [first, .., last] = directories.as_slice() {
+        let first = first.display();
+        let last = last.display();
         notes.push(format!(
             "one directory for each point in time, from {first} to {last}"
         ));
-        let names = folders.iter().map(|folder| folder.file_name());
+        let names = directories.iter().map(|directory| directory.file_name());
         let names = names.map(|name| name.unwrap_or_default().to_string_lossy().into_owned());
         moments = (0..).map(|moment| every * moment).zip(names).collect();
     }
-    let (mut history, mut value_notes, mut unlisted) = (Vec::new(), Vec::new(), Vec::new());
-    for (moment, folder) in (0..).zip(folders) {
-        let mut reports = read_reports(&[folder], others)?;
+    let mut history = Vec::new();
+    let mut value_notes = Vec::new();
+    let mut unlisted = Vec::new();
+    for (moment, directory) in (0..).zip(directories) {
+        let mut reports = read_reports(&[directory], others)?;
         let (load, mut report_notes) = reports.take_cluster(None, &[])?;
         notes.append(&mut reports.warnings);
         if report_notes.iter().any(lacks_bundle_load) {
@@ -82,7 +85,8 @@ pub(super) fn recorded(
 /// A note on the bundles that left a running broker, because the simulation then differs from the
 /// exports.
 fn recorded_moves(history: &[(Duration, ClusterLoad)]) -> Option<String> {
-    let (mut moves, mut messages) = (0_usize, 0.0);
+    let mut moves = 0_usize;
+    let mut messages = 0.0;
     for ((_, before), (_, after)) in history.iter().zip(history.iter().skip(1)) {
         let mut owners = BTreeMap::new();
         for (broker, report) in &before.brokers {
@@ -99,7 +103,8 @@ fn recorded_moves(history: &[(Duration, ClusterLoad)]) -> Option<String> {
             }
         }
     }
-    let (described, messages) = (count(moves, "recorded move"), rate(messages));
+    let described = count(moves, "recorded move");
+    let messages = rate(messages);
     (moves > 0).then(|| {
         format!("not replayed, but left to the strategy: {described} with {messages} messages/s")
     })

@@ -125,7 +125,8 @@ pub(crate) fn warn(err: &mut dyn Write, warning: &str) {
 
 /// A time since the beginning, in hours and minutes, and seconds if there are any.
 pub(crate) fn time(seconds: u64) -> String {
-    let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
+    let hours = seconds / 3600;
+    let minutes = seconds / 60 % 60;
     match seconds % 60 {
         0 => format!("{hours}:{minutes:02}"),
         seconds => format!("{hours}:{minutes:02}:{seconds:02}"),

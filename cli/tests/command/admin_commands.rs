@@ -5,9 +5,11 @@ use crate::plan_rules::cluster;
 use crate::{deedbook, plan, sample};
 use std::collections::BTreeSet;
 
-/// The lines that the command prints for a folder.
-pub(crate) fn commands(folder: &str, flags: &[&str]) -> Vec<String> {
-    let run = deedbook().args(["plan", folder, "--commands"]).args(flags);
+/// The lines that the command prints for a directory.
+pub(crate) fn commands(directory: &str, flags: &[&str]) -> Vec<String> {
+    let run = deedbook()
+        .args(["plan", directory, "--commands"])
+        .args(flags);
     let run = run.assert().code(0).stderr_eq("");
     let text = String::from_utf8(run.get_output().stdout.clone()).unwrap();
     text.lines().map(str::to_owned).collect()
@@ -83,8 +85,8 @@ fn names_are_quoted_for_the_shell() {
 #[test]
 fn empty_plan_prints_no_commands() {
     let cluster = cluster(&[(50.0, &[4000.0]), (50.0, &[4000.0])]);
-    let folder = cluster.path().to_str().unwrap();
-    let run = deedbook().args(["plan", folder, "--commands"]);
+    let directory = cluster.path().to_str().unwrap();
+    let run = deedbook().args(["plan", directory, "--commands"]);
     run.assert()
         .code(0)
         .stdout_eq("")

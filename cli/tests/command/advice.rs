@@ -2,7 +2,7 @@
 //! it leaves out.
 
 use crate::imports::{file_with, import};
-use crate::load_reports::folder;
+use crate::load_reports::directory;
 use crate::load_topics::{consumed, messages};
 use crate::{deedbook, moved, number, plan, root, sample};
 use serde_json::{Value, json};
@@ -31,8 +31,8 @@ fn tune(scenario: &str, flags: &[&str]) -> (Value, i32) {
 fn keys_for_broker_conf_are_printed_only_if_they_help_pulsar() {
     let slow = "loadBalancerAvgShedderHitCountLowThreshold=20\n";
     let default = "loadBalancerEnabled=true\n";
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("broker.conf");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("broker.conf");
     let with_conf = ["--broker-conf", path.to_str().unwrap(), "--held-back", "2"];
     let mut printed = 0;
     for (name, conf, flags) in [
@@ -68,7 +68,7 @@ fn tuning_does_not_depend_on_when_a_run_would_end() {
     let reports = json!(root().join(sample("six-brokers")));
     let curves = [3, 30].map(|quiet| {
         let text = format!("reports = {reports}\n[rounds]\nmax = 30\nquiet = {quiet}\n");
-        let scenario = folder(&[("s.toml", text)]);
+        let scenario = directory(&[("s.toml", text)]);
         let path = scenario.path().join("s.toml");
         tune(path.to_str().unwrap(), &["--held-back", "2"]).0["curve"].take()
     });
@@ -101,7 +101,7 @@ fn drain_or_plan_says_how_many_bundles_it_leaves_out() {
     let published = bundles[0].1["topBundlesLoadData"].as_array_mut().unwrap();
     published.truncate(4);
     let pinned = published[0]["bundleName"].as_str().unwrap().to_owned();
-    let input = folder(&[("load.txt", consumed(&brokers, "") + &consumed(&bundles, ""))]);
+    let input = directory(&[("load.txt", consumed(&brokers, "") + &consumed(&bundles, ""))]);
     let input = input.path().to_str().unwrap();
     let drain = ["--drain", "broker-1:8080"];
     for (flags, says) in [
@@ -140,17 +140,17 @@ fn events(events: &[(u32, &str, u32)]) -> Vec<u8> {
 fn export_without_its_compacted_part_is_explained_and_writes_no_log() {
     let compacted = [(1, "Owned", 8), (2, "Owned", 5), (3, "Releasing", 3)];
     let tail = [(3, "Assigning", 4), (3, "Owned", 5), (4, "Assigning", 1)];
-    let (_folder, complete) = file_with(&events(&[&compacted[..], &tail].concat()));
+    let (_directory, complete) = file_with(&events(&[&compacted[..], &tail].concat()));
     assert_eq!(import(&complete, &[], 0)["missing_history"], Value::Null);
 
     let starts_in_flight = [(1, "Releasing", 6), (1, "Assigning", 7), (1, "Owned", 8)];
     let starts_late = [(1, "Assigning", 1), (1, "Owned", 2), (2, "Owned", 5)];
     for (cut, line) in [(starts_in_flight, "line 1"), (starts_late, "line 3")] {
-        let (folder, path) = file_with(&events(&cut));
+        let (directory, path) = file_with(&events(&cut));
         let reason = import(&path, &[], 1)["missing_history"].take();
         let reason = reason.as_str().unwrap();
         assert!(reason.contains("readCompacted") && reason.contains(line));
-        let log = folder.path().join("log");
+        let log = directory.path().join("log");
         let (_, message, status) =
             run(&["import", "pulsar", &path, "--out", log.to_str().unwrap()]);
         assert!(status == 2 && message.contains(reason) && !log.exists());
@@ -178,7 +178,7 @@ fn recipe_decides_whether_an_export_is_complete() {
             Some("lacks the compacted part"),
         ),
     ] {
-        let (_folder, path) = file_with(&[begin.as_bytes(), events, end.as_bytes()].concat());
+        let (_directory, path) = file_with(&[begin.as_bytes(), events, end.as_bytes()].concat());
         let (output, message, status) = run(&["import", "pulsar", &path]);
         assert_eq!((&*message, status), ("", i32::from(missing.is_some())));
         let reason = output["missing_history"].as_str();
@@ -193,7 +193,7 @@ fn recipe_decides_whether_an_export_is_complete() {
 #[test]
 fn truncated_export_is_partial_under_every_rule_set() {
     let store = b"{\"export\": \"store\", \"bundles\": 2}\n";
-    let (_folder, path) = file_with(&[&store[..], &events(&[(1, "Owned", 8)])].concat());
+    let (_directory, path) = file_with(&[&store[..], &events(&[(1, "Owned", 8)])].concat());
     let output = import(&path, &["--rules", "pulsar-metadata-store"], 1);
     assert!(output["missing_history"].is_string());
 }
@@ -202,7 +202,7 @@ fn truncated_export_is_partial_under_every_rule_set() {
 fn client_output_with_only_new_bundles_is_a_warning() {
     let record = json!({"state": "Assigning", "dstBroker": "b:1", "versionId": 1});
     let line = format!("key:[a/b/0x00000000_0xffffffff], properties:[], content:{record}");
-    let (_folder, path) = file_with(line.as_bytes());
+    let (_directory, path) = file_with(line.as_bytes());
     let (_, warnings, status) = run(&["import", "pulsar", &path]);
     assert!(
         warnings.contains("read without readCompacted"),
@@ -226,8 +226,8 @@ fn free_bundles_of_a_deleted_namespace_are_no_second_owners() {
         event("0x00000000_0x55555555", "Owned"),
         event("0xaaaaaaaa_0xffffffff", "Free"),
     ];
-    let (folder, path) = file_with(lines.concat().as_bytes());
-    let log = folder.path().join("log");
+    let (directory, path) = file_with(lines.concat().as_bytes());
+    let log = directory.path().join("log");
     let output = import(&path, &["--out", log.to_str().unwrap()], 0);
     assert_eq!(output["log"]["bundles"], 3);
     assert_eq!(
@@ -239,7 +239,7 @@ fn free_bundles_of_a_deleted_namespace_are_no_second_owners() {
 #[test]
 fn history_is_simulated_to_its_end_or_with_a_warning() {
     let [hot, idle] = crate::load_reports::reports();
-    let history = folder(&[("1/b.json", &idle), ("2/a.json", &hot), ("2/b.json", &idle)]);
+    let history = directory(&[("1/b.json", &idle), ("2/a.json", &hot), ("2/b.json", &idle)]);
     let path = history.path().to_str().unwrap();
     let (output, message, _) = run(&["simulate", path, "--rounds", "2"]);
     assert_eq!(
@@ -257,7 +257,7 @@ fn history_is_simulated_to_its_end_or_with_a_warning() {
 #[test]
 fn tune_names_what_each_of_its_inputs_leaves_out() {
     let [hot, idle] = crate::load_reports::reports();
-    let input = folder(&[("a.json", &*hot), ("b.json", &idle), ("c.txt", "timed out")]);
+    let input = directory(&[("a.json", &*hot), ("b.json", &idle), ("c.txt", "timed out")]);
     let inputs = ["tune", &sample("scale-out"), input.path().to_str().unwrap()];
     let few = ["--tries", "2", "--seeds", "1", "--held-back", "1"];
     let (_, notes, _) = run(&[&inputs[..], &few].concat());
@@ -271,7 +271,7 @@ fn simulation_says_how_much_traffic_has_no_bundle() {
         "bundles": ["a/b/0x00000000_0x80000000", "a/b/0x80000000_0xffffffff"],
         "lastStats": {"a/b/0x00000000_0x80000000": bundle_stats(200)},
     });
-    let input = folder(&[("a.json", report.to_string())]);
+    let input = directory(&[("a.json", report.to_string())]);
     let (output, _, _) = run(&["simulate", input.path().to_str().unwrap(), "--rounds", "1"]);
     let notes = output["notes"].to_string();
     assert!(notes.contains("300 of 500 messages/s"), "{notes}");
@@ -281,7 +281,7 @@ fn simulation_says_how_much_traffic_has_no_bundle() {
 fn commands_warn_of_a_broker_whose_report_is_too_old() {
     let report = |name, time_ms| json!({"name": name, "lastUpdate": time_ms, "msgRateIn": 700});
     let reports = json!([report("old:1", 1), report("new:1", 900_000)]);
-    let input = folder(&[("all.json", reports.to_string())]);
+    let input = directory(&[("all.json", reports.to_string())]);
     let path = input.path().to_str().unwrap();
     let (_, warnings, _) = run(&["plan", path, "--max-age", "10m", "--commands"]);
     assert!(
@@ -295,7 +295,7 @@ fn history_says_which_recorded_moves_it_does_not_replay() {
     let stats = json!({"a/b/0x00000000_0xffffffff": bundle_stats(200)});
     let owner = |name| json!({"name": name, "lastStats": stats});
     let idle = |name| json!({"name": name, "lastStats": {}});
-    let history = folder(&[
+    let history = directory(&[
         ("1/all.json", json!([owner("a:1"), idle("b:1")]).to_string()),
         ("2/all.json", json!([idle("a:1"), owner("b:1")]).to_string()),
         // A move off a broker that leaves is replayed.

@@ -7,11 +7,11 @@ use std::fs;
 use tempfile::TempDir;
 
 fn conf(text: &str) -> (TempDir, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("broker.conf");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("broker.conf");
     fs::write(&path, text).unwrap();
     let path = path.to_str().unwrap().to_owned();
-    (folder, path)
+    (directory, path)
 }
 
 const SHEDDING: &str = "loadBalancerLoadSheddingStrategy=org.apache.pulsar.broker.loadbalance.impl";
@@ -20,15 +20,15 @@ const SHEDDING: &str = "loadBalancerLoadSheddingStrategy=org.apache.pulsar.broke
 fn file_sets_strategy_and_thresholds() {
     // The hotter broker is 20 points above the average.
     let cluster = cluster(&[(60.0, &[9e5, 9e5, 9e5]), (20.0, &[9e5])]);
-    let folder = cluster.path().to_str().unwrap();
+    let directory = cluster.path().to_str().unwrap();
     for (threshold, is_hot) in [(15, true), (25, false)] {
         let text = format!(
             "{SHEDDING}.ThresholdShedder\n\
              loadBalancerBrokerThresholdShedderPercentage={threshold}\n\
              loadBalancerBundleUnloadMinThroughputThreshold=1\n"
         );
-        let (_folder, path) = conf(&text);
-        let plan = plan(folder, &["--broker-conf", &path]);
+        let (_directory, path) = conf(&text);
+        let plan = plan(directory, &["--broker-conf", &path]);
         assert_eq!(plan["strategy"], "threshold");
         assert_eq!(!moved(&plan).is_empty(), is_hot, "{threshold}");
     }
@@ -38,11 +38,11 @@ fn file_sets_strategy_and_thresholds() {
 fn flag_overrides_the_file() {
     // The scores differ by 40 points: a low hit in each round.
     let cluster = cluster(&[(60.0, &[9e5, 9e5, 9e5]), (21.0, &[9e5])]);
-    let folder = cluster.path().to_str().unwrap();
-    let (_folder, path) = conf("loadBalancerAvgShedderHitCountLowThreshold=3\n");
+    let directory = cluster.path().to_str().unwrap();
+    let (_directory, path) = conf("loadBalancerAvgShedderHitCountLowThreshold=3\n");
     let rounds = |flags: &[&str]| {
         let flags = [&["--broker-conf", &path], flags].concat();
-        plan(folder, &flags)["rounds"].as_u64().unwrap()
+        plan(directory, &flags)["rounds"].as_u64().unwrap()
     };
     assert_eq!(rounds(&[]), 3);
     assert_eq!(rounds(&["--low-hits", "8"]), 8);
@@ -55,7 +55,7 @@ fn unknown_and_unused_keys_are_warnings() {
         "clusterName=eu\n{SHEDDING}.OverloadShedder\nloadBalancerAvgShederLowThreshold=20\n\
          loadBalancerAvgShedderHighThreshold=50\nloadBalancerSheddingEnabled=false\n"
     );
-    let (_folder, path) = conf(&text);
+    let (_directory, path) = conf(&text);
     deedbook()
         .args(["plan", &sample("scale-out"), "--broker-conf", &path])
         .assert()
@@ -86,7 +86,7 @@ fn unusable_file_is_an_error_that_names_the_key() {
              --strategy",
         ),
     ] {
-        let (_folder, path) = conf(text);
+        let (_directory, path) = conf(text);
         let expected = format!("error: {path} cannot be used as a broker.conf: {says}\n");
         deedbook()
             .args(["plan", &sample("scale-out"), "--broker-conf", &path])
@@ -98,7 +98,7 @@ fn unusable_file_is_an_error_that_names_the_key() {
 
 #[test]
 fn simulations_follow_the_file_and_tuning_answers_in_its_keys() {
-    let (_folder, path) = conf(
+    let (_directory, path) = conf(
         "loadBalancerAvgShedderHitCountLowThreshold=40\n\
                                 loadBalancerAvgShedderHitCountHighThreshold=40\n",
     );
@@ -117,7 +117,8 @@ fn simulations_follow_the_file_and_tuning_answers_in_its_keys() {
     let flags = ["--tries", "12", "--seeds", "1", "--held-back", "2"];
     let tuned = run(&[&["tune", &reports][..], &flags].concat());
     assert_eq!(tuned["mode"], "reference");
-    let (best, keys) = (&tuned["best"], &tuned["broker_conf"]);
+    let best = &tuned["best"];
+    let keys = &tuned["broker_conf"];
     // Only fewer hits help, of one kind or the other.
     let hits = ["low", "high"].map(|kind| best[format!("{kind}_hits")].as_f64());
     assert_ne!(hits, [None, None]);
@@ -152,7 +153,7 @@ fn excluded_namespace_stays_in_every_form_of_the_settings() {
         format!("[\"PATH=/bin\",\"{key}=acme/orders\"]\n"),
         format!("[broker]\n{key}=acme/orders\n"),
     ] {
-        let (_folder, path) = conf(&text);
+        let (_directory, path) = conf(&text);
         let plan = plan(&reports, &["--broker-conf", &path]);
         assert_eq!(moved(&plan), [""; 0], "{text}");
     }
@@ -171,7 +172,7 @@ fn avg_shedder_for_only_one_of_shedding_and_placement_is_a_warning() {
         ("ThresholdShedder", "LeastLongTermMessageRate", None),
     ] {
         let text = format!("{SHEDDING}.{shedder}\nloadBalancerLoadPlacementStrategy=a.{placement}");
-        let (_folder, path) = conf(&text);
+        let (_directory, path) = conf(&text);
         let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
         let printed = String::from_utf8(run.output().unwrap().stderr).unwrap();
         assert!(printed.contains(says.unwrap_or("")), "{printed}");
@@ -189,7 +190,7 @@ fn missing_shedder_is_a_warning() {
         (extensible, &[], false),
         (&format!("{SHEDDING}.AvgShedder"), &[], false),
     ] {
-        let (_folder, path) = conf(text);
+        let (_directory, path) = conf(text);
         let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
         let printed = String::from_utf8(run.args(flags).output().unwrap().stderr).unwrap();
         assert_eq!(
@@ -204,7 +205,7 @@ const EXCLUDED: &str = "loadBalancerSheddingExcludedNamespaces";
 
 /// Whether bundles move with these settings, and the warnings.
 fn with_settings(text: &str) -> (bool, String) {
-    let (_folder, path) = conf(text);
+    let (_directory, path) = conf(text);
     let args = [
         &*sample("scale-out"),
         "--strategy",
@@ -299,7 +300,7 @@ fn templates_conflicts_and_alias_bombs_are_refused() {
         (two, "minUnloadMessage is both 1 and 2"),
         (&bomb, "its aliases expand to more than 16 MiB"),
     ] {
-        let (_folder, path) = conf(text);
+        let (_directory, path) = conf(text);
         let run = deedbook().args(["plan", &sample("scale-out"), "--broker-conf", &path]);
         run.assert()
             .code(2)

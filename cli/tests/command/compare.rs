@@ -102,8 +102,8 @@ fn json_keys_match_the_manual_and_the_printed_command_reproduces_them() {
 
 #[test]
 fn name_with_a_space_can_be_pasted_into_a_shell() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a busy day.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("a busy day.toml");
     fs::copy(root().join("scenarios/evidence/hot-brokers.toml"), &path).unwrap();
     let path = path.to_str().unwrap();
     let found = json(&["simulate", path, "--seeds", "1", "--rounds", "2"], &[0]);
@@ -119,8 +119,8 @@ fn impossible_comparison_is_an_error_of_one_line() {
         (&["--strategy", "uniform:reference"], "--placement"),
         (&["--placement", "dice"], "dice"),
         (
-            &["--report", "no/such/folder.html", "--seeds", "1"],
-            "no/such/folder.html",
+            &["--report", "no/such/directory.html", "--seeds", "1"],
+            "no/such/directory.html",
         ),
     ] {
         let run = deedbook()
@@ -136,8 +136,8 @@ fn impossible_comparison_is_an_error_of_one_line() {
 
 #[test]
 fn tuning_improves_a_slow_strategy_and_keys_are_documented() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("slow.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("slow.toml");
     // A strategy that waits for forty hits is slow.
     let text = format!("{ADDED_BROKER}\n[shedder]\nlow_hits = 40\nhigh_hits = 40\n");
     fs::write(&path, text).unwrap();
@@ -289,12 +289,12 @@ fn uniform_strategy_takes_a_round_for_each_hot_broker() {
 
 #[test]
 fn page_never_replaces_its_scenario() {
-    let folder = tempfile::tempdir().unwrap();
-    let scenario = folder.path().join("scenario.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let scenario = directory.path().join("scenario.toml");
     let text = std::fs::read(root().join("scenarios/broker-loss.toml")).unwrap();
     std::fs::write(&scenario, &text).unwrap();
     deedbook()
-        .current_dir(folder.path())
+        .current_dir(directory.path())
         .args(["simulate", "scenario.toml", "--report", "./scenario.toml"])
         .assert()
         .code(2)
@@ -307,11 +307,9 @@ fn page_never_replaces_its_scenario() {
 /// Load reports, notes and everything else that is not a page stay as they are.
 #[test]
 fn page_replaces_only_a_page() {
-    let folder = tempfile::tempdir().unwrap();
-    let (notes, page) = (
-        folder.path().join("notes.txt"),
-        folder.path().join("page.html"),
-    );
+    let directory = tempfile::tempdir().unwrap();
+    let notes = directory.path().join("notes.txt");
+    let page = directory.path().join("page.html");
     fs::write(&notes, "mine").unwrap();
     let write = |path: &std::path::Path| {
         let path = path.to_str().unwrap();
@@ -335,8 +333,8 @@ fn page_replaces_only_a_page() {
 /// is there twice does not beat itself.
 #[test]
 fn best_strategy_is_named_unless_there_is_a_tie() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("scenario.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("scenario.toml");
     let variant = |name: &str, hits: u32| {
         format!(
             "\n[[variants]]\nname = \"{name}\"\n\

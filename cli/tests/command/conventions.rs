@@ -11,16 +11,16 @@ use tempfile::TempDir;
 
 const SAMPLE: &str = "scenarios/reports/scale-out";
 
-/// A folder with one file in it.
-fn folder_with(name: &str, content: impl AsRef<[u8]>) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join(name), content).unwrap();
-    folder
+/// A directory with one file in it.
+fn directory_with(name: &str, content: impl AsRef<[u8]>) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join(name), content).unwrap();
+    directory
 }
 
-/// Asserts that `plan .` in this folder prints nothing but one line on the error stream.
-fn assert_refused(folder: &Path, line: impl IntoData) {
-    let command = deedbook().current_dir(folder).args(["plan", "."]);
+/// Asserts that `plan .` in this directory prints nothing but one line on the error stream.
+fn assert_refused(directory: &Path, line: impl IntoData) {
+    let command = deedbook().current_dir(directory).args(["plan", "."]);
     command.assert().code(2).stdout_eq("").stderr_eq(line);
 }
 
@@ -63,7 +63,7 @@ fn help_names_no_file_of_the_repository() {
 
 #[test]
 fn unknown_key_is_answered_with_the_known_ones() {
-    let input = folder_with("rules.toml", "fast = 1");
+    let input = directory_with("rules.toml", "fast = 1");
     let rules = input.path().join("rules.toml");
     for (flag, value, key) in [
         ("--set", "fast=1", "weights.cpu"),
@@ -116,11 +116,13 @@ fn unusable_directory_is_an_error_of_one_line() {
          each\n",
     );
     deedbook()
-        .args(["plan", "no-such-folder"])
+        .args(["plan", "no-such-directory"])
         .assert()
         .code(2)
         .stdout_eq("")
-        .stderr_eq("error: cannot read no-such-folder: No such file or directory (os error 2)\n");
+        .stderr_eq(
+            "error: cannot read no-such-directory: No such file or directory (os error 2)\n",
+        );
     deedbook()
         .args(["plan", "Cargo.toml"])
         .assert()
@@ -134,14 +136,14 @@ fn unusable_directory_is_an_error_of_one_line() {
 
 #[test]
 fn file_that_is_too_large_is_an_error_of_one_line() {
-    let folder = folder_with("b.json", "");
+    let directory = directory_with("b.json", "");
     let file = OpenOptions::new()
         .write(true)
-        .open(folder.path().join("b.json"))
+        .open(directory.path().join("b.json"))
         .unwrap();
     file.set_len(deedbook_cli::REPORT_BYTES_MAX + 1).unwrap();
     assert_refused(
-        folder.path(),
+        directory.path(),
         "error: ./b.json is larger than 64 MiB, the limit for such a file\n",
     );
 }

@@ -167,8 +167,8 @@ fn drain_accounts_for_planned_moves() {
 #[test]
 fn constraints_hold_for_drained_bundles() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0]), (20.0, &[]), (33.0, &[])]);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("constraints.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("constraints.toml");
     let with = |broker: &str| {
         let text = format!("[allowed.\"acme/b1\"]\nprimary = [\"{broker}\"]\n");
         fs::write(&file, text).unwrap();

@@ -5,17 +5,21 @@ use std::fs;
 use std::path::Path;
 use tempfile::TempDir;
 
-fn run(folder: &Path, args: &[&str]) {
-    deedbook().current_dir(folder).args(args).assert().code(0);
+fn run(directory: &Path, args: &[&str]) {
+    deedbook()
+        .current_dir(directory)
+        .args(args)
+        .assert()
+        .code(0);
 }
 
 /// A directory whose subdirectory `data` has a log with a damaged snapshot.
 fn with_damaged_log() -> TempDir {
-    let folder = TempDir::new().unwrap();
+    let directory = TempDir::new().unwrap();
     let generate = ["log", "generate", "data", "--bundles=10", "--changes=100"];
-    run(folder.path(), &generate);
-    run(folder.path(), &["log", "compact", "data"]);
-    let snapshot = fs::read_dir(folder.path().join("data"))
+    run(directory.path(), &generate);
+    run(directory.path(), &["log", "compact", "data"]);
+    let snapshot = fs::read_dir(directory.path().join("data"))
         .unwrap()
         .map(|file| file.unwrap().path())
         .find(|path| path.extension().is_some_and(|found| found == "snapshot"))
@@ -23,13 +27,13 @@ fn with_damaged_log() -> TempDir {
     let mut bytes = fs::read(&snapshot).unwrap();
     bytes[100] ^= 1;
     fs::write(snapshot, bytes).unwrap();
-    folder
+    directory
 }
 
 #[test]
 fn repair_moves_only_the_files_of_the_log() {
-    let folder = with_damaged_log();
-    let log = folder.path().join("data");
+    let directory = with_damaged_log();
+    let log = directory.path().join("data");
     let own = [
         "00000000000000000009-12.part",
         "00000000000000000009.snapshot.damaged",
@@ -48,11 +52,11 @@ fn repair_moves_only_the_files_of_the_log() {
         fs::write(log.join(name), "content").unwrap();
     }
 
-    run(folder.path(), &["log", "repair", "data", "--apply"]);
+    run(directory.path(), &["log", "repair", "data", "--apply"]);
     for name in foreign {
         assert!(log.join(name).exists(), "{name}");
     }
-    let original = folder.path().join("data.damaged-1");
+    let original = directory.path().join("data.damaged-1");
     for name in own {
         assert!(original.join(name).exists(), "{name}");
         assert!(!log.join(name).exists(), "{name}");
@@ -61,18 +65,18 @@ fn repair_moves_only_the_files_of_the_log() {
 
 #[test]
 fn foreign_directory_does_not_prevent_a_repair() {
-    let folder = with_damaged_log();
-    fs::create_dir(folder.path().join("data/spare.old")).unwrap();
-    run(folder.path(), &["log", "repair", "data", "--apply"]);
-    run(folder.path(), &["log", "verify", "data"]);
+    let directory = with_damaged_log();
+    fs::create_dir(directory.path().join("data/spare.old")).unwrap();
+    run(directory.path(), &["log", "repair", "data", "--apply"]);
+    run(directory.path(), &["log", "verify", "data"]);
 }
 
 #[cfg(unix)]
 #[test]
 fn report_is_written_through_a_link_to_a_new_file() {
-    let folder = TempDir::new().unwrap();
-    let link = folder.path().join("latest.html");
-    let page = folder.path().join("page.html");
+    let directory = TempDir::new().unwrap();
+    let link = directory.path().join("latest.html");
+    let page = directory.path().join("page.html");
     std::os::unix::fs::symlink(&page, &link).unwrap();
 
     let scenario = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios/scale-out.toml");
@@ -83,7 +87,7 @@ fn report_is_written_through_a_link_to_a_new_file() {
         "--rounds=2",
         "--report=latest.html",
     ];
-    run(folder.path(), &args);
+    run(directory.path(), &args);
     assert!(link.is_symlink());
     let text = fs::read_to_string(page).unwrap();
     assert!(text.starts_with("<!DOCTYPE html>"));

@@ -32,9 +32,9 @@ fn number(value: &Value, key: &str) -> u64 {
 /// readers reject exactly the invalid changes.
 #[test]
 fn generated_log_reads_the_same_before_and_after_compaction() {
-    let folder = tempfile::tempdir().unwrap();
-    let made = generate(folder.path(), "7");
-    let whole = log("digest", folder.path(), &[]);
+    let directory = tempfile::tempdir().unwrap();
+    let made = generate(directory.path(), "7");
+    let whole = log("digest", directory.path(), &[]);
     for key in [
         "digest",
         "next",
@@ -57,9 +57,9 @@ fn generated_log_reads_the_same_before_and_after_compaction() {
         "{made}"
     );
 
-    let compacted = log("compact", folder.path(), &[]);
+    let compacted = log("compact", directory.path(), &[]);
     assert_eq!(compacted["rows_after"], made["rows"]);
-    let after = log("digest", folder.path(), &[]);
+    let after = log("digest", directory.path(), &[]);
     assert_eq!(after["digest"], made["digest"]);
     assert_eq!(after["from"], compacted["horizon_after"]);
 }
@@ -67,8 +67,8 @@ fn generated_log_reads_the_same_before_and_after_compaction() {
 #[test]
 fn equal_seeds_make_equal_logs_and_others_do_not() {
     let digest = |seed| {
-        let folder = tempfile::tempdir().unwrap();
-        generate(folder.path(), seed)["digest"].clone()
+        let directory = tempfile::tempdir().unwrap();
+        generate(directory.path(), seed)["digest"].clone()
     };
     assert_eq!(digest("1"), digest("1"));
     assert_ne!(digest("1"), digest("2"));
@@ -76,9 +76,9 @@ fn equal_seeds_make_equal_logs_and_others_do_not() {
 
 #[test]
 fn directory_in_use_is_not_changed() {
-    let folder = tempfile::tempdir().unwrap();
-    generate(folder.path(), "1");
-    let again = deedbook().args(["log", "generate"]).arg(folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    generate(directory.path(), "1");
+    let again = deedbook().args(["log", "generate"]).arg(directory.path());
     again.assert().code(2).stdout_eq("");
     let wrong = ["log", "generate", "--invalid", "101%", "somewhere"];
     deedbook().args(wrong).assert().code(2).stdout_eq("");
@@ -86,8 +86,8 @@ fn directory_in_use_is_not_changed() {
 
 #[test]
 fn every_key_is_documented() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mut printed = BTreeSet::new();
-    keys(&generate(folder.path(), "1"), "", &mut printed);
+    keys(&generate(directory.path(), "1"), "", &mut printed);
     assert_eq!(printed, documented("log generate"));
 }

@@ -1,6 +1,6 @@
 //! Ownership events in the forms in which tools write them, and files that have none.
 
-use crate::imports::{events, file_with, folder, import, owners};
+use crate::imports::{directory, events, file_with, import, owners};
 use crate::{deedbook, root};
 use serde_json::{Value, json};
 use std::fs;
@@ -38,14 +38,14 @@ fn value_may_be_a_json_string() {
             format!("{event}\n")
         })
         .collect();
-    let (_folder, path) = file_with(quoted.as_bytes());
+    let (_directory, path) = file_with(quoted.as_bytes());
     assert_eq!(
         owners(&import(&path, &[], 0)),
         owners(&import(&events("today"), &[], 0))
     );
 
     let half = r#"{"key": "a/b/0x00000000_0xffffffff", "value": "{\"state\": \"Ow"}"#;
-    let (_folder, path) = file_with(half.as_bytes());
+    let (_directory, path) = file_with(half.as_bytes());
     let output = import(&path, &[], 1);
     let text = output["unreadable"]["first"][0]["text"].as_str().unwrap();
     assert!(
@@ -85,7 +85,7 @@ fn events_are_read_in_the_forms_in_which_tools_write_them() {
         ("pasted", format!("```json\n{text}```\n").into_bytes()),
         ("gzip", packed.finish().unwrap()),
     ] {
-        let (_folder, path) = file_with(&content);
+        let (_directory, path) = file_with(&content);
         let output = import(&path, &[], 0);
         assert_eq!(output["events"], lines.len(), "{form}");
         assert_eq!(owners(&output), expected, "{form}");
@@ -95,7 +95,7 @@ fn events_are_read_in_the_forms_in_which_tools_write_them() {
 #[test]
 fn file_without_events_is_an_error() {
     for content in ["", "\n\n", "[]"] {
-        let (_folder, path) = file_with(content.as_bytes());
+        let (_directory, path) = file_with(content.as_bytes());
         deedbook()
             .args(["import", "pulsar", &path])
             .assert()
@@ -116,7 +116,7 @@ fn metadata_store_entries_are_accepted_unchecked() {
         entry("0x00000000_0x80000000", "a:8080", 9),
         entry("0x80000000_0xffffffff", "b:8080", 5),
     ];
-    let (_folder, path) = file_with(format!("{low}\n{high}\n").as_bytes());
+    let (_directory, path) = file_with(format!("{low}\n{high}\n").as_bytes());
     let output = import(&path, &["--rules", "pulsar-metadata-store"], 0);
     let holders: Vec<_> = owners(&output).into_iter().map(|[.., h, _]| h).collect();
     assert_eq!(holders, ["a:8080", "b:8080"]);
@@ -135,7 +135,7 @@ fn printout_of_every_release_is_read() {
         (since_4, ", message-id:12:0:-1, index:5"),
     ] {
         let printed = log.to_owned() + &consumed(&events, begin, end) + log;
-        let (_folder, path) = file_with(printed.as_bytes());
+        let (_directory, path) = file_with(printed.as_bytes());
         let output = import(&path, &[], 0);
         assert_eq!(output["events"], events.len(), "{begin}{end}");
         assert_eq!(owners(&output), expected, "{begin}{end}");
@@ -146,7 +146,7 @@ fn printout_of_every_release_is_read() {
 fn dump_without_keys_is_refused_with_advice() {
     let content = "7b 22 73 74 61 74 65 22 3a 22 46 72 65 65 22 7d";
     let dump = format!("Message ID: 7:0\nPublish time: 17\n|00000000| {content} |...|\n");
-    let (_folder, path) = file_with(dump.as_bytes());
+    let (_directory, path) = file_with(dump.as_bytes());
     let output = import(&path, &[], 1);
     let text = &output["unreadable"]["first"][0]["text"];
     let text = text.as_str().unwrap();
@@ -162,8 +162,8 @@ fn dump_without_keys_is_refused_with_advice() {
 fn import_that_accepts_nothing_writes_no_log() {
     let value = json!({"state": "Splitting", "sourceBroker": "a:8080", "versionId": 1});
     let event = json!({"key": "acme/orders/0x00000000_0xffffffff", "value": value});
-    let (_folder, path) = file_with(event.to_string().as_bytes());
-    let (_other, log) = folder();
+    let (_directory, path) = file_with(event.to_string().as_bytes());
+    let (_other, log) = directory();
     let says = "the rules native accept none of these events; choose others with --rules\n";
     let command = |flags: &[&str]| {
         let command = deedbook().args(["import", "pulsar", &path, "--rules", "native"]);
@@ -175,7 +175,7 @@ fn import_that_accepts_nothing_writes_no_log() {
     command(&[]).code(0).stderr_eq(format!("warning: {says}"));
 
     // Nor is a log written from a file in which no line is an event.
-    let (_folder, path) = file_with(b"hello");
+    let (_directory, path) = file_with(b"hello");
     assert_eq!(import(&path, &["--out", &log], 1)["log"], Value::Null);
     assert!(!Path::new(&log).exists());
 }
@@ -186,8 +186,8 @@ fn path_of_an_entry_names_its_bundle() {
     let value = json!({"state": "Owned", "dstBroker": "a:8080", "versionId": 9});
     let key = "/service_unit_state/acme/orders/0x00000000_0xffffffff";
     let entry = json!({"key": key, "value": value}).to_string();
-    let (_folder, path) = file_with(entry.as_bytes());
-    let (_other, log) = folder();
+    let (_directory, path) = file_with(entry.as_bytes());
+    let (_other, log) = directory();
     let flags = ["--rules", "pulsar-metadata-store", "--out", &log];
     assert_eq!(import(&path, &flags, 0)["log"]["bundles"], 1);
 }
@@ -197,7 +197,7 @@ fn path_of_an_entry_names_its_bundle() {
 fn events_may_be_saved_as_utf_16() {
     let text = format!("\u{feff}{}", Value::from(today()));
     let bytes = Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
-    let (_folder, path) = file_with(&bytes);
+    let (_directory, path) = file_with(&bytes);
     assert_eq!(
         owners(&import(&path, &[], 0)),
         owners(&import(&events("today"), &[], 0))

@@ -31,19 +31,19 @@ pub(crate) fn owners(output: &Value) -> Vec<[Value; 4]> {
         .collect()
 }
 
-pub(crate) fn folder() -> (TempDir, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("log").to_str().unwrap().to_owned();
-    (folder, log)
+pub(crate) fn directory() -> (TempDir, String) {
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("log").to_str().unwrap().to_owned();
+    (directory, log)
 }
 
-/// A file with these bytes in a new folder.
+/// A file with these bytes in a new directory.
 pub(crate) fn file_with(content: &[u8]) -> (TempDir, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("events.jsonl");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("events.jsonl");
     fs::write(&path, content).unwrap();
     let path = path.to_str().unwrap().to_owned();
-    (folder, path)
+    (directory, path)
 }
 
 /// The snapshots were checked by hand, line by line, against the events.
@@ -71,7 +71,7 @@ fn text_shows_owners_dropped_events_and_other_rules() {
 
 #[test]
 fn all_keys_are_documented() {
-    let (_folder, log) = folder();
+    let (_directory, log) = directory();
     let mut known = BTreeSet::new();
     let flags = ["--compare", "native", "--compare", "pip-192"];
     keys(&import(&events("revived"), &flags, 1), "", &mut known);
@@ -116,7 +116,7 @@ fn pip_192_events_replay_under_their_own_rules() {
 /// An import, an export and a second import give the same owners.
 #[test]
 fn log_can_be_imported_and_exported_again() {
-    let (_folder, log) = folder();
+    let (_directory, log) = directory();
     let output = import(&events("today"), &["--out", &log], 0);
     let digest = deedbook()
         .args(["log", "digest", &log, "--json"])
@@ -148,7 +148,7 @@ fn log_can_be_imported_and_exported_again() {
 /// The log of a simulated cluster, with losses, transfers and a compaction in it.
 #[test]
 fn log_of_a_cluster_can_be_exported_and_imported() {
-    let (_folder, log) = folder();
+    let (_directory, log) = directory();
     deedbook()
         .args(["simulate", "scenarios/broker-loss.toml", "--log", &log])
         .args(["--rounds", "10"])
@@ -172,7 +172,7 @@ fn log_of_a_cluster_can_be_exported_and_imported() {
 
 #[test]
 fn import_with_two_owners_writes_no_log() {
-    let (_folder, log) = folder();
+    let (_directory, log) = directory();
     deedbook()
         .args(["import", "pulsar", &events("revived"), "--out", &log])
         .assert()
@@ -187,9 +187,9 @@ fn import_with_two_owners_writes_no_log() {
 
 #[test]
 fn unusable_arguments_are_an_error_of_one_line() {
-    let (folder, log) = folder();
-    let used = folder.path().to_str().unwrap();
-    fs::write(folder.path().join("file"), "").unwrap();
+    let (directory, log) = directory();
+    let used = directory.path().to_str().unwrap();
+    fs::write(directory.path().join("file"), "").unwrap();
     for (args, says) in [
         (
             vec!["import", "pulsar", "nowhere"],
@@ -225,7 +225,7 @@ fn unusable_arguments_are_an_error_of_one_line() {
             "error: invalid value 'pip' for '--rules <SET>': there is no rule set [..]\n...\n",
         );
     // An export overwrites nothing.
-    let (_folder, log) = self::folder();
+    let (_directory, log) = self::directory();
     import(&events("today"), &["--out", &log], 0);
     deedbook()
         .args(["export", "pulsar", &log, "--out", "README.md"])
@@ -243,7 +243,7 @@ fn any_bytes_are_read_line_by_line() {
     content.extend([0xff, 0xfe, b'\n', b'[', b'\n']);
     content.resize(content.len() + deedbook_cli::LINE_BYTES_MAX + 1, b'x');
     content.extend(format!("\n{owned} {owned}\n{{\"key\"").bytes());
-    let (_folder, path) = file_with(&content);
+    let (_directory, path) = file_with(&content);
     let output = import(&path, &[], 1);
     assert_eq!(
         (&output["lines"], &output["events"]),
@@ -298,7 +298,7 @@ fn limits_are_documented() {
 
 #[test]
 fn imported_log_does_not_show_the_importer_as_a_broker() {
-    let (_folder, log) = folder();
+    let (_directory, log) = directory();
     import(&events("today"), &["--out", &log], 0);
     let status = deedbook().args(["cluster", &log]).output().unwrap();
     let status = String::from_utf8(status.stdout).unwrap();

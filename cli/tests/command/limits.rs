@@ -1,7 +1,7 @@
 //! Input that is too deep or expands too far is refused within 1 GB, and cannot forge output.
 
 use crate::cases::selected;
-use crate::load_reports::{folder, reports};
+use crate::load_reports::{directory, reports};
 use crate::{deedbook, root, sample};
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -21,7 +21,7 @@ fn archive(start: &str, piece: &str, times: usize) -> Vec<u8> {
 
 /// Runs a command on a file, with 1 GB of address space. Returns all that it prints.
 fn refusal(command: &[&str], content: &[u8]) -> String {
-    let input = folder(&[("input", content)]);
+    let input = directory(&[("input", content)]);
     let output = Command::new("sh")
         .args(["-c", "ulimit -v 1000000; exec \"$@\"", "sh"])
         .arg(env!("CARGO_BIN_EXE_deedbook"))
@@ -107,7 +107,7 @@ fn file_names_and_other_input_cannot_forge_a_line() {
     let events = fs::read_to_string(root().join("scenarios/ownership/today.jsonl")).unwrap();
     let scenario = "about = \"x\\nFORGED\"\nreports = \"reports\"\n[rounds]\nmax = 3\n";
     let names = ["reports/x\nFORGED.bak", "x\nFORGED.toml", "x\nFORGED.jsonl"];
-    let input = folder(&[
+    let input = directory(&[
         ("reports/1.json", hot),
         ("reports/2.json", idle),
         (names[0], String::new()),
@@ -143,7 +143,7 @@ fn settings_within_the_size_limit_are_read_in_linear_time() {
     let aliases = format!("a: &a {{{keys}}}\nenvFrom: [{}]", "*a,".repeat(150_000));
     let long_key = format!("loadBalancer{}=1", "x".repeat(1_000_000));
     for settings in [aliases, long_key] {
-        let input = folder(&[("input", settings + "\nloadBalancerEnabled: true")]);
+        let input = directory(&[("input", settings + "\nloadBalancerEnabled: true")]);
         // Quadratic work on either file takes minutes of CPU time.
         let output = Command::new("sh")
             .args(["-c", "ulimit -t 20; exec \"$@\"", "sh"])

@@ -18,20 +18,20 @@ pub(crate) fn reports() -> [String; 2] {
     })
 }
 
-pub(crate) fn folder<T: AsRef<[u8]>>(files: &[(&str, T)]) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+pub(crate) fn directory<T: AsRef<[u8]>>(files: &[(&str, T)]) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
     for (name, content) in files {
-        let path = folder.path().join(name);
+        let path = directory.path().join(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, content).unwrap();
     }
-    folder
+    directory
 }
 
 /// What `plan` prints as JSON for these paths, and its warnings.
-pub(crate) fn plan_of(folder: &Path, paths: &[&str]) -> (Value, String) {
+pub(crate) fn plan_of(directory: &Path, paths: &[&str]) -> (Value, String) {
     let run = deedbook()
-        .current_dir(folder)
+        .current_dir(directory)
         .args(["plan", "--json"])
         .args(paths)
         .assert()
@@ -42,9 +42,9 @@ pub(crate) fn plan_of(folder: &Path, paths: &[&str]) -> (Value, String) {
 }
 
 fn error_of(name: &str, content: &[u8]) -> String {
-    let folder = folder(&[(name, content.to_vec())]);
+    let directory = directory(&[(name, content.to_vec())]);
     let run = deedbook()
-        .current_dir(folder.path())
+        .current_dir(directory.path())
         .args(["plan", "."])
         .assert()
         .code(2)
@@ -82,8 +82,8 @@ fn report_is_read_under_any_file_name_and_encoding() {
         ("pasted.json", format!("```json\n{hot}\n```\n").into_bytes()),
         ("by-hand.json", by_hand.into_bytes()),
     ] {
-        let folder = folder(&[(name, content), ("z.json", idle.clone().into_bytes())]);
-        let (plan, warnings) = plan_of(folder.path(), &["."]);
+        let directory = directory(&[(name, content), ("z.json", idle.clone().into_bytes())]);
+        let (plan, warnings) = plan_of(directory.path(), &["."]);
         assert_eq!((&plan, warnings.as_str()), (&expected, ""), "{name}");
     }
 }
@@ -107,9 +107,9 @@ fn one_file_may_have_the_reports_of_all_brokers() {
         ("lines", format!("{}\n{}\n", compact(&hot), compact(&idle))),
         ("one after the other", format!("{hot}\n{idle}")),
     ] {
-        let folder = folder(&[("all.json", text.clone().into_bytes())]);
+        let directory = directory(&[("all.json", text.clone().into_bytes())]);
         for path in [".", "all.json"] {
-            let (plan, warnings) = plan_of(folder.path(), &[path]);
+            let (plan, warnings) = plan_of(directory.path(), &[path]);
             assert_eq!((&plan, warnings.as_str()), (&expected, ""), "{form}");
         }
         let run = deedbook().args(["plan", "--json", "-"]).stdin(text);
@@ -122,7 +122,7 @@ fn one_file_may_have_the_reports_of_all_brokers() {
 #[test]
 fn several_files_and_directories_make_one_cluster() {
     let [hot, idle] = reports().map(String::into_bytes);
-    let folder = folder(&[("eu/hot.json", hot), ("us/idle.json", idle)]);
+    let directory = directory(&[("eu/hot.json", hot), ("us/idle.json", idle)]);
     let expected = plan(&sample("scale-out"), &[]);
     for paths in [
         ["eu/hot.json", "us/idle.json"],
@@ -130,7 +130,7 @@ fn several_files_and_directories_make_one_cluster() {
         ["us", "eu"],
     ] {
         assert_eq!(
-            plan_of(folder.path(), &paths),
+            plan_of(directory.path(), &paths),
             (expected.clone(), String::new())
         );
     }
@@ -139,7 +139,7 @@ fn several_files_and_directories_make_one_cluster() {
 #[test]
 fn every_file_that_is_not_read_is_named() {
     let [hot, idle] = reports().map(String::into_bytes);
-    let folder = folder(&[
+    let directory = directory(&[
         ("broker-2.json", idle.clone()),
         ("broker-2.json.bak", idle),
         ("eu/broker-1.json", hot),
@@ -147,7 +147,7 @@ fn every_file_that_is_not_read_is_named() {
         // macOS leaves such files on shared disks.
         ("._broker-2.json", vec![0, 5, 22, 7]),
     ]);
-    let (plan, warnings) = plan_of(folder.path(), &["."]);
+    let (plan, warnings) = plan_of(directory.path(), &["."]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 1);
     let expected = "\
 warning: ./README.md was not read: line 1: unexpected `Saved on Monday.`
@@ -155,7 +155,7 @@ warning: ./broker-2.json.bak was not read: it is a backup copy
 warning: ./eu was not read: it is a directory; pass it too to include it
 ";
     assert_eq!(warnings, expected);
-    let run = deedbook().current_dir(folder.path()).args(["plan", "."]);
+    let run = deedbook().current_dir(directory.path()).args(["plan", "."]);
     run.assert().stderr_eq(expected);
 }
 
@@ -173,8 +173,8 @@ fn simulation_lists_skipped_files_first() {
     let files = files
         .iter()
         .map(|(name, text)| (name.as_str(), text.clone()));
-    let folder = folder(&files.collect::<Vec<_>>());
-    let run = deedbook().current_dir(folder.path());
+    let directory = directory(&files.collect::<Vec<_>>());
+    let run = deedbook().current_dir(directory.path());
     let run = run
         .args(["simulate", ".", "--json", "--rounds", "1"])
         .assert();
@@ -192,11 +192,11 @@ fn simulation_lists_skipped_files_first() {
 fn two_brokers_with_one_address_are_reported() {
     let [hot, idle] = reports();
     let address = |text: &str, broker| text.replace(&format!("broker-{broker}:"), "localhost:");
-    let folder = folder(&[
+    let directory = directory(&[
         ("b1.json", address(&hot, 1).into_bytes()),
         ("b2.json", address(&idle, 2).into_bytes()),
     ]);
-    let (_, warnings) = plan_of(folder.path(), &["."]);
+    let (_, warnings) = plan_of(directory.path(), &["."]);
     assert_eq!(
         warnings,
         "warning: localhost:8080 has several reports, in ./b1.json and ./b2.json; only the newest \
@@ -209,11 +209,11 @@ fn decimal_comma_is_reported_before_the_plan() {
     let [hot, idle] = reports();
     let mut report: Value = serde_json::from_str(&hot).unwrap();
     report["cpu"] = json!({"usage": "360,0", "limit": "400,0"});
-    let folder = folder(&[
+    let directory = directory(&[
         ("1.json", report.to_string().into_bytes()),
         ("2.json", idle.into_bytes()),
     ]);
-    let (_, warnings) = plan_of(folder.path(), &["."]);
+    let (_, warnings) = plan_of(directory.path(), &["."]);
     let expected = "warning: broker-1:8080: cpu.limit is \"400,0\", not a number; ignored\n";
     assert_eq!(warnings, expected);
 }
@@ -226,11 +226,11 @@ fn unknown_cpu_usage_is_a_warning() {
         let mut report: Value = serde_json::from_str(&hot).unwrap();
         report["cpu"] = json!({"usage": 360.0, "limit": "here"});
         let text = report.to_string().replace("\"here\"", limit);
-        let folder = folder(&[
+        let directory = directory(&[
             ("1.json", text.into_bytes()),
             ("2.json", idle.clone().into_bytes()),
         ]);
-        let (_, warnings) = plan_of(folder.path(), &["."]);
+        let (_, warnings) = plan_of(directory.path(), &["."]);
         let expected = "warning: broker-1:8080: the limit of cpu is unknown; cpu does not count\n";
         assert_eq!(warnings, expected, "{limit}");
     }
@@ -287,9 +287,9 @@ fn unusable_file_is_explained_without_parser_terms() {
 #[test]
 fn directory_with_only_subdirectories_suggests_one() {
     let [hot, _] = reports().map(String::into_bytes);
-    let folder = folder(&[("eu/1.json", hot.clone()), ("us/1.json", hot)]);
+    let directory = directory(&[("eu/1.json", hot.clone()), ("us/1.json", hot)]);
     deedbook()
-        .current_dir(folder.path())
+        .current_dir(directory.path())
         .args(["plan", "."])
         .assert()
         .code(2)

@@ -1,7 +1,7 @@
 //! The load of clusters with the extensible load manager, as the tools of Apache Pulsar print it.
 
 use crate::cases::selected;
-use crate::load_reports::{folder, plan_of, reports};
+use crate::load_reports::{directory, plan_of, reports};
 use crate::{deedbook, moved, plan, sample};
 use serde_json::{Value, json};
 
@@ -79,9 +79,9 @@ fn both_topics_give_the_plan_of_the_load_reports() {
     ] {
         let [brokers, bundles] = texts;
         let both = format!("{brokers}\n{bundles}");
-        let folder = folder(&[("brokers.txt", brokers), ("bundles.txt", bundles)]);
+        let directory = directory(&[("brokers.txt", brokers), ("bundles.txt", bundles)]);
         for args in [&["."][..], &["bundles.txt", "brokers.txt"]] {
-            let (plan, printed) = plan_of(folder.path(), args);
+            let (plan, printed) = plan_of(directory.path(), args);
             assert_eq!(plan["moves"], expected["moves"], "{form}");
             assert_eq!(plan["brokers"], expected["brokers"], "{form}");
             assert_eq!(printed, "", "{form}");
@@ -100,10 +100,10 @@ fn both_topics_give_the_plan_of_the_load_reports() {
 fn cluster_is_simulated_and_tuned_from_its_topics() {
     let [brokers, bundles] = messages();
     let both = consumed(&brokers, "") + &consumed(&bundles, "");
-    let folder = folder(&[("load.txt", both)]);
+    let directory = directory(&[("load.txt", both)]);
     for path in selected([".", "load.txt"]) {
         let run = deedbook()
-            .current_dir(folder.path())
+            .current_dir(directory.path())
             .args(["simulate", "--json", path])
             .assert()
             .code(0);
@@ -112,7 +112,7 @@ fn cluster_is_simulated_and_tuned_from_its_topics() {
     }
     let flags = ["--tries", "2", "--seeds", "1", "--held-back", "1"];
     let run = deedbook()
-        .current_dir(folder.path())
+        .current_dir(directory.path())
         .args(["tune", "load.txt"])
         .args(flags);
     // The random search may or may not find better settings.
@@ -128,9 +128,9 @@ fn published_load_decides_in_reference_mode() {
     for (usage, moves) in [(0.2, false), (0.95, true)] {
         brokers[0].1["weightedMaxEMA"] = json!(usage);
         let text = consumed(&brokers, "") + &consumed(&bundles, "");
-        let folder = folder(&[("load.txt", text)]);
+        let directory = directory(&[("load.txt", text)]);
         let flags = ["load.txt", "--strategy", "transfer", "--mode", "reference"];
-        let (plan, _) = plan_of(folder.path(), &flags);
+        let (plan, _) = plan_of(directory.path(), &flags);
         assert_eq!(!moved(&plan).is_empty(), moves, "{usage}");
     }
 }
@@ -144,12 +144,12 @@ fn newest_message_counts_and_missing_load_is_reported() {
     old.1["cpu"]["usage"] = json!(1.0);
     brokers.insert(0, old);
     let text = consumed(&brokers, "") + &consumed(&bundles, "");
-    let (plan_now, printed) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
+    let (plan_now, printed) = plan_of(directory(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan_now["moves"], plan(&sample("scale-out"), &[])["moves"]);
     assert_eq!(printed, "");
 
     let text = consumed(&brokers, "") + &consumed(&bundles[..1], "") + &left("broker-2:8080");
-    let (plan, printed) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
+    let (plan, printed) = plan_of(directory(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 1);
     let expected = "warning: broker-2:8080 has withdrawn its load; it has left, or will publish it \
                     again\n";
@@ -158,11 +158,11 @@ fn newest_message_counts_and_missing_load_is_reported() {
         ("a.txt", consumed(&brokers, "") + &left(KEY)),
         ("b.txt", consumed(&bundles, "")),
     ];
-    let (_, printed) = plan_of(folder(&files).path(), &["."]);
+    let (_, printed) = plan_of(directory(&files).path(), &["."]);
     assert!(printed.contains("left out last published"), "{printed}");
 
     let text = consumed(&brokers, "") + &consumed(&bundles[..1], "");
-    let (plan, printed) = plan_of(folder(&[("load.txt", text)]).path(), &["load.txt"]);
+    let (plan, printed) = plan_of(directory(&[("load.txt", text)]).path(), &["load.txt"]);
     assert_eq!(plan["brokers"].as_array().unwrap().len(), 2);
     let expected = "warning: broker-2:8080 has published no load for its bundles; save the topic \
                     for longer\n";
@@ -193,7 +193,7 @@ fn one_topic_alone_is_an_error_that_names_the_other() {
         (dump.to_owned(), dumped),
     ] {
         deedbook()
-            .current_dir(folder(&[("load.txt", text)]).path())
+            .current_dir(directory(&[("load.txt", text)]).path())
             .args(["plan", "load.txt"])
             .assert()
             .code(2)
@@ -210,8 +210,8 @@ fn report_below_the_log_of_a_tool_is_read() {
         format!("{log}\nWATCHER::\n\n{report}\n")
     };
     let [hot, idle] = reports().map(below_log);
-    let folder = folder(&[("1.txt", hot), ("2.txt", idle)]);
-    let (plan_now, printed) = plan_of(folder.path(), &["."]);
+    let directory = directory(&[("1.txt", hot), ("2.txt", idle)]);
+    let (plan_now, printed) = plan_of(directory.path(), &["."]);
     assert_eq!(plan_now, plan(&sample("scale-out"), &[]));
     assert_eq!(printed, "");
 }

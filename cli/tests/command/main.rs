@@ -66,9 +66,9 @@ pub(crate) fn sample(name: &str) -> String {
 }
 
 /// The JSON output of `plan`.
-pub(crate) fn plan(folder: &str, flags: &[&str]) -> Value {
+pub(crate) fn plan(directory: &str, flags: &[&str]) -> Value {
     let run = deedbook()
-        .args(["plan", folder, "--json"])
+        .args(["plan", directory, "--json"])
         .args(flags)
         .assert()
         .code(0);

@@ -1,6 +1,6 @@
 //! The names that `plan --explain` takes.
 
-use crate::load_reports::{folder, reports};
+use crate::load_reports::{directory, reports};
 use crate::{deedbook, plan, sample};
 
 fn explained(name: &str) -> serde_json::Value {
@@ -27,8 +27,8 @@ fn broker_may_be_named_by_its_url() {
 fn url_that_fits_two_brokers_of_one_host_is_refused() {
     let [hot, idle] = reports();
     let idle = idle.replace("broker-2:8080", "broker-1:8081");
-    let folder = folder(&[("1.json", hot), ("2.json", idle)]);
-    let run = deedbook().arg("plan").arg(folder.path());
+    let directory = directory(&[("1.json", hot), ("2.json", idle)]);
+    let run = deedbook().arg("plan").arg(directory.path());
     let run = run.args(["--explain", "pulsar://broker-1:6650"]).assert();
     run.code(2)
         .stderr_eq("error: [..]broker-1:8080[..]broker-1:8081\n");

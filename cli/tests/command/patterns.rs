@@ -9,11 +9,11 @@ use tempfile::TempDir;
 /// A hot broker and two idle ones, and a file of constraints beside them.
 fn with_constraints(text: &str) -> (TempDir, TempDir, String) {
     let cluster = cluster(&[(90.0, &[4000.0, 3000.0, 2000.0]), (10.0, &[]), (20.0, &[])]);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("constraints.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("constraints.toml");
     fs::write(&path, text).unwrap();
     let path = path.to_str().unwrap().to_owned();
-    (cluster, folder, path)
+    (cluster, directory, path)
 }
 
 fn destinations(plan: &Value) -> Vec<&str> {
@@ -25,7 +25,7 @@ fn destinations(plan: &Value) -> Vec<&str> {
 fn isolation_policy_excludes_unmatched_brokers() {
     for primary in ["broker-[13].*", "broker-(1|3):8080", "broker-3*"] {
         let text = format!("[allowed.\"acme/.*\"]\nprimary = [\"{primary}\"]\n");
-        let (cluster, _folder, file) = with_constraints(&text);
+        let (cluster, _directory, file) = with_constraints(&text);
         let plan = plan(cluster.path().to_str().unwrap(), &["--constraints", &file]);
         let to = destinations(&plan);
         assert!(!to.is_empty(), "{primary}");
@@ -39,11 +39,11 @@ fn isolation_policy_excludes_unmatched_brokers() {
 #[test]
 fn flag_takes_patterns_too() {
     let (cluster, ..) = with_constraints("");
-    let folder = cluster.path().to_str().unwrap();
-    let all = plan(folder, &["--drain", "broker-[23].*"]);
+    let directory = cluster.path().to_str().unwrap();
+    let all = plan(directory, &["--drain", "broker-[23].*"]);
     assert!(moved(&all).is_empty());
-    assert!(moved(&plan(folder, &["--exclude-namespace", "acme/*"])).is_empty());
-    assert!(!moved(&plan(folder, &[])).is_empty());
+    assert!(moved(&plan(directory, &["--exclude-namespace", "acme/*"])).is_empty());
+    assert!(!moved(&plan(directory, &[])).is_empty());
 }
 
 #[test]
@@ -59,10 +59,10 @@ fn unmatched_names_are_reported() {
         [anti_affinity]
         apart = ["acme/y"]
     "#;
-    let (cluster, _folder, file) = with_constraints(text);
-    let folder = cluster.path().to_str().unwrap();
+    let (cluster, _directory, file) = with_constraints(text);
+    let directory = cluster.path().to_str().unwrap();
     let run = deedbook()
-        .args(["plan", folder, "--constraints", &file])
+        .args(["plan", directory, "--constraints", &file])
         .assert();
     let output = String::from_utf8(run.code(0).get_output().stderr.clone()).unwrap();
     for (name, key) in [

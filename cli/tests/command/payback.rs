@@ -6,8 +6,8 @@ use std::fs;
 
 #[test]
 fn plan_reports_metrics_placement_rules_and_headroom() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("profiles.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("profiles.json");
     let broker = |zone, usage| {
         let backlog = json!({"usage": usage, "limit": 10});
         json!({"labels": {"zone": zone}, "metrics": {"backlog": backlog}})
@@ -56,8 +56,8 @@ fn scenario_sets_labels_and_move_costs() {
 
 #[test]
 fn labels_and_costs_for_unknown_names_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("zones.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("zones.toml");
     let zones = fs::read_to_string(root().join("scenarios/zones.toml")).unwrap();
     for (right, wrong) in [
         ("broker-6", "stranger"),
@@ -87,8 +87,8 @@ fn scenario_has_metrics() {
     };
     assert_eq!(medians(0), [Some(80.0), Some(6.0), Some(1.0)]);
     assert_eq!(medians(1), [Some(80.0), Some(0.0), None]);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("sessions.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("sessions.toml");
     let toml = fs::read_to_string(root().join("scenarios/sessions.toml")).unwrap();
     for (right, wrong) in [
         ("limit = 10_000", ""),
@@ -113,8 +113,8 @@ fn strategies_are_compared_over_the_same_rounds() {
 /// Broker 6 alone has the zone `b`, and broker 5 alone has no backlog.
 #[test]
 fn drain_and_comparison_use_metrics_and_placement_rules() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("profiles.json");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("profiles.json");
     let profiles = (1..=6)
         .zip([1, 300, 300, 300, 0, 300])
         .map(|(number, usage)| {
@@ -159,8 +159,8 @@ fn scenario_has_slow_and_failing_hooks() {
     let moves = number(&found["variants"][0]["measures"][0]["median"]);
     assert!((28.0..=28.0 * 1.2).contains(&moves), "{moves}");
 
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("sick.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("sick.toml");
     let file = fs::read_to_string(root().join("scenarios/sick-broker.toml")).unwrap();
     fs::write(&path, file.replace("[\"sick:8080\"]", "[\"stranger\"]")).unwrap();
     let run = deedbook().arg("simulate").arg(&path).assert();

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 /// A cluster with a report for each broker: its CPU usage in percent, and for each bundle the
 /// messages in and out per second, of 100 bytes each.
 pub(crate) fn cluster(brokers: &[(f64, &[f64])]) -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (number, (cpu, rates)) in (1..).zip(brokers) {
         let name = |index: usize| format!("acme/b{number}/0x0000000{index}_0x0000000{}", index + 1);
         let load = |rate: f64| {
@@ -25,9 +25,9 @@ pub(crate) fn cluster(brokers: &[(f64, &[f64])]) -> TempDir {
             report["lastStats"][name(index)] = load(*rate);
         }
         let text = serde_json::to_string(&report).unwrap();
-        fs::write(folder.path().join(format!("{number}.json")), text).unwrap();
+        fs::write(directory.path().join(format!("{number}.json")), text).unwrap();
     }
-    folder
+    directory
 }
 
 fn plan_of(cluster: &TempDir, flags: &[&str]) -> Value {

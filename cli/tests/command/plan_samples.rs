@@ -53,7 +53,8 @@ fn scale_out_moves_half_the_difference_in_round_two() {
 
     // The safe mode stops where one more would leave the pair less even: 90 points go along with
     // the messages, and the scores' squares must fall.
-    let (mut from, mut to) = (90.0_f64, 10.0_f64);
+    let mut from = 90.0_f64;
+    let mut to = 10.0_f64;
     let mut expected = Vec::new();
     for (bundle, rate) in fitting {
         let points = 90.0 * rate / messages(&hot);
@@ -180,15 +181,15 @@ fn odd_values_are_ignored_or_repaired_with_a_note() {
 
 #[test]
 fn same_reports_under_other_names_give_the_same_plan() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for broker in 1..=6 {
         let from = root()
             .join(sample("six-brokers"))
             .join(format!("broker-{broker}.json"));
-        fs::copy(from, folder.path().join(format!("{}.json", 9 - broker))).unwrap();
+        fs::copy(from, directory.path().join(format!("{}.json", 9 - broker))).unwrap();
     }
     assert_eq!(
-        plan(folder.path().to_str().unwrap(), &[]),
+        plan(directory.path().to_str().unwrap(), &[]),
         plan(&sample("six-brokers"), &[])
     );
 }

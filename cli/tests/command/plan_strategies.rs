@@ -123,7 +123,8 @@ fn one_bundle_or_broker_is_explained() {
     let moving = &planned["moves"][0];
     let bundle = moving["bundle"].as_str().unwrap();
     explain(bundle).stdout_eq(file!["snapshots/explain-bundle.txt"]);
-    let (mut found, mut expected) = (BTreeSet::new(), documented("plan --explain"));
+    let mut found = BTreeSet::new();
+    let mut expected = documented("plan --explain");
     for subject in [
         bundle,
         moving["from"].as_str().unwrap(),
@@ -225,8 +226,8 @@ fn strategies_are_measured_on_a_generated_cluster() {
 
 #[test]
 fn settings_and_constraints_are_read_and_checked() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("constraints.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("constraints.toml");
     let file = path.to_str().unwrap();
     let scale_out = sample("scale-out");
     let with = |text: &str, flags: &[&str]| {

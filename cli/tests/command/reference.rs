@@ -1,7 +1,7 @@
 //! Mode reference applies exclusions and placement rules after the strategy has chosen, as the
 //! leader of Pulsar's modular load manager does.
 
-use crate::load_reports::{folder, plan_of};
+use crate::load_reports::{directory, plan_of};
 use crate::{broker_row, deedbook};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -39,7 +39,7 @@ fn cluster(brokers: &[Broker<'_>], settings: &str, constraints: &str) -> TempDir
         }
         report
     });
-    folder(&[
+    directory(&[
         ("reports.json", Value::from_iter(reports).to_string()),
         (
             "broker.conf",
@@ -153,10 +153,8 @@ fn isolated_partner_changes_the_destination_and_not_the_choice() {
 
 #[test]
 fn even_distribution_keeps_bundles_on_the_broker_that_has_fewest() {
-    let (many, evenly) = (
-        [("acme/a", 1.0); 3],
-        "loadBalancerDistributeBundlesEvenlyEnabled",
-    );
+    let many = [("acme/a", 1.0); 3];
+    let evenly = "loadBalancerDistributeBundlesEvenlyEnabled";
     let hot = [("acme/a", 4e3), ("acme/a", 4e3)];
     // Above 85 % the choice is made again among all brokers.
     for (cpu, is_even, moves) in [(80.0, true, false), (80.0, false, true), (90.0, true, true)] {

@@ -18,7 +18,7 @@ fn load(rate: i32) -> Value {
 
 /// Two brokers with names as in Kubernetes. Of 40, 30 and 20 points the first fits.
 fn long_names() -> TempDir {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (name, cpu, rates) in [(HOT, 90, &[4000, 3000, 2000][..]), (COLD, 10, &[])] {
         let bundles = (1..).zip(rates).map(|(at, rate)| {
             let bundle = format!("{NAMESPACE}/0x{at}0000000_0x{}0000000", at + 1);
@@ -29,19 +29,19 @@ fn long_names() -> TempDir {
         report["cpu"] = json!({ "usage": cpu, "limit": 100 });
         report["lastStats"] = Value::Object(bundles.collect());
         fs::write(
-            folder.path().join(format!("{cpu}.json")),
+            directory.path().join(format!("{cpu}.json")),
             report.to_string(),
         )
         .unwrap();
     }
-    folder
+    directory
 }
 
 #[test]
 fn move_is_one_line_with_whole_names() {
-    let folder = long_names();
-    let folder = folder.path().to_str().unwrap();
-    let found = text(&["plan", folder]);
+    let directory = long_names();
+    let directory = directory.path().to_str().unwrap();
+    let found = text(&["plan", directory]);
     let mut lines = found.lines();
     let row = lines
         .find(|line| line.contains("0x10000000_0x20000000"))
@@ -49,7 +49,7 @@ fn move_is_one_line_with_whole_names() {
     for name in [HOT, COLD, &format!("{NAMESPACE}/0x10000000_0x20000000")] {
         assert!(row.contains(name), "{row}");
     }
-    let details = text(&["plan", folder, "--details"]);
+    let details = text(&["plan", directory, "--details"]);
     for bundle in ["0x20000000_0x30000000", "0x30000000_0x40000000"] {
         let row = details.lines().find(|line| line.contains(bundle)).unwrap();
         assert!(
@@ -57,7 +57,7 @@ fn move_is_one_line_with_whole_names() {
             "{row}"
         );
     }
-    let explained = text(&["plan", folder, "--explain", HOT]);
+    let explained = text(&["plan", directory, "--explain", HOT]);
     assert!(
         explained.contains(&format!("points more than {COLD}; ")),
         "{explained}"
@@ -66,8 +66,8 @@ fn move_is_one_line_with_whole_names() {
 
 #[test]
 fn move_in_a_simulation_is_one_line_with_whole_names() {
-    let folder = long_names();
-    let found = text(&["simulate", folder.path().to_str().unwrap(), "--details"]);
+    let directory = long_names();
+    let found = text(&["simulate", directory.path().to_str().unwrap(), "--details"]);
     let is_move = |line: &&str| line.contains("0x10000000_0x20000000") && line.contains("done at");
     let row = found.lines().find(is_move).unwrap();
     assert!(row.contains(HOT) && row.contains(COLD), "{row}");

@@ -33,8 +33,8 @@ absent = true
 "#;
 
 /// Runs the text as a scenario.
-fn play(folder: &TempDir, text: &str) -> Value {
-    let path = folder.path().join("scenario.toml");
+fn play(directory: &TempDir, text: &str) -> Value {
+    let path = directory.path().join("scenario.toml");
     fs::write(&path, text).unwrap();
     let run = deedbook()
         .args(["simulate", path.to_str().unwrap(), "--json"])
@@ -62,7 +62,7 @@ fn sum(found: &Value, round: usize) -> f64 {
 /// 6,000 messages of 1,000 a core are 600 % of a core: 150 points of brokers with four.
 #[test]
 fn every_event_changes_the_load() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let text = format!(
         r#"{THREE_BROKERS}
 [rounds]
@@ -96,7 +96,7 @@ round = 15
 restart = "late"
 "#
     );
-    let found = play(&folder, &text);
+    let found = play(&directory, &text);
     // 800 messages are 20 points more, and the topic's 400 another 10.
     for (round, expected) in [(0, 150.0), (1, 300.0), (2, 150.0), (3, 160.0), (4, 170.0)] {
         let sum = sum(&found, round);
@@ -132,11 +132,11 @@ restart = "late"
 /// for eight rounds, until an event lowers that to one.
 #[test]
 fn threshold_change_applies_from_its_round() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let reports = crate::root().join("scenarios/reports/six-brokers");
     let first = |events: &str| {
         let found = play(
-            &folder,
+            &directory,
             &format!("reports = {reports:?}\n[rounds]\nmax = 8\n{events}"),
         );
         let mut rounds = found["rounds"].as_array().unwrap().iter();
@@ -150,7 +150,7 @@ fn threshold_change_applies_from_its_round() {
 
 #[test]
 fn load_that_changes_is_simulated_to_the_last_round() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let ramp =
         "load = { ramp = { from = \"1min\", to = \"11min\", factor = 3 } }\n\n[[namespaces]]";
     let text = THREE_BROKERS.replacen(
@@ -158,7 +158,7 @@ fn load_that_changes_is_simulated_to_the_last_round() {
         &format!("{ramp}\nname = \"a/new\""),
         1,
     );
-    let found = play(&folder, &format!("{text}\n[rounds]\nmax = 15\n"));
+    let found = play(&directory, &format!("{text}\n[rounds]\nmax = 15\n"));
     // From 150 points to 450 within ten minutes, after the first. The three brokers report at most
     // 100 each.
     for (round, expected) in [(0, 150.0), (1, 150.0), (3, 210.0), (11, 300.0), (14, 300.0)] {
@@ -170,10 +170,10 @@ fn load_that_changes_is_simulated_to_the_last_round() {
 /// Reports of three moments, two minutes from each other: each comes back as it was.
 #[test]
 fn recorded_history_is_simulated_as_recorded() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     for (moment, usage) in [("8", 100.0), ("9", 200.0), ("10", 50.0)] {
-        let folder = folder.path().join("history").join(moment);
-        fs::create_dir_all(&folder).unwrap();
+        let directory = directory.path().join("history").join(moment);
+        fs::create_dir_all(&directory).unwrap();
         for name in ["a", "b"] {
             let report = json!({
                 "webServiceUrl": format!("http://{name}:8080"),
@@ -181,14 +181,14 @@ fn recorded_history_is_simulated_as_recorded() {
                 "lastStats": { "t/n/0x00000000_0xffffffff": { "msgRateIn": usage } },
                 "bundles": if name == "a" { vec!["t/n/0x00000000_0xffffffff"] } else { vec![] },
             });
-            fs::write(folder.join(format!("{name}.json")), report.to_string()).unwrap();
+            fs::write(directory.join(format!("{name}.json")), report.to_string()).unwrap();
         }
     }
     let text = "reports = \"history\"\nreports_every = \"2min\"\n[rounds]\nmax = 6\n";
-    let played = play(&folder, text);
+    let played = play(&directory, text);
     let expected = [25.0, 25.0, 50.0, 50.0, 12.5, 12.5].map(Some);
     assert_eq!(scores(&played, "a:8080"), expected);
-    // The round in which a folder begins names it.
+    // The round in which a directory begins names it.
     let rounds = played["rounds"].as_array().unwrap().iter();
     let events: Vec<_> = rounds.map(|round| &round["events"]).collect();
     let load_of = |name: &str| json!([format!("the load of {name}")]);
@@ -267,8 +267,8 @@ on = ["old"]
 
 #[test]
 fn reporting_settings_that_need_an_interval_cause_a_warning_without_one() {
-    let folder = TempDir::new().unwrap();
-    let path = folder.path().join("scenario.toml");
+    let directory = TempDir::new().unwrap();
+    let path = directory.path().join("scenario.toml");
     for (settings, warns) in [
         ("delay = '2s'", true),
         ("offset = '2s'", true),

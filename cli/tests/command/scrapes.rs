@@ -1,7 +1,7 @@
 //! Load from the brokers' Prometheus metrics.
 
 use crate::cases::selected;
-use crate::load_reports::{folder, reports};
+use crate::load_reports::{directory, reports};
 use crate::{deedbook, moved, number, plan, sample};
 use serde_json::Value;
 use std::fmt::Write;
@@ -55,8 +55,8 @@ pub(crate) fn plain() -> Vec<String> {
 
 /// The standard error of a command on these files.
 fn printed(files: &[(&str, String)], args: &[&str], status: i32) -> String {
-    let folder = folder(files);
-    let run = deedbook().current_dir(folder.path()).args(args);
+    let directory = directory(files);
+    let run = deedbook().current_dir(directory.path()).args(args);
     String::from_utf8(run.assert().code(status).get_output().stderr.clone()).unwrap()
 }
 
@@ -75,7 +75,7 @@ fn scrapes_give_the_plan_of_the_load_reports() {
             ("broker-2:8080", own[1].clone()),
         ],
     ]) {
-        let found = plan(folder(&files).path().to_str().unwrap(), &[]);
+        let found = plan(directory(&files).path().to_str().unwrap(), &[]);
         assert_eq!(moved(&found), moved(&expected));
         assert_eq!(found["verdict"], expected["verdict"]);
         assert_eq!(found["notes"], Value::Array(Vec::new()));
@@ -147,8 +147,8 @@ fn infinite_sample_is_ignored_like_nan() {
         let text = plain()
             .concat()
             .replacen("} 90.0", &format!("}} {value}"), 1);
-        let folder = folder(&[("a.prom", text)]);
-        let run = deedbook().current_dir(folder.path()).args(["plan", "."]);
+        let directory = directory(&[("a.prom", text)]);
+        let run = deedbook().current_dir(directory.path()).args(["plan", "."]);
         run.assert().code(0).get_output().clone()
     };
     let expected = output("NaN");
@@ -165,7 +165,7 @@ fn newest_sample_counts_and_bundles_of_an_earlier_pod_do_not() {
     let old = old.clone() + &old.replace("acme/orders", "acme/gone");
     let expected = plan(&sample("scale-out"), &[]);
     for text in [new.clone() + &old, old + &new] {
-        let found = plan(folder(&[("a.prom", text)]).path().to_str().unwrap(), &[]);
+        let found = plan(directory(&[("a.prom", text)]).path().to_str().unwrap(), &[]);
         assert_eq!(found["verdict"], expected["verdict"]);
         assert_eq!(
             found["brokers"][0]["bundles"],

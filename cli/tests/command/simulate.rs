@@ -51,13 +51,13 @@ fn sheddings(found: &Value) -> Vec<u64> {
 
 /// The log of a simulation.
 fn log() -> (TempDir, String) {
-    let folder = tempfile::tempdir().unwrap();
-    let log = folder.path().join("log").to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    let log = directory.path().join("log").to_str().unwrap().to_owned();
     deedbook()
         .args(["simulate", &file("scale-out"), "--log", &log])
         .assert()
         .code(0);
-    (folder, log)
+    (directory, log)
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn six_brokers_shed_after_eight_rounds_over_the_low_threshold() {
     assert!(number(&rounds(&found)[8]["spread"]) < 30.0);
 }
 
-/// A folder of load reports is a scenario with defaults.
+/// A directory of load reports is a scenario with defaults.
 #[test]
 fn directory_of_load_reports_is_a_scenario() {
     let found = first_nine_rounds("scenarios/reports/six-brokers");
@@ -181,7 +181,8 @@ fn text_is_a_summary_unless_details_are_wanted() {
 #[test]
 fn verdict_reports_moves_and_balance() {
     let found = simulate("scale-out");
-    let (moves, rounds) = (&found["moves"], rounds(&found).len());
+    let moves = &found["moves"];
+    let rounds = rounds(&found).len();
     let sheddings = sheddings(&found).len();
     let end = number(&found["end"]["spread"]);
     let verdict = found["verdict"].as_str().unwrap();
@@ -196,8 +197,8 @@ fn verdict_reports_moves_and_balance() {
 /// end before the last round.
 #[test]
 fn every_strategy_balances_a_cluster_and_stops() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("scenario.toml");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("scenario.toml");
     let reports = crate::root().join("scenarios/reports/scale-out");
     for strategy in selected(Strategy::all().chain([Strategy::Count])) {
         let text = format!(
@@ -209,7 +210,8 @@ fn every_strategy_balances_a_cluster_and_stops() {
         assert_eq!(found["end"]["agree"], true, "{strategy}");
         assert!(!sheddings(&found).is_empty(), "{strategy}");
         assert!(rounds(&found).len() < 120, "{strategy}: still moving");
-        let (before, after) = (&found["rounds"][0]["spread"], &found["end"]["spread"]);
+        let before = &found["rounds"][0]["spread"];
+        let after = &found["end"]["spread"];
         let spread = |value: &Value| value.as_f64().unwrap();
         assert!(
             spread(after) < spread(before),
@@ -220,9 +222,9 @@ fn every_strategy_balances_a_cluster_and_stops() {
 
 #[test]
 fn invalid_scenario_is_an_error_of_one_line() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let write = |text: &str| {
-        let path = folder.path().join("x.toml");
+        let path = directory.path().join("x.toml");
         fs::write(&path, text).unwrap();
         path.to_str().unwrap().to_owned()
     };
@@ -273,7 +275,7 @@ fn invalid_scenario_is_an_error_of_one_line() {
         "{broker}[[events]]\nround = 1\nlose = \"b\"\n"
     )));
     assert!(stranger.contains("names b"), "{stranger}");
-    let (_folder, log) = log();
+    let (_directory, log) = log();
     let used = deedbook()
         .args(["simulate", &file("scale-out"), "--log", &log])
         .assert()
@@ -284,7 +286,7 @@ fn invalid_scenario_is_an_error_of_one_line() {
 
 #[test]
 fn log_is_dumped_digested_compacted_and_verified() {
-    let (_folder, log) = log();
+    let (_directory, log) = log();
     let before = json(&["log", "digest", &log], 0);
     let dumped = json(&["log", "dump", &log], 0);
     let records = dumped["records"].as_array().unwrap();
@@ -324,7 +326,7 @@ fn log_is_dumped_digested_compacted_and_verified() {
 
 #[test]
 fn damage_is_reported_with_its_place_and_other_commands_refuse_the_log() {
-    let (_folder, log) = log();
+    let (_directory, log) = log();
     let is_segment = |path: &Path| path.extension().is_some_and(|extension| extension == "log");
     let mut paths = fs::read_dir(&log)
         .unwrap()
@@ -348,9 +350,9 @@ fn damage_is_reported_with_its_place_and_other_commands_refuse_the_log() {
 
 #[test]
 fn missing_log_is_reported_and_not_created() {
-    let folder = tempfile::tempdir().unwrap();
-    let empty = folder.path().to_str().unwrap();
-    let missing = folder.path().join("missing");
+    let directory = tempfile::tempdir().unwrap();
+    let empty = directory.path().to_str().unwrap();
+    let missing = directory.path().join("missing");
     for command in ["dump", "verify", "compact", "digest"] {
         for dir in [empty, missing.to_str().unwrap()] {
             let run = deedbook()

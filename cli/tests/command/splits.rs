@@ -77,10 +77,8 @@ fn simulation_moves_the_halves_of_a_split() {
         let run = deedbook().args(["simulate", scenario, "--json"]);
         serde_json::from_slice(&run.assert().code(0).get_output().stdout).unwrap()
     };
-    let (whole, split) = (
-        play("scenarios/hot-bundle.toml"),
-        play("scenarios/split.toml"),
-    );
+    let whole = play("scenarios/hot-bundle.toml");
+    let split = play("scenarios/split.toml");
     assert_eq!(whole["splits"], 0);
     // 55 000, then twice 27 500, then four times 13 750: the limit here is 20 000.
     assert_eq!(split["splits"], 3);
@@ -100,10 +98,8 @@ fn simulation_moves_the_halves_of_a_split() {
         (&made["bundle"], &made["done"]),
         (&json!(HOT), &json!(true))
     );
-    let (before, after) = (
-        number(&whole["end"]["spread"]),
-        number(&split["end"]["spread"]),
-    );
+    let before = number(&whole["end"]["spread"]);
+    let after = number(&split["end"]["spread"]);
     assert!(after < before, "{after} {before}");
     assert_eq!(split["end"]["agree"], true);
 }

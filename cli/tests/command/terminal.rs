@@ -54,8 +54,8 @@ fn has_progress(shown: &str) -> bool {
 /// Presses Ctrl-C when the command shows the time left and `is_enough` is true. Returns the text of
 /// the terminal and the output of the command.
 fn interrupted(args: &str, is_enough: impl Fn(&str) -> bool) -> (String, Value) {
-    let folder = tempfile::tempdir().unwrap();
-    let output = folder.path().join("output");
+    let directory = tempfile::tempdir().unwrap();
+    let output = directory.path().join("output");
     let (mut shown, terminal) = terminal(100);
     let mut child = deedbook(args)
         .arg("--json")
@@ -63,7 +63,9 @@ fn interrupted(args: &str, is_enough: impl Fn(&str) -> bool) -> (String, Value) 
         .stderr(terminal)
         .spawn()
         .unwrap();
-    let (mut text, mut is_asked, mut bytes) = (String::new(), false, [0; 4096]);
+    let mut text = String::new();
+    let mut is_asked = false;
+    let mut bytes = [0; 4096];
     // The terminal closes with the last process that writes to it.
     while let Ok(read @ 1..) = shown.read(&mut bytes) {
         text.push_str(&String::from_utf8_lossy(&bytes[..read]));

@@ -131,14 +131,14 @@ impl Browser {
     }
 
     pub(crate) fn take_picture(&mut self, name: &str) {
-        let Some(folder) = env::var_os("DEEDBOOK_SCREENSHOTS") else {
+        let Some(directory) = env::var_os("DEEDBOOK_SCREENSHOTS") else {
             return;
         };
         let params = json!({ "captureBeyondViewport": true, "format": "png" });
         let picture = self.ask("Page.captureScreenshot", params);
         let text = picture["data"].as_str().unwrap();
         let bytes = data_encoding::BASE64.decode(text.as_bytes()).unwrap();
-        fs::write(Path::new(&folder).join(format!("{name}.png")), bytes).unwrap();
+        fs::write(Path::new(&directory).join(format!("{name}.png")), bytes).unwrap();
     }
 }
 

@@ -22,8 +22,8 @@ fn wait_for(browser: &mut Browser, what: &str) {
 #[test]
 #[ignore = "needs Chromium; part of scripts/verify page"]
 fn page_of_a_cluster_follows_it() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = Cluster::file(folder.path().join("log")).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = Cluster::file(directory.path().join("log")).unwrap();
     let broker = Channel::join(cluster, NAME.parse().unwrap());
     let broker = broker.start().unwrap();
     assert!(broker.wait_ready(Duration::from_secs(120)));
@@ -33,7 +33,7 @@ fn page_of_a_cluster_follows_it() {
     };
     create("acme/orders");
     let mut command = Command::new(env!("CARGO_BIN_EXE_deedbook"))
-        .args(["cluster", folder.path().join("log").to_str().unwrap()])
+        .args(["cluster", directory.path().join("log").to_str().unwrap()])
         .args(["page", "--listen"])
         .arg(deedbook_test_support::loopback(0).to_string())
         .stdout(Stdio::piped())

@@ -8,8 +8,8 @@ use std::path::Path;
 #[test]
 #[ignore = "needs Chromium; part of scripts/verify page"]
 fn page_shows_what_moved_and_why() {
-    let folder = tempfile::tempdir().unwrap();
-    let page = folder.path().join("report.html");
+    let directory = tempfile::tempdir().unwrap();
+    let page = directory.path().join("report.html");
     Deedbook::new(env!("CARGO_BIN_EXE_deedbook"))
         .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap())
         .args([

@@ -14,10 +14,12 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const LINE_BYTES_MAX: u64 = 4096;
 
 async fn serve(gateway: Channel, client: TcpStream) -> Result<(), HookError> {
-    let (mut client, mut line) = (BufReader::new(client), String::new());
+    let mut client = BufReader::new(client);
+    let mut line = String::new();
     let mut first_line = (&mut client).take(LINE_BYTES_MAX);
     first_line.read_line(&mut line).await?;
-    let (rooms, key) = (Namespace::new("game/rooms")?, key_of(line.trim()));
+    let rooms = Namespace::new("game/rooms")?;
+    let key = key_of(line.trim());
 
     let owner = gateway.find_owner(&rooms, key, TIMEOUT).result().await?;
     let forward = async {
@@ -34,7 +36,8 @@ async fn serve(gateway: Channel, client: TcpStream) -> Result<(), HookError> {
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let (name, etcd) = (env::var("NAME")?.parse()?, env::var("ETCD")?);
+    let name = env::var("NAME")?.parse()?;
+    let etcd = env::var("ETCD")?;
     // Before it joins, so that a second copy fails without taking the name of the first.
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
     let cluster = EtcdCluster::connect([etcd], Options::default())?;

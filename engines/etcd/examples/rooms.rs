@@ -104,7 +104,8 @@ async fn serve(node: Channel<Rooms>, names: Namespace, socket: TcpStream) -> Res
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let (name, etcd) = (env::var("NAME")?.parse()?, env::var("ETCD")?);
+    let name = env::var("NAME")?.parse()?;
+    let etcd = env::var("ETCD")?;
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
     let names = Namespace::new("game/rooms")?;

@@ -40,7 +40,8 @@ async fn count(broker: Channel<AtomicU64>, names: Namespace, uri: Uri) -> Respon
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let (address, etcd) = (env::var("BROKER")?, env::var("ETCD")?);
+    let address = env::var("BROKER")?;
+    let etcd = env::var("ETCD")?;
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
     // Bound before it joins, so that a second copy fails without taking the name of the first.
     let local = lookup_host(&address).await?.next().ok_or("no address")?;

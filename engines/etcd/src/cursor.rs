@@ -95,7 +95,8 @@ impl Cursor {
             return Ok(false);
         }
         if position < self.next {
-            let (expected, found) = (self.next, position);
+            let expected = self.next;
+            let found = position;
             return Err(ReadError::Gap { expected, found });
         }
         self.last = Some((key.to_vec(), position));
@@ -226,7 +227,8 @@ impl Cursor {
     /// All records, page by page, in the order of their keys.
     async fn list_all(&self, at_revision: i64) -> Result<BTreeMap<Position, KeyValue>, Fault> {
         let mut records = BTreeMap::new();
-        let (mut from, end) = (self.keys.log(""), self.keys.log_end());
+        let mut from = self.keys.log("");
+        let end = self.keys.log_end();
         let mut limit = PAGE_KEYS_MIN;
         let mut held = 0;
         loop {
@@ -236,7 +238,8 @@ impl Cursor {
                 options = options.with_keys_only();
             }
             let mut page = self.connection.list(&from, &options).await?;
-            let (more, kvs) = (page.more(), page.take_kvs());
+            let more = page.more();
+            let kvs = page.take_kvs();
             let bytes: usize = kvs.iter().map(|kv| kv.value().len()).sum();
             if bytes >= PAGE_BYTES {
                 limit = PAGE_KEYS_MIN.max(limit / 4);

@@ -139,7 +139,8 @@ impl Transport for EtcdLoads {
     }
 
     fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>> {
-        let (connection, key) = (Arc::clone(&self.connection), self.keys.key("load/"));
+        let connection = Arc::clone(&self.connection);
+        let key = self.keys.key("load/");
         let found = self.connection.run(async move {
             let found = connection
                 .list(&key, &GetOptions::new().with_prefix())

@@ -199,7 +199,8 @@ impl EventLog for EtcdLog {
     }
 
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        let (connection, keys) = (Arc::clone(&self.connection), self.keys.clone());
+        let connection = Arc::clone(&self.connection);
+        let keys = self.keys.clone();
         let found = self
             .connection
             .run(async move { SnapshotPointer::find(&connection, &keys).await })

@@ -476,11 +476,13 @@ impl Registry for EtcdRegistry {
         registration: Registration,
         metadata: &str,
     ) -> Result<SessionToken, Error> {
-        let (broker, metadata) = (broker.clone(), metadata.to_owned());
+        let broker = broker.clone();
+        let metadata = metadata.to_owned();
         let session =
             self.call(|registry| registry.create_session(broker, registration, metadata))?;
         self.watcher.get_or_init(|| {
-            let (mut task, keys) = (JoinSet::new(), self.keys.clone());
+            let mut task = JoinSet::new();
+            let keys = self.keys.clone();
             let watch = Self::new(Arc::clone(&self.connection), keys).watch_leases();
             task.spawn_on(watch, self.connection.handle());
             task

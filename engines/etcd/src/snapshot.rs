@@ -213,7 +213,8 @@ impl Publication {
         let committed = pointer
             .as_ref()
             .map_or(Position::ZERO, |pointer| pointer.horizon);
-        let (wanted, end) = (self.horizon, self.keys.position(end).next());
+        let wanted = self.horizon;
+        let end = self.keys.position(end).next();
         if wanted <= committed {
             return Err(SnapshotError::Stale { wanted, committed });
         }

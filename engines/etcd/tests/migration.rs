@@ -10,7 +10,8 @@ use deedbook_test_support::postgres::{self, Postgres};
 #[test]
 #[ignore = "needs PostgreSQL; `scripts/verify postgres` runs it"]
 fn fences_increase_across_migration_between_engines() {
-    let (server, etcd) = (Postgres::start(), Etcd::one());
+    let server = Postgres::start();
+    let etcd = Etcd::one();
     let on_etcd = |prefix| format!("etcd://{}/{prefix}/", etcd.host());
     let addresses = [on_etcd("first"), server.url(), on_etcd("last")];
     let bundle = BundleId::new("tenant/space".parse().unwrap(), KeyRange::FULL);

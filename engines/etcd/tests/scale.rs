@@ -242,7 +242,8 @@ fn keys_and_history_stay_bounded() {
         }
         let attempt = Attempt::new(cluster.log(), epoch, End::CaughtUp, Config::default());
         assert_eq!(attempt.run().unwrap().rows_after, 1_000);
-        let (keys, size) = (etcd.key_count(), etcd.file_mib());
+        let keys = etcd.key_count();
+        let size = etcd.file_mib();
         let traffic_now = etcd.traffic_mib();
         let traffic = traffic_now - traffic_before;
         traffic_before = traffic_now;
@@ -251,7 +252,8 @@ fn keys_and_history_stay_bounded() {
         );
         sizes.push((keys, size, traffic));
     }
-    let (first, last) = (sizes[1], sizes[9]);
+    let first = sizes[1];
+    let last = sizes[9];
     assert!(last.0 <= first.0, "keys: {sizes:?}");
     assert!(last.1 < 1.5 * first.1, "the file: {sizes:?}");
     assert!(last.2 < 1.5 * first.2, "traffic: {sizes:?}");
@@ -260,7 +262,8 @@ fn keys_and_history_stay_bounded() {
 /// From the next change of the table until `count` bundles have become owned, in seconds.
 fn until_owned(watcher: &Channel, mut count: usize) -> Pending<f64> {
     let (completer, pending) = pending::channel();
-    let (mut completer, mut first) = (Some(completer), None);
+    let mut completer = Some(completer);
+    let mut first = None;
     watcher.listen(move |_, row| {
         let first = *first.get_or_insert_with(|| BootClock.now());
         count -= usize::from(count > 0 && Row::state_of(row) == State::Owned);
@@ -338,10 +341,8 @@ fn bulk_moves_are_measured() {
         let owned = |row: &Row| row.record.state() == State::Owned;
         assert!(brokers[2].read(|table| table.rows().all(|(_, row)| owned(row))));
         all.sort();
-        let (median, longest) = (
-            all[all.len() / 2].as_millis(),
-            all[all.len() - 1].as_millis(),
-        );
+        let median = all[all.len() / 2].as_millis();
+        let longest = all[all.len() - 1].as_millis();
         println!(
             "| {count} | {assigned:.2} s | {share:.4} | {restarted:.2} s | {median} ms, {longest} ms | {taken:.2} s for {held} |"
         );

@@ -45,7 +45,8 @@ async fn increment(
 }
 
 async fn serve(store: FencedStore, broker: Channel<Cache>, names: Namespace, uri: Uri) -> Response {
-    let (name, timeout) = (uri.path(), Duration::from_secs(2));
+    let name = uri.path();
+    let timeout = Duration::from_secs(2);
     match broker.route_key_within(&names, key_of(name), timeout).await {
         Route::Here(bundle) => match increment(store, &bundle, name).await {
             Ok(value) => format!("{value}\n").into_response(),
@@ -60,7 +61,8 @@ async fn serve(store: FencedStore, broker: Channel<Cache>, names: Namespace, uri
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let (url, address) = (env::var("DATABASE_URL")?, env::var("BROKER")?);
+    let url = env::var("DATABASE_URL")?;
+    let address = env::var("BROKER")?;
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
     // Bound before it joins, so that a second copy fails without taking the name of the first.

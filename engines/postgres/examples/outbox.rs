@@ -42,7 +42,8 @@ async fn deliver(pool: PgPool, index: u32, served: Served) -> Result<(), HookErr
 
 #[tokio::main]
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
-    let (url, name) = (env::var("DATABASE_URL")?, env::var("WORKER")?);
+    let url = env::var("DATABASE_URL")?;
+    let name = env::var("WORKER")?;
     let partitions = env::var("PARTITIONS").map_or(Ok(32), |count| count.parse())?;
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let options = Options::default().session_ttl(Duration::from_secs(ttl));

@@ -138,7 +138,9 @@ fn hosts(parameters: &Parameters, tls: &Tls) -> Result<Vec<Config>, Error> {
                 .map_or("", |entry| entry.trim())
                 .to_owned()
         };
-        let (name, ip, port) = (entry(&names), entry(&ips), entry(&ports));
+        let name = entry(&names);
+        let ip = entry(&ips);
+        let port = entry(&ports);
         let mut config = common.clone();
         let port = if port.is_empty() {
             Ok(5432)
@@ -238,9 +240,11 @@ mod tests {
             Host::Unix(path) => format!("{}:{}", path.display(), config.get_ports()[0]),
         };
         let servers = Vec::from_iter(address.hosts.iter().map(server)).join(",");
-        let (first, password) = (&address.hosts[0], address.password.clone());
+        let first = &address.hosts[0];
+        let password = address.password.clone();
         let password = String::from_utf8(password.unwrap_or_default()).unwrap();
-        let (user, database) = (first.get_user().unwrap(), first.get_dbname().unwrap());
+        let user = first.get_user().unwrap();
+        let database = first.get_dbname().unwrap();
         format!("{user} {password} {servers} {database}")
     }
 

@@ -141,12 +141,16 @@ impl Connector {
     async fn race(self: &Arc<Self>, target: Target) -> Result<Open, Error> {
         let mut failures = vec![self.refused(ErrorKind::TimedOut, "timed out while connecting")];
         let race = async {
-            let (tls, hosts) = (self.address.tls.connector()?, self.hosts().await?);
+            let tls = self.address.tls.connector()?;
+            let hosts = self.hosts().await?;
             let head_start = HEAD_START.min(self.timeout / hosts.len() as u32);
-            let (mut waiting, mut failed, mut attempts) = (hosts, Vec::new(), JoinSet::new());
+            let mut waiting = hosts;
+            let mut failed = Vec::new();
+            let mut attempts = JoinSet::new();
             loop {
                 if let Some((index, host)) = waiting.pop_front() {
-                    let (connector, tls) = (Arc::clone(self), tls.clone());
+                    let connector = Arc::clone(self);
+                    let tls = tls.clone();
                     attempts.spawn(async move {
                         (connector.attempt(&host, tls, target).await, index, host)
                     });
@@ -228,7 +232,8 @@ impl Connector {
             (connected, _) => connected,
         }
         .map_err(failed)?;
-        let (mut tasks, hints) = (JoinSet::new(), self.hints.clone());
+        let mut tasks = JoinSet::new();
+        let hints = self.hints.clone();
         let driver = tasks.spawn(async move {
             // The client reports the error of its connection.
             while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
@@ -259,7 +264,8 @@ impl Connector {
                 driver.abort();
             }
         });
-        let (token, host) = (client.cancel_token(), host.clone());
+        let token = client.cancel_token();
+        let host = host.clone();
         Ok(Open {
             client,
             generation: self.primary.generation().into(),

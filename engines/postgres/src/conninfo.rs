@@ -152,7 +152,8 @@ impl Parameters {
 
     /// Returns the parameters that may be shown.
     fn set_query<'a>(&mut self, query: &'a str) -> Result<Vec<&'a str>, Error> {
-        let (mut given, mut shown) = (Self::default(), Vec::new());
+        let mut given = Self::default();
+        let mut shown = Vec::new();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let (name, value) = parameter.split_once('=').unwrap_or((parameter, ""));
             let name = percent_decode_str(name).decode_utf8_lossy();
@@ -315,9 +316,11 @@ fn query_of(mut text: &str) -> Result<String, Error> {
     let mut query = Vec::new();
     loop {
         let (name, rest) = text.split_once('=').ok_or_else(malformed)?;
-        let (name, rest) = (name.trim(), rest.trim_start());
+        let name = name.trim();
+        let rest = rest.trim_start();
         let is_quoted = rest.starts_with('\'');
-        let (mut letters, mut value) = (rest.chars(), String::new());
+        let mut letters = rest.chars();
+        let mut value = String::new();
         if is_quoted {
             letters.next();
         }

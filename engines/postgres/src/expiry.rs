@@ -87,7 +87,8 @@ mod tests {
 
     /// The time left of a lease of 10 s, after a call from one second to another.
     fn left(observer: &mut Observer, seconds: Range<u32>, beats: u64) -> Duration {
-        let (token, ttl) = (1, SECOND * 10);
+        let token = 1;
+        let ttl = SECOND * 10;
         let [start, end] =
             [seconds.start, seconds.end].map(|second| Tick::ZERO.after(SECOND * second));
         observer.observe(start..end, &[Lease { token, beats, ttl }])[0].1

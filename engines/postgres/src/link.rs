@@ -117,7 +117,8 @@ impl Database {
             Lane::Quick => (&self.pool, self.quick_turns.acquire().await.ok()),
             Lane::Write => (&self.pool, self.write_turns.acquire().await.ok()),
         };
-        let (schema, log) = (self.schema(), self.log.get());
+        let schema = self.schema();
+        let log = self.log.get();
         if self.only_reads {
             // `enter` is called only to report another log.
             let check = format!("select {schema}.enter('{log:032x}', 0) from {schema}.head");

@@ -85,15 +85,21 @@ impl Listing {
             digest: rows.first()?.text(0)?.parse().ok()?,
             ..Self::default()
         };
-        let (mut sessions, mut leader, mut newest) = (BTreeMap::new(), None, Position::ZERO);
-        let (mut rules, mut ends, mut metadata) = (Vec::new(), Vec::new(), Vec::new());
+        let mut sessions = BTreeMap::new();
+        let mut leader = None;
+        let mut newest = Position::ZERO;
+        let mut rules = Vec::new();
+        let mut ends = Vec::new();
+        let mut metadata = Vec::new();
         for row in rows {
-            let (token, beats) = (row.number(4)?, row.number(5).unwrap_or(0));
+            let token = row.number(4)?;
+            let beats = row.number(5).unwrap_or(0);
             let ttl = Duration::from_millis(row.number(6).unwrap_or(0));
             let session = SessionToken::new(token);
             match row.text(3)? {
                 kind @ ("active" | "draining") => {
-                    let (broker, draining) = (row.text(8)?.parse().ok()?, kind == "draining");
+                    let broker = row.text(8)?.parse().ok()?;
+                    let draining = kind == "draining";
                     sessions.insert(session, MemberInfo { broker, draining });
                     rules.push((session, row.number(7)?.try_into().ok()?));
                     listing.leases.push(Lease { token, beats, ttl });

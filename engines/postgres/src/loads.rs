@@ -32,7 +32,8 @@ impl Transport for Link {
 
     fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>> {
         let stamps: Vec<_> = known.values().map(u64::to_string).collect();
-        let (schema, stamps) = (self.database.schema(), stamps.join(","));
+        let schema = self.database.schema();
+        let stamps = stamps.join(",");
         let rows = self.run(
             Lane::Quick,
             format!("select * from {schema}.get_loads('{{{stamps}}}')"),

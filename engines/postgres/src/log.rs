@@ -47,7 +47,9 @@ impl PostgresLog {
 /// Keeps one batch in flight. What arrives meanwhile forms the next one.
 async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queued>) {
     while let Some(first) = queued.recv().await {
-        let (mut values, mut waiting, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut values = Vec::new();
+        let mut waiting = Vec::new();
+        let mut bytes = 0;
         let mut next = Some(first);
         while let Some((append, completer)) = next.take() {
             match value_of(&append) {
@@ -62,11 +64,13 @@ async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queue
                 next = queued.try_recv().ok();
             }
         }
-        let (values, schema) = (values.join(", "), database.schema());
+        let values = values.join(", ");
+        let schema = database.schema();
         let function = format!("append(array[{values}]::{schema}.entry[])");
         let sent_at = BootClock.now();
         let answer = database.call(Lane::Write, &function).await;
-        let (mut entries, mut results) = (Vec::new(), Vec::new());
+        let mut entries = Vec::new();
+        let mut results = Vec::new();
         for (index, (entry, completer)) in waiting.into_iter().enumerate() {
             let result = match &answer {
                 Ok(rows) => result_of(&database, rows.get(index)),

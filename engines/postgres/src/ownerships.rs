@@ -16,10 +16,10 @@ type Doubt = Arc<OnceCell<()>>;
 
 /// Guards the newest ownership of each bundle. Its claim has settled the older ones.
 #[derive(Debug, Default)]
-pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, Ownership>>);
+pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, ClaimState>>);
 
 #[derive(Debug)]
-struct Ownership {
+struct ClaimState {
     fence: Fence,
     /// The start time of the server that acknowledged the claim.
     claimed_on: Option<u64>,
@@ -144,8 +144,8 @@ impl Ownerships {
     }
 
     /// Records an ownership and changes it, unless a newer one is known.
-    fn update(&self, bundle: &BundleId, fence: Fence, change: impl FnOnce(&mut Ownership)) {
-        let new = |holds| Ownership {
+    fn update(&self, bundle: &BundleId, fence: Fence, change: impl FnOnce(&mut ClaimState)) {
+        let new = |holds| ClaimState {
             fence,
             claimed_on: None,
             is_tracked: false,

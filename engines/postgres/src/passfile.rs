@@ -30,7 +30,9 @@ pub(crate) fn find(file: &str, config: &Config) -> Option<String> {
 
 /// Splits a line at its colons. A backslash escapes the next character.
 fn fields(line: &str) -> Vec<String> {
-    let (mut letters, mut fields, mut field) = (line.chars(), Vec::new(), String::new());
+    let mut letters = line.chars();
+    let mut fields = Vec::new();
+    let mut field = String::new();
     while let Some(letter) = letters.next() {
         match letter {
             '\\' => field.push(letters.next().unwrap_or('\\')),

@@ -244,13 +244,15 @@ impl Connection {
     pub(crate) async fn send(&mut self, message: &str) -> Result<Vec<Row>, Error> {
         self.is_reusable = false;
         let connector = &self.pool.connector;
-        let (address, primary) = (&connector.address, &connector.primary);
+        let address = &connector.address;
+        let primary = &connector.primary;
         let call = connector.watch(self.open.client.simple_query(message));
         let Ok(answer) = timeout(connector.timeout, call).await else {
             if primary.is_silent() {
                 primary.suspect();
             }
-            let (address, message) = (address.to_string(), "timed out".to_owned());
+            let address = address.to_string();
+            let message = "timed out".to_owned();
             return Err(Error::Unknown { address, message });
         };
         self.is_reusable = answer.as_ref().err().is_none_or(|error| {

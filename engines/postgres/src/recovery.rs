@@ -53,7 +53,8 @@ pub(crate) async fn find_hint(
          exists (select from {schema}.lossless)"
     );
     let row = connection.send(&query).await.ok()?.pop()?;
-    let (is_revoked, is_lossless) = (row.is_true(0), row.is_true(1));
+    let is_revoked = row.is_true(0);
+    let is_lossless = row.is_true(1);
     if is_revoked {
         return Some(REVOKED);
     }

@@ -85,7 +85,8 @@ impl PostgresRegistry {
 
     /// Ends the sessions that have expired, and lists the members.
     fn expire_and_list(&self) -> Result<Listing, Error> {
-        let (listing, database) = (self.list(Lane::Quick, "")?, &self.link().database);
+        let listing = self.list(Lane::Quick, "")?;
+        let database = &self.link().database;
         let expired = listing.expired.iter();
         let expired = expired.filter(|lease| Some(**lease) != listing.recovery);
         let value = |lease: &Lease| {
@@ -101,7 +102,8 @@ impl PostgresRegistry {
         }
         // All brokers notice at about the same time. One ends all these sessions in one commit, and
         // the others do not queue for the lock of the log.
-        let (schema, values) = (database.schema(), values.join(", "));
+        let schema = database.schema();
+        let values = values.join(", ");
         let expire = format!(
             "select max({schema}.leave(token, how, beats)) from (values {values}) \
              expired (token, how, beats) \
@@ -137,7 +139,8 @@ impl PostgresRegistry {
         }: Registration,
         metadata: &str,
     ) -> Result<Position, Error> {
-        let (name, ttl) = (sql::text(broker.as_str()), self.ttl.as_millis());
+        let name = sql::text(broker.as_str());
+        let ttl = self.ttl.as_millis();
         self.link().database.hints.enable();
         let register = |more: &str| {
             self.change(&format!(
@@ -232,7 +235,8 @@ impl Registry for PostgresRegistry {
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), registry::Error> {
-        let (schema, token) = (self.link().database.schema(), sql::number(session.get()));
+        let schema = self.link().database.schema();
+        let token = sql::number(session.get());
         let renew = format!("select {schema}.renew({token});");
         let listing = self.list(Lane::Heartbeat, &renew)?;
         let is_alive = listing.members.is_alive(session);

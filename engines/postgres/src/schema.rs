@@ -44,7 +44,8 @@ impl Address {
 /// Returns the id of the schema's log. Waits for the server, and creates or upgrades the schema, as
 /// far as the options allow.
 pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
-    let (began, mut pause) = (BootClock.now(), Duration::from_millis(50));
+    let began = BootClock.now();
+    let mut pause = Duration::from_millis(50);
     loop {
         let opened = try_open(pool, options).await;
         let left = options
@@ -89,7 +90,8 @@ async fn try_open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
 
 /// Runs the script. Brokers that start together take turns.
 async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
-    let (schema, sql) = (&pool.address().schema, pool.address().schema_sql());
+    let schema = &pool.address().schema;
+    let sql = pool.address().schema_sql();
     let script = format!("select pg_advisory_xact_lock(hashtextextended('{schema}', 0)); {sql}");
     pool.run(&script).await.map(drop)
 }

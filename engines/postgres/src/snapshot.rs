@@ -48,7 +48,8 @@ impl SnapshotSource for Source {
         if self.unread.is_empty() {
             return Ok(None);
         }
-        let (schema, attempt) = (self.link.database.schema(), self.attempt);
+        let schema = self.link.database.schema();
+        let attempt = self.attempt;
         let rows = self.link.run(
             Lane::Quick,
             format!(
@@ -105,7 +106,8 @@ impl Sink {
             blocks: 0,
             may_count: false,
         };
-        let (schema, wanted) = (sink.link.database.schema(), sql::number(horizon.get()));
+        let schema = sink.link.database.schema();
+        let wanted = sql::number(horizon.get());
         sink.check(&sink.link.one(
             Lane::Quick,
             format!(
@@ -117,7 +119,8 @@ impl Sink {
     }
 
     fn check(&self, refusal: &Row) -> Result<(), SnapshotError> {
-        let (wanted, at) = (self.horizon, Position::new(refusal.number(1).unwrap_or(0)));
+        let wanted = self.horizon;
+        let at = Position::new(refusal.number(1).unwrap_or(0));
         Err(match refusal.text(0) {
             None => return Ok(()),
             Some("fenced") => SnapshotError::Fenced,
@@ -164,7 +167,8 @@ impl Drop for Sink {
         if self.may_count || self.blocks == 0 {
             return;
         }
-        let (database, attempt) = (Arc::clone(&self.link.database), self.attempt);
+        let database = Arc::clone(&self.link.database);
+        let attempt = self.attempt;
         let schema = database.schema();
         let delete = format!("delete from {schema}.blocks where attempt = {attempt}");
         // If this fails, the next snapshot deletes the blocks.

@@ -207,7 +207,8 @@ impl FencedStore {
     /// [reported](Served::fence_rejected) to the broker, which gives the bundle up. Other errors if
     /// the call fails.
     pub async fn begin<T>(&self, served: &Served<T>) -> Result<Transaction, Error> {
-        let (bundle, fence) = (served.bundle(), served.fence());
+        let bundle = served.bundle();
+        let fence = served.fence();
         if self.ownerships.is_untracked(bundle, fence) {
             Ownership(served).attach(self.ownerships.hold(bundle, fence));
         }
@@ -231,7 +232,8 @@ impl FencedStore {
         served: &Served<T>,
         caller: &Caller<'_, T>,
     ) -> Result<Connection, Error> {
-        let (bundle, fence) = (served.bundle(), served.fence());
+        let bundle = served.bundle();
+        let fence = served.fence();
         let schema = &self.pool.address().schema;
         let arguments = arguments(bundle, fence);
         let settle = || self.settle(bundle, fence);
@@ -299,8 +301,10 @@ fn spawn_on(runtime: Handle) -> impl Spawn {
 
 /// The arguments of `guard` and `settle`. Quoted numbers need no cast to `bigint`.
 fn arguments(bundle: &BundleId, fence: Fence) -> String {
-    let (namespace, range) = (sql::text(bundle.namespace().as_str()), bundle.range());
-    let (first, last) = (range.lower(), range.last());
+    let namespace = sql::text(bundle.namespace().as_str());
+    let range = bundle.range();
+    let first = range.lower();
+    let last = range.last();
     format!("{namespace}, '{first}', '{last}', '{fence}'")
 }
 

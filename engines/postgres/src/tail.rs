@@ -109,7 +109,8 @@ impl PostgresTail {
 
     /// Waits for a page, no longer than `limit` unless records are known to be there.
     fn fetch(&mut self, limit: Duration) -> Result<(), ReadError> {
-        let (database, interval) = (&self.link.database, self.interval());
+        let database = &self.link.database;
+        let interval = self.interval();
         let is_behind = self.end.is_none() || self.lacks_own_write();
         let (_, answer) = self.poll.get_or_insert_with(|| {
             let ((sender, answer), mut task) = (mpsc::channel(), JoinSet::new());
@@ -149,7 +150,8 @@ impl PostgresTail {
     fn other_log(&self, error: &Error) -> Option<ReadError> {
         match error {
             Error::Refused { message, .. } if error.has_code(code::OTHER_LOG) => {
-                let (expected, found) = (self.link.database.log, log_id(message)?);
+                let expected = self.link.database.log;
+                let found = log_id(message)?;
                 Some(ReadError::WrongLog { expected, found })
             }
             _ => None,
@@ -237,7 +239,8 @@ async fn poll(
     if !interval.is_zero() {
         let _ = timeout(interval, activity.wait_for(|current| *current != known)).await;
     }
-    let (asked_at, covered) = (BootClock.now(), *activity.borrow());
+    let asked_at = BootClock.now();
+    let covered = *activity.borrow();
     let records = match own_batch(&database, from, covered.written) {
         Some(batch) if end == Some(from) && covered.notifications == known.notifications => {
             Ok(Records::Own(batch))
@@ -259,7 +262,8 @@ fn own_batch(database: &Database, first: Position, last: Position) -> Option<Bat
 }
 
 async fn read(database: &Database, from: Position) -> Result<Vec<Row>, Error> {
-    let (schema, from) = (database.schema(), sql::number(from.get()));
+    let schema = database.schema();
+    let from = sql::number(from.get());
     let query = if database.only_reads {
         // The end as it will be after `resume`, so that a copy continues above all lost positions.
         format!(

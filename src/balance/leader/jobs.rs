@@ -21,7 +21,7 @@ const QUIET_RATE: f64 = 0.1;
 
 /// What a balancer moves.
 #[derive(Debug)]
-pub(super) enum Scope {
+pub(super) enum BalancedBundles {
     /// While this broker leads: all bundles, except the partitions of jobs with a coordinator.
     Cluster,
     /// The partitions of the jobs that this broker coordinates.
@@ -63,12 +63,12 @@ impl LeaderBalancer {
             averages: BTreeMap::new(),
             speedup: own.balancer.speedup,
         };
-        spreading.scope = Scope::Jobs(traffic, CoolDowns::new(own.cool_down()));
+        spreading.scope = BalancedBundles::Jobs(traffic, CoolDowns::new(own.cool_down()));
         spreading
     }
 }
 
-impl Scope {
+impl BalancedBundles {
     /// Identifies the term in which this broker balances. A coordinator has no epoch, so its
     /// session stands in for one.
     pub(super) fn term(&self, now: Tick, protocol: &Protocol) -> Option<Epoch> {

@@ -84,7 +84,7 @@ pub struct LeaderBalancer {
     balancer: Balancer,
     splitter: Option<Splitter>,
     merger: Option<Merger>,
-    scope: jobs::Scope,
+    scope: jobs::BalancedBundles,
     schedule: Schedule,
     tracked: Option<MemberPoll>,
     /// When it last saw the eligible brokers change.
@@ -128,7 +128,7 @@ impl LeaderBalancer {
             balancer,
             splitter: None,
             merger: None,
-            scope: jobs::Scope::Cluster,
+            scope: jobs::BalancedBundles::Cluster,
             schedule,
             tracked: None,
             changed_at: Tick::ZERO,

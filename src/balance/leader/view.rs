@@ -1,7 +1,7 @@
 //! Selects the reports that a round uses.
 
 use super::LeaderBalancer;
-use super::jobs::Scope;
+use super::jobs::BalancedBundles;
 use crate::balance::cluster_view::ClusterView;
 use crate::balance::counted_load::{count, has_numbers, list};
 use crate::balance::{LoadView, Reported, Splitter, served_namespaces};
@@ -29,7 +29,7 @@ impl LeaderBalancer {
         self.balancer
             .track_failures(table, cluster.failures.clone());
         let mut view = match (&mut self.scope, cluster.protocol) {
-            (Scope::Jobs(traffic, cool_downs), Some(protocol)) => {
+            (BalancedBundles::Jobs(traffic, cool_downs), Some(protocol)) => {
                 reports.retain(|report| {
                     now.since(report.at) <= self.schedule.report_ttl
                         && protocol.is_destination(&report.broker)
@@ -53,7 +53,7 @@ impl LeaderBalancer {
         let mut constraints = served_namespaces::constraints(protocol, &cluster.brokers);
         // A leader that balances by count plans the moves of partitions too, and then leaves them
         // to their coordinators. If they were pinned, it would move other bundles in their place.
-        if matches!(self.scope, Scope::Jobs(..)) || !self.shedder().ignores_load() {
+        if matches!(self.scope, BalancedBundles::Jobs(..)) || !self.shedder().ignores_load() {
             self.scope.pin_others(protocol, &mut constraints);
         }
         constraints

@@ -35,10 +35,8 @@ impl<T> Channel<T> {
     pub fn owner_of(&self, topic: &Topic) -> Pending<LookUpResult> {
         let protocol = self.core().protocol.read();
         let found = protocol.table().at_key(topic.namespace(), topic.key());
-        let (bundle, is_caught_up) = (
-            found.map(|(bundle, _)| bundle.clone()),
-            protocol.is_caught_up(),
-        );
+        let bundle = found.map(|(bundle, _)| bundle.clone());
+        let is_caught_up = protocol.is_caught_up();
         drop(protocol);
         match bundle {
             Some(bundle) => self.owner(&bundle),

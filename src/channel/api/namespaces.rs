@@ -54,7 +54,8 @@ impl<T> Channel<T> {
             cuts,
             expected: None,
         };
-        let (reply_core, namespace) = (Arc::clone(&core), namespace.clone());
+        let reply_core = Arc::clone(&core);
+        let namespace = namespace.clone();
         // Another broker may create it at the same time, or a snapshot may skip the entry.
         let reply = move |answer| {
             let result = command_result(answer).or_else(|error| match &error {
@@ -76,7 +77,8 @@ impl<T> Channel<T> {
     pub fn ensure_partitions(&self, partitions: &Partitions) -> Pending<CommandResult> {
         let (completer, pending) = self.core().pending();
         let completer = Mutex::new(Some(completer));
-        let (core, wanted) = (Arc::clone(&self.parts().core), partitions.clone());
+        let core = Arc::clone(&self.parts().core);
+        let wanted = partitions.clone();
         let ensured = self.ensure_namespace(partitions.namespace(), partitions.cuts());
         ensured.on_answer(move |answer| {
             let result = answer.unwrap_or(Err(CommandError::Closed));

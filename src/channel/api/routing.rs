@@ -51,7 +51,8 @@ impl<T: Send + Sync + 'static> Channel<T> {
             return Routing(Answer::Known(route));
         }
         let (completer, pending) = self.core().pending();
-        let (router, namespace) = (self.router().clone(), namespace.clone());
+        let router = self.router().clone();
+        let namespace = namespace.clone();
         let wanted = namespace.clone();
         // The table already reflects the lookup's result, so read the route from there.
         let reply = move || completer.complete(router.route(&namespace, key));

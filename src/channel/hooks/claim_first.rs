@@ -2,7 +2,7 @@
 
 use super::async_handler::{HookError, Spawn};
 use super::handler::{Completion, OwnershipHandler};
-use super::scope::Scope;
+use super::scope::CurrentHook;
 use super::tasks::error_chain;
 use crate::channel::builder::Builder;
 use crate::ids::{BrokerId, BundleId, Fence};
@@ -53,7 +53,7 @@ where
         let claim = (self.claim)(bundle.clone(), fence);
         let handler = Arc::clone(&self.handler);
         let bundle = bundle.clone();
-        let mut scope = Scope::take();
+        let mut scope = CurrentHook::take();
         self.runtime.spawn(Box::pin(async move {
             let mut claim = pin!(claim);
             let claimed = poll_fn(|context| scope.run(|| claim.as_mut().poll(context))).await;

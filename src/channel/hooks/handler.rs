@@ -1,6 +1,6 @@
 //! The hooks of an embedder, which run when ownership changes.
 
-use super::scope::Scope;
+use super::scope::CurrentHook;
 use crate::ids::{BrokerId, BundleId, Fence};
 use crate::pending::Pending;
 use crate::protocol::{Hook, HookEnd, HookId, Origin, Preparation};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 /// task, together with the [`Completion`].
 ///
 /// A hook that panics or drops its completion has failed. One
-/// that sends no [heartbeat](Completion::progress) for
+/// that sends no [progress report](Completion::progress) for
 /// [`Config::hook_limit`](crate::protocol::Config::hook_limit) is overdue, and loses its bundle.
 pub trait OwnershipHandler: Send + Sync + 'static {
     /// Start serving a bundle. Claim its keys in storage with the [`Fence`] before reading them. If
@@ -121,7 +121,7 @@ impl HookCall {
             }
             Self::Preparation(Preparation::Begin { id, bundle, origin }) => {
                 let done = completion(*id, "prepare", bundle);
-                call_catching_panic(Scope::OtherHook, done, |done| {
+                call_catching_panic(CurrentHook::OtherHook, done, |done| {
                     handler.prepare(bundle, origin, done)
                 });
             }
@@ -138,13 +138,13 @@ impl HookCall {
 
 fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
     let scope = match hook {
-        Hook::Acquire { bundle, fence } => Scope::Acquire {
+        Hook::Acquire { bundle, fence } => CurrentHook::Acquire {
             bundle: bundle.clone(),
             fence: *fence,
             attachments: Vec::new(),
         },
-        Hook::Release { .. } => Scope::Release,
-        Hook::Split { .. } => Scope::OtherHook,
+        Hook::Release { .. } => CurrentHook::Release,
+        Hook::Split { .. } => CurrentHook::OtherHook,
     };
     call_catching_panic(scope, done, |done| match hook {
         Hook::Acquire { bundle, fence } => handler.acquire(bundle, *fence, done),
@@ -172,7 +172,7 @@ thread_local! {
 }
 
 /// Calls a hook of the embedder. A panic counts as a failure.
-fn call_catching_panic(mut scope: Scope, done: Completion, hook: impl FnOnce(Completion)) {
+fn call_catching_panic(mut scope: CurrentHook, done: Completion, hook: impl FnOnce(Completion)) {
     let run = Arc::clone(&done.0);
     let outer = CALLING.with(|calling| calling.replace(run.address()));
     let called = scope.run(|| catch_unwind(AssertUnwindSafe(|| hook(done))));
@@ -193,9 +193,9 @@ pub(crate) fn describe_panic(panic: &(dyn Any + Send)) -> String {
 #[must_use = "dropping the completion fails the hook"]
 pub struct Completion(Arc<Run<dyn HookReport>>);
 
-/// Receives the heartbeats and the result of a hook.
+/// Receives the progress reports and the result of a hook.
 pub(crate) trait HookReport: Send + Sync + 'static {
-    /// Called for each heartbeat.
+    /// Called for each progress report.
     fn progress(&self);
 
     /// Called each time an async hook is woken.
@@ -219,7 +219,7 @@ pub(crate) trait HookReport: Send + Sync + 'static {
 /// The rest of a hook that has waited for something on another thread.
 pub(crate) struct Continuation {
     hook: Box<dyn FnOnce(Completion) + Send>,
-    scope: Scope,
+    scope: CurrentHook,
     done: Completion,
 }
 
@@ -276,7 +276,7 @@ impl Completion {
         }))
     }
 
-    /// Sends a heartbeat, which restarts the hook's [timeout](crate::protocol::Config::hook_limit).
+    /// Sends a progress report, which restarts the hook's [timeout](crate::protocol::Config::hook_limit).
     /// It is cheap: call it whenever long work has made progress.
     pub fn progress(&self) {
         self.0.report.progress();
@@ -303,7 +303,7 @@ impl Completion {
     }
 
     /// Continues the hook on the thread that calls hooks, unless the broker has stopped.
-    pub(crate) fn resume(self, scope: Scope, hook: impl FnOnce(Self) + Send + 'static) {
+    pub(crate) fn resume(self, scope: CurrentHook, hook: impl FnOnce(Self) + Send + 'static) {
         let run = Arc::clone(&self.0);
         let hook = Box::new(hook);
         run.report.resume(Continuation {

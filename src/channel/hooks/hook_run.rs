@@ -11,7 +11,7 @@ use crate::protocol::{Event, HookEnd, HookId};
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 
-/// Calls and heartbeats are reported at most once in a period of this many nanoseconds.
+/// Calls and progress reports are reported at most once in a period of this many nanoseconds.
 const PERIOD_NANOS: u64 = 10_000_000;
 
 struct HookRun {
@@ -19,8 +19,8 @@ struct HookRun {
     id: HookId,
     kind: &'static str,
     bundle: BundleId,
-    /// The period of its last heartbeat.
-    last_heartbeat_period: AtomicU64,
+    /// The period of its last progress report.
+    last_progress_period: AtomicU64,
     /// Whether it is registered in `Core::cancellations`.
     is_cancellable: AtomicBool,
 }
@@ -45,7 +45,7 @@ pub(crate) fn call_all(
                 id,
                 kind,
                 bundle: bundle.clone(),
-                last_heartbeat_period: AtomicU64::new(0),
+                last_progress_period: AtomicU64::new(0),
                 is_cancellable: AtomicBool::new(false),
             })
         });
@@ -60,9 +60,9 @@ fn current_period(core: &Core) -> u64 {
 }
 
 impl HookRun {
-    fn report_heartbeat(&self, event: Event) {
+    fn report_progress(&self, event: Event) {
         let period = current_period(&self.core);
-        if self.last_heartbeat_period.swap(period, Ordering::Relaxed) != period {
+        if self.last_progress_period.swap(period, Ordering::Relaxed) != period {
             self.core.queue.push(Message::Step(event));
         }
     }
@@ -70,11 +70,11 @@ impl HookRun {
 
 impl HookReport for HookRun {
     fn progress(&self) {
-        self.report_heartbeat(Event::HookProgress(self.id));
+        self.report_progress(Event::HookProgress(self.id));
     }
 
     fn woken(&self) {
-        self.report_heartbeat(Event::HookWoken(self.id));
+        self.report_progress(Event::HookWoken(self.id));
     }
 
     fn overdue(&self) -> Option<Pending<()>> {

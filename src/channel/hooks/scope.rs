@@ -13,7 +13,7 @@ pub(crate) type Attachment = Box<dyn Send + Sync>;
 
 /// The hook that a thread is running.
 #[derive(Default)]
-pub(crate) enum Scope {
+pub(crate) enum CurrentHook {
     #[default]
     Outside,
     /// An `acquire` whose bundle is not open yet.
@@ -27,10 +27,10 @@ pub(crate) enum Scope {
 }
 
 thread_local! {
-    static CURRENT: RefCell<Scope> = const { RefCell::new(Scope::Outside) };
+    static CURRENT: RefCell<CurrentHook> = const { RefCell::new(CurrentHook::Outside) };
 }
 
-impl Scope {
+impl CurrentHook {
     /// Takes the current scope, for a hook that continues in a task.
     pub(crate) fn take() -> Self {
         CURRENT.with(RefCell::take)
@@ -49,7 +49,7 @@ impl Scope {
 }
 
 /// Restores the outer scope, also after a panic.
-struct Restore<'a>(&'a mut Scope);
+struct Restore<'a>(&'a mut CurrentHook);
 
 impl Drop for Restore<'_> {
     fn drop(&mut self) {
@@ -60,13 +60,13 @@ impl Drop for Restore<'_> {
 /// Whether the caller is a hook.
 #[must_use]
 pub fn is_in_hook() -> bool {
-    CURRENT.with(|current| !matches!(*current.borrow(), Scope::Outside))
+    CURRENT.with(|current| !matches!(*current.borrow(), CurrentHook::Outside))
 }
 
 /// Whether the caller is a `release` hook.
 #[must_use]
 pub fn is_in_release() -> bool {
-    CURRENT.with(|current| matches!(*current.borrow(), Scope::Release))
+    CURRENT.with(|current| matches!(*current.borrow(), CurrentHook::Release))
 }
 
 /// If the caller is about to open this ownership, keeps the result of `create` until its `acquire`
@@ -76,7 +76,7 @@ pub fn attach_in_acquire<A: Send + Sync + 'static>(
     create: impl FnOnce() -> A,
 ) {
     CURRENT.with(|current| {
-        if let Scope::Acquire {
+        if let CurrentHook::Acquire {
             bundle,
             fence,
             attachments,
@@ -92,11 +92,11 @@ pub fn attach_in_acquire<A: Send + Sync + 'static>(
 pub(crate) fn take_attachments() -> Vec<Attachment> {
     CURRENT.with(|current| {
         let mut current = current.borrow_mut();
-        let Scope::Acquire { attachments, .. } = &mut *current else {
+        let CurrentHook::Acquire { attachments, .. } = &mut *current else {
             return Vec::new();
         };
         let attachments = mem::take(attachments);
-        *current = Scope::OtherHook;
+        *current = CurrentHook::OtherHook;
         attachments
     })
 }

@@ -2,7 +2,7 @@
 
 use super::async_handler::{AsyncHandler, HookError, Spawn};
 use super::handler::{Completion, OwnershipHandler, describe_panic};
-use super::scope::Scope;
+use super::scope::CurrentHook;
 use crate::channel::routing::open_bundles::OpenBundles;
 use crate::ids::{BrokerId, BundleId, Fence, IdMap};
 use crate::pending::{self, Completer, Pending};
@@ -62,7 +62,7 @@ pub(crate) fn spawn_hook(
     done: Completion,
 ) {
     let mut hook = Box::pin(hook);
-    let mut scope = Scope::take();
+    let mut scope = CurrentHook::take();
     let overdue = done.overdue();
     runtime.spawn(Box::pin(async move {
         let completion = &done;

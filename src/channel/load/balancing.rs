@@ -344,7 +344,8 @@ impl BalancerHandle {
 
     /// Submits a move or a split. The thread receives the answer as a message.
     fn begin(&self, core: &Core, command: &BalanceCommand) {
-        let (messages, bundle) = (self.messages.clone(), command.bundle().clone());
+        let messages = self.messages.clone();
+        let bundle = command.bundle().clone();
         let reply = move |answer| _ = messages.send(BalancerMessage::Ended(bundle, answer));
         core.submit(command.request(), None, ReplyTo::Internal(Box::new(reply)));
     }

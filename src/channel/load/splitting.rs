@@ -65,7 +65,8 @@ impl LocalSplitter {
         let without_topics = bundles_without_topics(&report.load);
         let (load, context) = Context::split([(core.broker.clone(), report)]);
         for order in self.plan(core, load, &context.profiles, topics) {
-            let (progress, bundle) = (Arc::clone(&self.progress), order.split.bundle.clone());
+            let progress = Arc::clone(&self.progress);
+            let bundle = order.split.bundle.clone();
             let reply = move |answer| {
                 trace::split(&bundle, &answer);
                 progress.lock().record_end(bundle, answer);

@@ -140,7 +140,8 @@ impl HealthReporter {
             return self.due;
         }
         let protocol = core.protocol.read();
-        let (mut unserved, session) = (protocol.unserved(now), protocol.session());
+        let mut unserved = protocol.unserved(now);
+        let session = protocol.session();
         if protocol.may_have_unserved() {
             self.check_soon(now);
         }

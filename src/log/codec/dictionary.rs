@@ -158,7 +158,8 @@ impl Dictionary {
     #[inline(never)]
     fn introduce_bundle(&mut self, bundle: &BundleId) -> u32 {
         let namespace = self.namespace_number(bundle.namespace());
-        let (lower, upper) = (bundle.range().lower(), bundle.range().upper());
+        let lower = bundle.range().lower();
+        let upper = bundle.range().upper();
         self.introduced.push(StoredName::Bundle {
             namespace,
             lower,

@@ -97,7 +97,8 @@ impl Encoder<'_> {
     /// Writes numbers and tags, each in as few bytes as possible.
     #[inline(always)]
     fn write_numbers<const N: usize>(&mut self, numbers: [u64; N]) {
-        let (start, mut used) = (self.bytes.len(), 0);
+        let start = self.bytes.len();
+        let mut used = 0;
         self.bytes
             .extend_from_slice([[0; NUMBER_BYTES_MAX]; N].as_flattened());
         let reserved = self
@@ -124,7 +125,8 @@ impl Encoder<'_> {
     /// Replaces the empty list of names at `start`, which is one byte, with the introduced names.
     #[inline(never)]
     fn insert_names(&mut self, start: usize) {
-        let (mut names, end) = (self.dictionary.take_introduced(), self.bytes.len());
+        let mut names = self.dictionary.take_introduced();
+        let end = self.bytes.len();
         self.write_numbers([names.len() as u64]);
         for name in names.drain(..) {
             match name {
@@ -395,7 +397,8 @@ impl Decoder<'_> {
             1 => InternedRecord::Assigning(self.broker()?),
             2 => InternedRecord::Owned(self.broker()?, self.session()?),
             3 => {
-                let (source, session) = (self.broker()?, self.session()?);
+                let source = self.broker()?;
+                let session = self.session()?;
                 let destination = match self.bytes.byte()? {
                     0 => None,
                     1 => Some(self.broker()?),

@@ -281,7 +281,8 @@ impl Copying {
         target_file.write_at(0, &header.encode())?;
         let mut reader = SegmentReader::open(&*self.target, first, Some(self.copied.log))?;
         while let Step::Frame(_) = reader.check_frame()? {}
-        let (end, used) = (reader.next(), reader.offset());
+        let end = reader.next();
+        let used = reader.offset();
         if following.map_or(end < self.plan.end_min, |following| end != following) {
             let found = following.unwrap_or(self.plan.end_min);
             let expected = end;
@@ -321,7 +322,8 @@ impl Copying {
 
     fn copy_snapshot(&mut self, horizon: Position) -> Result<(), OpenError> {
         let mut reader = SnapshotReader::open(&*self.source, horizon, Some(self.plan.log))?;
-        let (target, log) = (Arc::clone(&self.target), self.copied.log);
+        let target = Arc::clone(&self.target);
+        let log = self.copied.log;
         let mut writer = SnapshotWriter::create(target, log, horizon, reader.epoch(), 0)?;
         while let Some(block) = reader.next_block()? {
             writer.write_block(&block)?;

@@ -51,7 +51,8 @@ impl DedupIndex {
             Some(runs) => runs,
             None => self.sessions.entry(session).or_default(),
         };
-        let (index, at) = (runs_up_to(runs, counter), position.get());
+        let index = runs_up_to(runs, counter);
+        let at = position.get();
         match index.checked_sub(1).and_then(|before| runs.get_mut(before)) {
             Some(run) if run.position(counter) < run.positions.end => {}
             Some(run) if run.position(counter) == at && run.positions.end == at => {
@@ -131,7 +132,9 @@ mod tests {
         fn dedup_index_matches_a_map(
             steps in vec((0..2_u64, 0..35_u64, 1..6_u64, 0..60_u64, 0..3_u64), 0..40)
         ) {
-            let (mut known, mut model, mut next) = (DedupIndex::default(), BTreeMap::new(), 100);
+            let mut known = DedupIndex::default();
+            let mut model = BTreeMap::new();
+            let mut next = 100;
             for (session, first, count, retained, failed) in steps {
                 for counter in first..first + count {
                     known.insert(id((session, counter)), Position::new(next));

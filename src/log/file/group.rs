@@ -173,7 +173,9 @@ impl Group {
                     continue;
                 }
             }
-            let (position, payload, already) = (self.end(), submission.payload, false);
+            let position = self.end();
+            let payload = submission.payload;
+            let already = false;
             self.apply_payload(position, &payload, state);
             self.written.push(payload);
             self.bytes = frame.payload_bytes();
@@ -270,7 +272,8 @@ impl Group {
 
     /// Sends all results. This runs the wakers of the waiting tasks: hold no lock.
     pub(super) fn answer(self) {
-        let (mut results, mut sent) = (self.results.into_iter(), 0);
+        let mut results = self.results.into_iter();
+        let mut sent = 0;
         for (reply, count) in self.replies {
             match reply {
                 Reply::One(completer) => {

@@ -87,7 +87,8 @@ impl EventLog for ReadOnlyFileLog {
     }
 
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        let (storage, clock) = (self.storage.clone(), self.clock.clone());
+        let storage = self.storage.clone();
+        let clock = self.clock.clone();
         Ok(Box::new(DirectoryTail::new(storage, clock, self.id, from)?))
     }
 

@@ -228,7 +228,8 @@ impl SegmentReader {
     /// The number of bytes from the offset of the next frame to the last non-zero byte.
     pub(super) fn trailing_bytes(&self) -> Result<u64, ReadError> {
         let mut buffer = vec![0; SCAN_BYTES];
-        let (mut offset, mut end) = (self.offset, self.offset);
+        let mut offset = self.offset;
+        let mut end = self.offset;
         loop {
             let count = self.file.read_at(offset, &mut buffer)?;
             if count == 0 {

@@ -135,7 +135,8 @@ impl LiveTail {
         &mut self,
         read: impl FnOnce(&mut LogReader, ListSegments<'_>) -> Result<T, ReadError>,
     ) -> Result<T, ReadError> {
-        let (shared, next) = (&self.shared, self.buffer.next);
+        let shared = &self.shared;
+        let next = self.buffer.next;
         let reader = self
             .reader
             .get_or_insert_with(|| LogReader::new(shared.storage.clone(), shared.id, next));

@@ -358,7 +358,8 @@ impl Writer {
             Durability::Always | Durability::Direct
         ) && let Err(error) = self.sync()
         {
-            let (path, kind) = (error.path().to_owned(), error.kind());
+            let path = error.path().to_owned();
+            let kind = error.kind();
             return Err(Indeterminate::Unsynced { path, kind }.into());
         }
         Ok(())

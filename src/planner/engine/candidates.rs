@@ -103,7 +103,8 @@ mod tests {
         let taken = |explained| {
             let mut kept_bundles = KeptBundles::new(explained, 0);
             let mut candidates = Candidates::new(&broker, Measure::Messages, &mut kept_bundles);
-            let (mut remaining, mut taken) = (5000.0, Vec::new());
+            let mut remaining = 5000.0;
+            let mut taken = Vec::new();
             while let Some(next) = candidates.next(remaining) {
                 if next.traffic <= remaining {
                     remaining -= next.traffic;

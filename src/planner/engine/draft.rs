@@ -107,7 +107,8 @@ impl<'a> Draft<'a> {
         let to_id = to.map(|to| to.broker);
         self.guard.record(bundle.0, bundle.1.topics, (from, to_id));
         let (bundle, load) = (bundle.0, bundle.1.short_term);
-        let (bundle, from) = (bundle.clone(), from.clone());
+        let bundle = bundle.clone();
+        let from = from.clone();
         match to {
             Some(to) => self.plan.moves.push(Move {
                 bundle,
@@ -165,7 +166,9 @@ impl<'a> Draft<'a> {
         };
         let before = self.plan.unloads.len();
         while let Some(candidate) = candidates.next(f64::INFINITY) {
-            let (bundle, load, traffic) = (candidate.bundle, candidate.load, candidate.traffic);
+            let bundle = candidate.bundle;
+            let load = candidate.load;
+            let traffic = candidate.traffic;
             let admitted = self.admit((broker, None), bundle, Some(load));
             if let Some(rule) = admitted.err().or_else(|| keep(traffic)) {
                 kept_bundles.add(bundle, rule);
@@ -232,7 +235,8 @@ impl<'a> Draft<'a> {
 /// Takes bundles until `wanted` is reached, and at least one: the last bundle may exceed the
 /// amount.
 pub(crate) fn until(wanted: f64) -> impl FnMut(f64) -> Option<KeepReason> {
-    let (mut collected, mut any) = (0.0, false);
+    let mut collected = 0.0;
+    let mut any = false;
     move |traffic| {
         let missing = collected < wanted;
         if any && !missing {

@@ -97,8 +97,10 @@ impl AfterMove {
     /// was.
     fn improves_on(&self, source: &Projection, destination: &Projection) -> bool {
         let imbalance = |a: Scores, b: Scores| a.squared().plus(b.squared());
-        let (hot, cold) = (source.scores(), destination.scores());
-        let (hot_after, cold_after) = (self.source.scores(), self.destination.scores());
+        let hot = source.scores();
+        let cold = destination.scores();
+        let hot_after = self.source.scores();
+        let cold_after = self.destination.scores();
         cold_after.worst() < hot.worst()
             && imbalance(hot_after, cold_after).improves_on(imbalance(hot, cold))
     }

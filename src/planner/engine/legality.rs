@@ -195,7 +195,8 @@ impl<'a> Legality<'a> {
 
     /// Returns the counts of a broker, made on first use.
     fn counts_of(&mut self, broker: &'a BrokerId) -> &BrokerCounts {
-        let (load, rules) = (self.load, &self.rules);
+        let load = self.load;
+        let rules = &self.rules;
         self.counted
             .entry(broker)
             .or_insert_with(|| rules.count(load.brokers.get(broker)))

@@ -34,7 +34,8 @@ impl UnreportedMoves {
             awaited.rounds = rounds;
             let source = load.brokers.get(&awaited.from);
             let destination = load.brokers.get(&awaited.to);
-            let (mut any_there, mut any_missing) = (false, false);
+            let mut any_there = false;
+            let mut any_missing = false;
             awaited.bundles.retain(|bundle| {
                 let is_there = source.is_some_and(|report| report.bundles.contains_key(bundle));
                 let is_missing =

@@ -73,7 +73,8 @@ impl Context {
     /// [`Shedder::plan_with`](crate::planner::Shedder::plan_with).
     #[must_use]
     pub fn split(reports: impl IntoIterator<Item = (BrokerId, LoadReport)>) -> (ClusterLoad, Self) {
-        let (mut cluster, mut context) = (ClusterLoad::default(), Self::default());
+        let mut cluster = ClusterLoad::default();
+        let mut context = Self::default();
         for (broker, LoadReport { load, profile }) in reports {
             cluster.brokers.insert(broker.clone(), load);
             context.profiles.insert(broker, Arc::new(profile));

@@ -81,7 +81,8 @@ impl Plan {
 
 /// Returns the highest score, and the sum of the squares of all scores.
 fn figures<'m>(projections: impl Iterator<Item = &'m Projection>) -> (f64, f64) {
-    let (mut hottest, mut imbalance) = (0.0_f64, Imbalance::default());
+    let mut hottest = 0.0_f64;
+    let mut imbalance = Imbalance::default();
     for projection in projections {
         let scores = projection.scores();
         hottest = hottest.max(scores.worst());

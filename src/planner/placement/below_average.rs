@@ -9,7 +9,8 @@ pub(super) fn well_below_average(
     load: impl Fn(&BrokerId) -> Option<f64>,
     difference: f64,
 ) -> Vec<BrokerId> {
-    let (mut sum, mut count) = (0.0, 0.0);
+    let mut sum = 0.0;
+    let mut count = 0.0;
     for usage in candidates.iter().filter_map(&load) {
         sum += usage;
         count += 1.0;

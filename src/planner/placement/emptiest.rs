@@ -58,7 +58,8 @@ impl Emptiest {
         if self.locations.get(bundle) == broker {
             return;
         }
-        let (namespace, weight) = (bundle.namespace(), self.weight(bundle));
+        let namespace = bundle.namespace();
+        let weight = self.weight(bundle);
         if let Some(before) = self.locations.remove(bundle) {
             subtract(
                 &mut self.by_namespace,

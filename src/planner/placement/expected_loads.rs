@@ -26,7 +26,8 @@ impl ExpectedLoads {
         reports: impl IntoIterator<Item = (BrokerId, Option<f64>, usize)>,
     ) {
         self.brokers.clear();
-        let (mut load_all, mut bundles_all) = (0.0, 0.0);
+        let mut load_all = 0.0;
+        let mut bundles_all = 0.0;
         for (broker, load, bundles) in reports {
             let finite = load.filter(|load| load.is_finite());
             if let (Some(load), Ok(bundles)) = (finite, u32::try_from(bundles)) {

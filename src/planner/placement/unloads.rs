@@ -64,7 +64,8 @@ fn moving<'a>(
     load: &'a ClusterLoad,
     projections: &mut BTreeMap<&'a BrokerId, Projection>,
 ) -> Move {
-    let (source, destination) = (projections.get(&unload.from), projections.get(&to));
+    let source = projections.get(&unload.from);
+    let destination = projections.get(&to);
     let mut scores = (0.0, 0.0);
     if let (Some(source), Some(destination)) = (source, destination) {
         let load_share = source.load_share_of(&unload.load);

@@ -111,9 +111,12 @@ pub fn cut_by_traffic(range: KeyRange, topics: &[TopicLoad], limits: PartLimits)
     let has_traffic =
         |topic: &&TopicLoad| topic.traffic.messages() > 0.0 || topic.traffic.bytes() > 0.0;
     let mut cuts = Vec::new();
-    let (mut messages, mut bytes, mut before) = (0.0, 0.0, None);
+    let mut messages = 0.0;
+    let mut bytes = 0.0;
+    let mut before = None;
     for topic in topics.into_iter().filter(has_traffic) {
-        let (more, more_bytes) = (topic.traffic.messages(), topic.traffic.bytes());
+        let more = topic.traffic.messages();
+        let more_bytes = topic.traffic.bytes();
         let exceeds = messages + more > limits.messages || bytes + more_bytes > limits.bytes;
         match before {
             Some(before) if exceeds && before < topic.key => {

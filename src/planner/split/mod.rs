@@ -226,7 +226,8 @@ impl SplitStrategy {
         if !load.short_term.is_sound() {
             return None;
         }
-        let (rate, bytes) = (load.short_term.messages(), load.short_term.bytes());
+        let rate = load.short_term.messages();
+        let bytes = load.short_term.bytes();
         if rate > config.message_rate_max {
             return Some(SplitReason::MessageRate {
                 rate,

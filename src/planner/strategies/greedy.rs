@@ -157,7 +157,8 @@ fn next<'a>(
 /// Returns the move that lowers the squares of two scores most. They fall with the size of the
 /// bundle and then rise, so only the bundles around that turning point are compared.
 fn best_move<'a>(model: &mut Model<'a>, from: usize, to: usize) -> Option<Step<'a>> {
-    let (hot, cold) = (model.node(from).score(), model.node(to).score());
+    let hot = model.node(from).score();
+    let cold = model.node(to).score();
     let items = model.movable(from);
     let (lighter, heavier) = items.split_at(items.partition_point(|&item| {
         let (source, destination) = model.after(&Step { item, from, to });

@@ -83,7 +83,8 @@ impl ModularLeader {
         constraints: &Constraints,
     ) -> Result<DryRunResult, Error> {
         let (leader, usage) = self.with(&settings);
-        let (mut run, visible) = (DryRun::new(settings)?, visible_to_strategy(constraints));
+        let mut run = DryRun::new(settings)?;
+        let visible = visible_to_strategy(constraints);
         while run.round(load, &visible) {}
         let mut result = run.finish(load);
         Review::new(leader, load, constraints, usage.weights, None).apply(&mut result.plan);
@@ -203,11 +204,14 @@ impl<'a> Review<'a> {
     fn apply(mut self, plan: &mut Plan) {
         let planned = std::mem::take(&mut plan.moves);
         let moves = planned.iter().map(|planned| {
-            let (bundle, from, load) = (planned.bundle.clone(), planned.from.clone(), planned.load);
+            let bundle = planned.bundle.clone();
+            let from = planned.from.clone();
+            let load = planned.load;
             (Unload { bundle, from, load }, Some(&planned.to))
         });
         let unloads = std::mem::take(&mut plan.unloads).into_iter();
-        let (mut decided, mut skipped) = (Vec::new(), Vec::new());
+        let mut decided = Vec::new();
+        let mut skipped = Vec::new();
         for (unload, to) in moves.chain(unloads.map(|unload| (unload, None))) {
             match self.destination(&unload, to) {
                 Ok(_) if to.is_none() && self.placement.is_none() => plan.unloads.push(unload),
@@ -240,7 +244,8 @@ impl<'a> Review<'a> {
         }
         let topics = stats.map_or(0, |stats| stats.topics);
         let proposed = |to| ProposedMove::new(bundle, topics, from, to);
-        let (mut allowed, mut first_rule) = (Vec::new(), None);
+        let mut allowed = Vec::new();
+        let mut first_rule = None;
         for broker in self.load.brokers.keys() {
             match self.legality.bar(proposed(broker)) {
                 None => allowed.push(broker),

@@ -177,7 +177,8 @@ impl Destinations {
         worst: Rank,
     ) -> impl Iterator<Item = (Rank, &'a BrokerId)> {
         let staying = view.members.destinations().iter();
-        let staying = staying.filter(|broker| !view.leaving.is_leaving() || **broker != view.me);
+        let staying =
+            staying.filter(|broker| !view.leaving.refuses_bundles() || **broker != view.me);
         let staying = staying.map(|broker| (self.rank(view, broker, bundle), broker));
         let standbys = (worst == Rank::Standby).then(|| view.standbys());
         let standbys = standbys.into_iter().flatten().map(|it| (Rank::Standby, it));

@@ -38,7 +38,7 @@ pub struct Config {
     /// How long a bundle stays in the table after it was split or merged. Default: 3600 s.
     pub tombstone_delay: Duration,
     /// The timeout of `acquire`, `release` and `split`, from the call or from the last
-    /// [heartbeat](crate::Completion::progress). After it the hook is overdue, and its bundle goes
+    /// [progress report](crate::Completion::progress). After it the hook is overdue, and its bundle goes
     /// to another broker. The timeout of a `release` also restarts when an earlier one ends, because
     /// it may be queued behind that one. Default: 60 s.
     #[doc(alias = "hook_timeout")]

@@ -52,7 +52,7 @@ impl<'a> Cleanup<'a> {
             self.output.set(self.leadership.next_round, Timer::Cleanup);
             self.leadership.watch_all_namespaces(view);
         }
-        if !self.leadership.acts || !view.is_ready() {
+        if !self.leadership.is_active || !view.is_ready() {
             return;
         }
         self.update_restart();
@@ -66,7 +66,7 @@ impl<'a> Cleanup<'a> {
         for change in overrides {
             self.append(change);
         }
-        for namespace in std::mem::take(&mut self.leadership.ending) {
+        for namespace in std::mem::take(&mut self.leadership.deleting_namespaces) {
             if view.table.namespace(&namespace) == Some(Phase::BeingDeleted) {
                 self.end_namespace(namespace);
             }
@@ -345,7 +345,9 @@ impl<'a> Cleanup<'a> {
                         next: Some(Record::Free),
                     });
                 }
-                self.leadership.ending.insert(namespace.clone());
+                self.leadership
+                    .deleting_namespaces
+                    .insert(namespace.clone());
             } else if row.record.state() == State::Owned {
                 let next = releasing(row, None);
                 self.appends.append_step(bundle, row, next);

@@ -28,11 +28,11 @@ impl Election<'_> {
         // Another broker may have ended its epoch. A list from before its first entry may lack it.
         let epoch = leader.map(|leader| leader.epoch);
         self.leadership
-            .take_if(|own| epoch > Some(own.epoch) || own.acts && epoch.is_none());
+            .take_if(|own| epoch > Some(own.epoch) || own.is_active && epoch.is_none());
         if let Some(leadership) = self.leadership {
             let listed = self.view.members.answered();
-            if !leadership.acts && leadership.acts_from.is_some_and(|from| listed >= from) {
-                leadership.acts = true;
+            if !leadership.is_active && leadership.acts_from.is_some_and(|from| listed >= from) {
+                leadership.is_active = true;
                 self.output.set(self.view.now, Timer::Cleanup);
             }
             return;

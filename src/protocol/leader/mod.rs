@@ -24,7 +24,7 @@ pub(crate) struct Leadership {
     /// The first member list requested after its first entry was read. It acts once that list
     /// arrives.
     pub(crate) acts_from: Option<u64>,
-    pub(crate) acts: bool,
+    pub(crate) is_active: bool,
     /// How far it had read when it was elected.
     began_at: Position,
     /// The sessions of the last member list.
@@ -50,9 +50,9 @@ pub(crate) struct Leadership {
     /// When a round for the namespaces that are being deleted is due, if one is scheduled.
     next_ending: Tick,
     /// The namespaces that are being deleted, and have changed since the last round.
-    pub(crate) ending: BTreeSet<Namespace>,
+    pub(crate) deleting_namespaces: BTreeSet<Namespace>,
     /// When a round for a bundle whose wait ends is due, if one is scheduled.
-    next_aging: Tick,
+    next_timeout_check: Tick,
     /// No round before this time looks for expired tombstones.
     pub(crate) next_tombstone_scan: Tick,
 }
@@ -70,7 +70,7 @@ impl Leadership {
         let mut leadership = Self {
             epoch,
             acts_from: None,
-            acts: false,
+            is_active: false,
             began_at: view.table.next(),
             members: Vec::new(),
             departed: IdMap::default(),
@@ -83,8 +83,8 @@ impl Leadership {
             unproven: BTreeSet::new(),
             next_round: view.now,
             next_ending: view.now,
-            ending: BTreeSet::new(),
-            next_aging: view.now,
+            deleting_namespaces: BTreeSet::new(),
+            next_timeout_check: view.now,
             next_tombstone_scan: view.now,
         };
         let aging = view.table.in_flight().chain(view.table.deleted());
@@ -140,7 +140,7 @@ impl Leadership {
         if !view.table.is_ending(bundle.namespace()) {
             return;
         }
-        self.ending.insert(bundle.namespace().clone());
+        self.deleting_namespaces.insert(bundle.namespace().clone());
         if self.next_ending <= view.now {
             self.next_ending = view.now.after(view.config.retry_interval);
             output.set(self.next_ending, Timer::Cleanup);
@@ -151,7 +151,7 @@ impl Leadership {
     pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
         let table = &view.table;
         let all = table.facts().namespaces.keys();
-        self.ending
+        self.deleting_namespaces
             .extend(all.filter(|namespace| table.is_ending(namespace)).cloned());
     }
 
@@ -242,8 +242,8 @@ impl Leadership {
 
     /// Schedules a round for the end of a wait. An earlier round will do, as it schedules the next.
     fn schedule_round(&mut self, view: &BrokerView, output: &mut Output, due: Tick) {
-        if self.next_aging <= view.now || due < self.next_aging {
-            self.next_aging = due;
+        if self.next_timeout_check <= view.now || due < self.next_timeout_check {
+            self.next_timeout_check = due;
             output.set(due, Timer::Cleanup);
         }
     }

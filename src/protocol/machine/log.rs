@@ -181,7 +181,7 @@ impl Machine {
     /// Schedules a round for a namespace that is being deleted, if this broker leads.
     fn schedule_namespace_end(&mut self, namespace: Namespace, wait: Duration) {
         if let Some(leadership) = &mut self.leadership {
-            leadership.ending.insert(namespace);
+            leadership.deleting_namespaces.insert(namespace);
         }
         self.schedule_cleanup(wait);
     }

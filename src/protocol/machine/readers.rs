@@ -123,9 +123,9 @@ impl Protocol {
     #[must_use]
     pub fn acting_epoch(&self) -> Option<Epoch> {
         let leadership = self.machine.leadership.as_ref();
-        let acts = leadership.is_some_and(|leadership| leadership.acts);
+        let is_active = leadership.is_some_and(|leadership| leadership.is_active);
         self.epoch()
-            .filter(|_| acts && !self.machine.view.leaving.is_closing())
+            .filter(|_| is_active && !self.machine.view.leaving.is_closing())
     }
 
     /// The dead sessions whose takeover this broker, as leader, is waiting to start.

@@ -168,7 +168,7 @@ impl Ownership<'_> {
         }
     }
 
-    /// The bundle's hook has sent no heartbeat for too long. The broker continues without it, as if
+    /// The bundle's hook has sent no progress report for too long. The broker continues without it, as if
     /// it had failed: `is_mine` is false for what it gives up, and the fence stops late writes. The
     /// bundle's next hook here still waits for this one.
     pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want<'_>) {

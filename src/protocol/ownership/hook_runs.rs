@@ -43,7 +43,7 @@ pub(crate) struct Run {
     position: HookId,
     /// When it was called.
     pub(crate) since: Tick,
-    /// Its last heartbeat.
+    /// Its last progress report.
     alive_at: Tick,
     /// Whether the broker has ended a session because of it.
     has_ended_session: bool,
@@ -62,7 +62,8 @@ impl Run {
 impl HookRuns {
     /// Whether another hook may start. Overdue hooks do not count, or they could block all others.
     fn has_slot(&self, view: &BrokerView) -> bool {
-        self.running.len() - self.overdue.len() < view.config.hooks_max || view.leaving.is_ending()
+        self.running.len() - self.overdue.len() < view.config.hooks_max
+            || view.leaving.is_in_close_reserve()
     }
 
     /// Whether a hook of the bundle may start now. If not, the bundle waits for a slot.
@@ -173,14 +174,14 @@ impl HookRuns {
         }
     }
 
-    /// An explicit heartbeat restarts the hook's timeout.
+    /// An explicit progress report restarts the hook's timeout.
     pub(crate) fn on_progress(&mut self, now: Tick, id: HookId) {
         if let Some(run) = self.running.get_mut(&id) {
             run.alive_at = now;
         }
     }
 
-    /// A wake-up of an async hook counts as a heartbeat, but not forever: a retry loop is woken
+    /// A wake-up of an async hook counts as a progress report, but not forever: a retry loop is woken
     /// too.
     pub(crate) fn on_woken(&mut self, config: &Config, now: Tick, id: HookId) {
         let is_young = |run: &Run| {

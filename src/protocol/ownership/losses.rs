@@ -52,7 +52,7 @@ impl Losses {
         cause: impl Into<String>,
     ) {
         // An unhealthy broker has marked its own session, so it cannot tell whether it is drained too.
-        if view.leaving.is_leaving() {
+        if view.leaving.refuses_bundles() {
             self.for_close.insert(bundle.clone());
         }
         let earlier = self

@@ -270,7 +270,7 @@ impl Ownership<'_> {
         if view.table.is_ending(bundle.namespace()) {
             return self.append_step(bundle, row, Record::Free);
         }
-        if view.leaving.is_leaving() && !self.is_last_resort(bundle) {
+        if view.leaving.refuses_bundles() && !self.is_last_resort(bundle) {
             if view.leaving.hands_over() {
                 let next = self.next_to_try(bundle, Some(&view.me));
                 self.pass_on(bundle, row, next);
@@ -359,7 +359,7 @@ impl Ownership<'_> {
 
     /// Whether this broker takes bundles of this namespace.
     fn may_take(&self, bundle: &BundleId) -> bool {
-        !self.view.leaving.is_leaving() && !self.view.table.is_ending(bundle.namespace())
+        !self.view.leaving.refuses_bundles() && !self.view.table.is_ending(bundle.namespace())
     }
 
     /// Whether this broker may keep trying to serve a bundle that it has.

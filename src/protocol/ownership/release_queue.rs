@@ -1,8 +1,8 @@
 //! Tells a `release` that waits for its turn from one that hangs.
 //!
 //! A hook that waits for a connection of the application's pool is not woken, so it sends no
-//! heartbeat. But the queue is moving for as long as earlier releases keep ending, so each such end
-//! counts as a heartbeat of all later ones. The ends of later releases do not count: on a busy broker
+//! progress report. But the queue is moving for as long as earlier releases keep ending, so each such end
+//! counts as a progress report of all later ones. The ends of later releases do not count: on a busy broker
 //! they would keep a hung hook alive forever.
 
 use crate::clock::Tick;

@@ -76,7 +76,7 @@ impl Ownership<'_> {
 
     /// The split hook is done: prepares the children, and then replaces the parent by them.
     fn finish_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts) {
-        if self.view.prepares() && self.view.leaving.is_leaving() {
+        if self.view.prepares() && self.view.leaving.refuses_bundles() {
             return self.cancel_change(bundle, row);
         }
         let origin = Origin::Split {

@@ -88,7 +88,10 @@ pub(crate) fn mark_members(
     let Some(list) = view.members.list() else {
         return;
     };
-    let own = view.session.token().filter(|_| view.leaving.is_leaving());
+    let own = view
+        .session
+        .token()
+        .filter(|_| view.leaving.refuses_bundles());
     for session in operations.unmarked_drains().chain(own) {
         if list.is_alive(session) && !is_marked(view, session) {
             mark(view, appends, output, session);

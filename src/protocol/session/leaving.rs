@@ -70,7 +70,7 @@ impl Leaving {
 
     /// A member list shows the live session as leaving. Returns whether that starts a drain.
     pub(crate) fn on_mark(&mut self, session: SessionToken) -> bool {
-        let begins = self.undraining != Some(session) && !self.is_leaving();
+        let begins = self.undraining != Some(session) && !self.refuses_bundles();
         self.is_drained |= begins;
         begins
     }
@@ -121,7 +121,7 @@ impl Leaving {
         self.releases_until.is_some()
     }
 
-    pub(crate) fn is_ending(&self) -> bool {
+    pub(crate) fn is_in_close_reserve(&self) -> bool {
         self.has_reached(Phase::Ending)
     }
 
@@ -134,12 +134,12 @@ impl Leaving {
     }
 
     /// Whether this broker takes no more bundles.
-    pub(crate) const fn is_leaving(&self) -> bool {
-        self.is_stopping() || self.is_unhealthy()
+    pub(crate) const fn refuses_bundles(&self) -> bool {
+        self.was_asked_to_leave() || self.is_unhealthy()
     }
 
     /// Whether it was asked to leave, by a drain or by `close`.
-    pub(crate) const fn is_stopping(&self) -> bool {
+    pub(crate) const fn was_asked_to_leave(&self) -> bool {
         self.is_drained || self.closing.is_some()
     }
 
@@ -151,6 +151,6 @@ impl Leaving {
     /// Whether it hands its bundles over.
     pub(crate) fn hands_over(&self) -> bool {
         let closing = self.closing.as_ref();
-        closing.map_or(self.is_leaving(), |closing| closing.hands_over)
+        closing.map_or(self.refuses_bundles(), |closing| closing.hands_over)
     }
 }

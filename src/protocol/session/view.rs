@@ -219,7 +219,7 @@ impl BrokerView {
 
     /// Whether a broker may get bundles: it is a member, and does not leave.
     pub(crate) fn is_destination(&self, broker: &BrokerId) -> bool {
-        let leaves = self.leaving.is_leaving() && *broker == self.me;
+        let leaves = self.leaving.refuses_bundles() && *broker == self.me;
         !leaves && self.members.has_destination(broker)
     }
 

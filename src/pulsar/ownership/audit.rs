@@ -73,7 +73,8 @@ impl Audit {
     ///
     /// [`Dropped`], with the reason, if the event is not applied.
     pub fn apply(&mut self, number: u64, event: &Event) -> Result<(), Dropped> {
-        let (namespace, range) = (event.bundle.namespace(), event.bundle.range());
+        let namespace = event.bundle.namespace();
+        let range = event.bundle.range();
         let none = BTreeMap::new();
         let rows = self.rows.get(namespace).unwrap_or(&none);
         let kept = rows.get(&range);
@@ -93,7 +94,8 @@ impl Audit {
     }
 
     fn set(&mut self, number: u64, event: &Event) {
-        let (namespace, range) = (event.bundle.namespace(), event.bundle.range());
+        let namespace = event.bundle.namespace();
+        let range = event.bundle.range();
         let is_gone = |observed: &Observed| {
             self.rules == RuleSet::Native && observed.record.state == State::Init
         };
@@ -183,6 +185,7 @@ impl Audit {
 }
 
 fn is_equivalent(one: &AuditRow, other: &AuditRow) -> bool {
-    let (one, other) = (&one.observed.record, &other.observed.record);
+    let one = &one.observed.record;
+    let other = &other.observed.record;
     (one.state, one.holder(), one.successor()) == (other.state, other.holder(), other.successor())
 }

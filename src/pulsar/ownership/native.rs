@@ -38,7 +38,8 @@ pub(super) fn judge(
         };
     };
     check_version(&kept.observed.record, &next.record)?;
-    let (from, to) = (kept.observed.record.state, next.record.state);
+    let from = kept.observed.record.state;
+    let to = next.record.state;
     // A forced record may also do what every broker may do.
     let by_force = find(FORCED, from, to).filter(|_| next.record.forced);
     // Only the broker that holds a bundle can take it over in a newer session.
@@ -141,7 +142,8 @@ fn creation(event: &Event, around: &BTreeMap<KeyRange, AuditRow>) -> Result<(), 
 
 /// A native record names the version that it follows. Logs without versions leave all of them at 0.
 fn check_version(kept: &PulsarRecord, next: &PulsarRecord) -> Result<(), Violation> {
-    let (kept, version) = (kept.version, next.version);
+    let kept = kept.version;
+    let version = next.version;
     if (kept, version) == (0, 0) || version == kept.wrapping_add(1) {
         Ok(())
     } else if version > kept {

@@ -97,7 +97,8 @@ impl ClusterReports {
                     true
                 }
                 Entry::Occupied(claimed) => {
-                    let (bundle, by) = (bundle.clone(), claimed.get().clone());
+                    let bundle = bundle.clone();
+                    let by = claimed.get().clone();
                     self.note(&broker, Issue::ClaimedBy { bundle, broker: by });
                     false
                 }

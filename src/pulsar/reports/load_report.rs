@@ -104,7 +104,8 @@ pub struct BundleStats {
 
 impl Serialize for LoadReport {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (resources, bundles) = (&self.resources, self.bundles.iter());
+        let resources = &self.resources;
+        let bundles = self.bundles.iter();
         let stats =
             BTreeMap::from_iter(bundles.filter_map(|(id, stats)| Some((id, stats.as_ref()?))));
         let mut fields = serializer.serialize_struct("LoadReport", 13)?;

@@ -183,7 +183,8 @@ impl LoadTopics {
     /// million values are missing or invalid.
     pub fn finish(self) -> Result<PublishedLoad, Error> {
         let mut all = PublishedLoad::default();
-        let (mut notes, max) = (0, CLUSTER_BUNDLES_MAX);
+        let mut notes = 0;
+        let max = CLUSTER_BUNDLES_MAX;
         for (broker, published) in self.brokers {
             let Published { load, bundles, .. } = published;
             match (load, bundles) {

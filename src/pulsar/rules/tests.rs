@@ -57,7 +57,8 @@ fn versions_come_before_force_and_force_before_the_table() {
     next.version = 6;
     assert_eq!(judge(&next), Ok(()));
     next.forced = false;
-    let (from, to) = (State::Owned, State::Free);
+    let from = State::Owned;
+    let to = State::Free;
     assert_eq!(judge(&next), Err(Violation::InvalidTransition { from, to }));
 }
 

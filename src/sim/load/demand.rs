@@ -117,7 +117,8 @@ impl Demands {
         let others = self.all.iter().skip(first);
         let others = others.take_while(move |(other, _)| other.namespace() == namespace);
         others.filter_map(move |(other, demand)| {
-            let (range, wanted) = (other.range(), bundle.range());
+            let range = other.range();
+            let wanted = bundle.range();
             let lower = range.lower().max(wanted.lower());
             let upper = range.upper().min(wanted.upper());
             let common = KeyRange::new(lower, upper).ok()?;
@@ -147,7 +148,8 @@ impl Add for ServedLoad {
     type Output = Self;
 
     fn add(self, other: Self) -> Self {
-        let (one, two) = (self.load, other.load);
+        let one = self.load;
+        let two = other.load;
         let long_term = match (one.long_term, two.long_term) {
             (Some(one), Some(two)) => Some(one + two),
             (one, two) => one.or(two),

@@ -41,7 +41,9 @@ impl LoadModel {
                 .map(|metric| metric.amount(bundle, &load));
             resources.into_iter().chain(metrics).collect()
         };
-        let (mut brokers, mut machines, mut movable) = (Vec::new(), Vec::new(), Vec::new());
+        let mut brokers = Vec::new();
+        let mut machines = Vec::new();
+        let mut movable = Vec::new();
         for (broker, bundles) in served {
             let Some(machine) = self
                 .moment(at)
@@ -236,7 +238,8 @@ fn coldest_upper_bound(lines: &[Line], mut sizes: Vec<f64>, above: f64) -> f64 {
             spare >= -all * 1e-12
         })
     };
-    let (mut low, mut high) = (0.0, above);
+    let mut low = 0.0;
+    let mut high = above;
     for _ in 0..24 {
         let middle = f64::midpoint(low, high);
         if can_reach(middle) {

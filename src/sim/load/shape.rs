@@ -127,10 +127,8 @@ impl Shape {
         if let Some(wander) = &self.wander {
             let (period, since) = period_and_offset(at, wander.every);
             let part = since / wander.every.max(SHORTEST).as_secs_f64();
-            let (from, to) = (
-                self.draw("wander", rng, streams, period),
-                self.draw("wander", rng, streams, period + 1),
-            );
+            let from = self.draw("wander", rng, streams, period);
+            let to = self.draw("wander", rng, streams, period + 1);
             // Slow near each drawn value, so that the curve has no corners.
             let smooth = part * part * (3.0 - 2.0 * part);
             let drawn = from + (to - from) * smooth;

@@ -119,8 +119,11 @@ impl SyntheticCluster {
         if owners.is_empty() {
             return Err(Error::NoBrokers);
         }
-        let (mut groups, mut demands, mut later) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let (mut seen, mut dealt) = (BTreeSet::new(), 0);
+        let mut groups = Vec::new();
+        let mut demands = Vec::new();
+        let mut later = BTreeSet::new();
+        let mut seen = BTreeSet::new();
+        let mut dealt = 0;
         let dealers: Vec<BrokerId> = owners.keys().cloned().collect();
         for described in &self.namespaces {
             described.check(&machines)?;
@@ -196,7 +199,8 @@ impl SyntheticNamespace {
     fn check(&self, machines: &BTreeMap<BrokerId, Machine>) -> Result<(), Error> {
         let namespace = || self.name.clone();
         if let Some(broker) = self.on.iter().find(|on| !machines.contains_key(*on)) {
-            let (namespace, broker) = (namespace(), broker.clone());
+            let namespace = namespace();
+            let broker = broker.clone();
             return Err(Error::OnNobody { namespace, broker });
         }
         let numbers = [

@@ -54,7 +54,8 @@ impl LoadModel {
         earlier: Duration,
         later: Duration,
     ) -> Option<[&BTreeMap<BrokerId, BTreeSet<BundleId>>; 2]> {
-        let (before, after) = (self.moment(earlier)?, self.moment(later)?);
+        let before = self.moment(earlier)?;
+        let after = self.moment(later)?;
         (before.from != after.from).then_some([&before.owners, &after.owners])
     }
 

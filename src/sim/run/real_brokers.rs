@@ -185,7 +185,8 @@ impl RealBrokers {
         mut done: impl FnMut(&SimulatedCluster) -> bool,
     ) -> Result<bool, Error> {
         let until = self.cluster.now().after(limit);
-        let (mut is_done, mut has_stopped) = (false, true);
+        let mut is_done = false;
+        let mut has_stopped = true;
         // It also stops when a hook has ended, so that the cluster processes the result
         // immediately.
         while has_stopped && !is_done {
@@ -337,7 +338,8 @@ impl Brokers for RealBrokers {
     /// brokers, and no bundle belongs to a dead one.
     fn settle(&mut self) -> Result<(), Error> {
         self.wait(|cluster| {
-            let (table, members) = (cluster.table(), cluster.members());
+            let table = cluster.table();
+            let members = cluster.members();
             let is_dead = |holder: &Holder| !members.is_alive(holder.session);
             let is_member = |broker: &BrokerId| members.session_of(broker).is_some();
             cluster.waiting_count() == 0

@@ -131,7 +131,8 @@ impl Recorder {
         let made = reports.iter();
         let made = made.filter(|report| matches!(report.answer, Answer::Done { .. }));
         for MoveReport { transfer, .. } in made {
-            let (bundle, from) = (&transfer.bundle, &transfer.from);
+            let bundle = &transfer.bundle;
+            let from = &transfer.from;
             let owner = table.get(bundle).and_then(|row| row.record.holder());
             let Some(to) = owner.map(|owner| owner.broker.clone()) else {
                 continue;

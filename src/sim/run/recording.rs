@@ -68,7 +68,8 @@ fn split<B: Brokers>(
     let rows = rows.filter(|(_, row)| matches!(row.record, Record::Free | Record::Owned { .. }));
     let divided = rows.filter_map(|(bundle, _)| Some((bundle.clone(), recorded.cuts(bundle)?)));
     let divided = Vec::from_iter(divided);
-    let (mut free, mut parts) = (BTreeSet::new(), BTreeSet::new());
+    let mut free = BTreeSet::new();
+    let mut parts = BTreeSet::new();
     for (bundle, cuts) in &divided {
         if is_free(brokers.table(), bundle) {
             free.insert(bundle.clone());

@@ -148,7 +148,8 @@ impl Reporter {
 
     /// The load as a broker measures it: with noise, and rounded.
     fn measured(&self, broker: &BrokerId, mut load: BrokerLoad, now: Duration) -> BrokerLoad {
-        let (noise, step) = (self.config.noise_percent, self.config.rounded_to_percent);
+        let noise = self.config.noise_percent;
+        let step = self.config.rounded_to_percent;
         if noise <= 0.0 && step <= 0.0 {
             return load;
         }

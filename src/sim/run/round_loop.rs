@@ -117,8 +117,10 @@ impl<B: Brokers> RoundLoop<B> {
                 .iter()
                 .filter_map(|report| self.loads.model.move_cost(&report.transfer.bundle));
             self.recorder.record_unavailable(costs.sum());
-            let (now, after) = (self.brokers.now(), self.scores());
-            let (table, model) = (self.brokers.table(), &self.loads.model);
+            let now = self.brokers.now();
+            let after = self.scores();
+            let table = self.brokers.table();
+            let model = &self.loads.model;
             self.recorder
                 .record_moves(now, &after, &moves, table, model);
         }
@@ -133,7 +135,8 @@ impl<B: Brokers> RoundLoop<B> {
         self.loads.pass(&mut self.brokers, next)?;
         self.recorder
             .record_unavailable(self.brokers.take_unavailable());
-        let (entries, rows) = (self.brokers.entries(), self.brokers.table().row_count());
+        let entries = self.brokers.entries();
+        let rows = self.brokers.table().row_count();
         self.recorder.end_round(entries, rows, self.brokers.tick());
         Ok(Some(Round {
             number: self.round,
@@ -163,7 +166,8 @@ impl<B: Brokers> RoundLoop<B> {
 
     fn record_ideal(&mut self) {
         let Some(ideal) = &mut self.ideal else { return };
-        let (brokers, model) = (&self.brokers, &self.loads.model);
+        let brokers = &self.brokers;
+        let model = &self.loads.model;
         let alive = model.brokers().filter(|broker| brokers.is_alive(broker));
         let served: Vec<_> = alive
             .map(|broker| (broker, brokers.served_by(broker).collect()))
@@ -173,7 +177,8 @@ impl<B: Brokers> RoundLoop<B> {
 
     /// The true scores of all brokers.
     fn scores(&self) -> ClusterScores {
-        let (brokers, model) = (&self.brokers, &self.loads.model);
+        let brokers = &self.brokers;
+        let model = &self.loads.model;
         self.recorder.scores(|broker| {
             let alive = brokers.is_alive(broker).then_some(broker)?;
             let mut bundles = 0;
@@ -193,7 +198,8 @@ impl<B: Brokers> RoundLoop<B> {
             self.recorder.record_event("the leader changes".to_owned());
         }
         let previous = std::mem::replace(&mut self.followed, self.brokers.now());
-        let (brokers, loads) = (&mut self.brokers, &mut self.loads);
+        let brokers = &mut self.brokers;
+        let loads = &mut self.loads;
         let mut due = recording::follow(&self.scenario, previous, brokers, loads)?;
         due.extend(self.scenario.due(self.round));
         if !due.is_empty() {
@@ -241,7 +247,8 @@ impl<B: Brokers> RoundLoop<B> {
                 model.multiply(change.of.as_ref(), change.factor);
             }
             EventKind::Topic(topic) => {
-                let (namespace, traffic) = (topic.namespace.clone(), Traffic::from(topic));
+                let namespace = topic.namespace.clone();
+                let traffic = Traffic::from(topic);
                 let model = &mut self.loads.model;
                 model.add_topic(namespace, &topic.name, traffic);
             }

@@ -63,7 +63,8 @@ impl SlowMoves {
 
 /// Reads in the table how a move has ended; `None` while it is in flight.
 fn outcome(table: &Table, transfer: &Transfer) -> Option<Answer> {
-    let (row, to) = (table.get(&transfer.bundle), transfer.to.as_ref());
+    let row = table.get(&transfer.bundle);
+    let to = transfer.to.as_ref();
     let offered = table.offer(&transfer.bundle).and_then(Offer::destination);
     if to.is_some() && offered.or(row.and_then(|row| row.record.destination())) == to {
         return None;

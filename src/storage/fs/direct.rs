@@ -47,7 +47,8 @@ impl DirectFile {
         from: u64,
     ) -> Option<Self> {
         let partial_len = (from % block as u64) as usize;
-        let (offset, mut buffer) = (from - partial_len as u64, vec![0; 2 * PAGE]);
+        let offset = from - partial_len as u64;
+        let mut buffer = vec![0; 2 * PAGE];
         cached
             .read_exact_at(aligned(&mut buffer, partial_len), offset)
             .ok()?;
@@ -116,10 +117,8 @@ fn direct_io_block_size(file: &fs::File) -> Option<usize> {
     let fields = StatxFlags::DIOALIGN | StatxFlags::SIZE;
     let found = statx(file, "", AtFlags::EMPTY_PATH, fields).ok()?;
     // Both are 0 where there is no direct I/O.
-    let (memory, block) = (
-        found.stx_dio_mem_align as usize,
-        found.stx_dio_offset_align as usize,
-    );
+    let memory = found.stx_dio_mem_align as usize;
+    let block = found.stx_dio_offset_align as usize;
     let fits = PAGE.is_multiple_of(memory) && PAGE.is_multiple_of(block);
     (fits && found.stx_size.is_multiple_of(block as u64)).then_some(block)
 }

@@ -173,7 +173,8 @@ impl Storage for FsStorage {
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
-        let (from, to) = (self.dir.join(from), self.dir.join(to));
+        let from = self.dir.join(from);
+        let to = self.dir.join(to);
         fs::rename(&from, to).map_err(|error| Error::of(&from, &error))
     }
 

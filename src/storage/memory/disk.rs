@@ -291,7 +291,8 @@ impl Disk {
 
     pub(super) fn rename(&mut self, from: &str, to: &str) {
         if let Some(inode) = self.find(from) {
-            let (from, to) = (from.to_owned(), to.to_owned());
+            let from = from.to_owned();
+            let to = to.to_owned();
             self.change_names(NameChange::Rename { from, to, inode });
         }
     }

@@ -120,7 +120,8 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     let fenced = || Err(AppendError::Refused(AppendRefused::Fenced));
     let (leader, epoch) = subject.lead(&broker(0));
     let by_leader = |counter| entry_of(leader.clone(), counter);
-    let (session, lead) = (Guard::Session(leader.session), Guard::Epoch(epoch));
+    let session = Guard::Session(leader.session);
+    let lead = Guard::Epoch(epoch);
     expect_ok(
         "a session may append",
         subject.append(&by_leader(1), session),

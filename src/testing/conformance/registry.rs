@@ -30,7 +30,8 @@ fn expire_other_sessions(subject: &Subject, session: SessionToken) {
 
 /// Each registration gets a greater token, and ends the earlier session of the same broker.
 pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
-    let (a, b) = (broker(1), broker(2));
+    let a = broker(1);
+    let b = broker(2);
     let first = subject.register(&a);
     let other = subject.register(&b);
     let second = subject.register(&a);
@@ -146,7 +147,8 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
 /// A session that drains is listed as draining, and one that left is not listed.
 #[doc(alias = "member_list_shows_drain_and_leave")]
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
-    let (leaving, staying) = (subject.register(&broker(1)), subject.register(&broker(2)));
+    let leaving = subject.register(&broker(1));
+    let staying = subject.register(&broker(2));
     expect_ok("a session can drain", subject.registry.drain(leaving));
     let draining = |session| {
         let listed = members(subject);

@@ -54,7 +54,8 @@ pub fn writers_on_separate_connections_share_one_order(subject: &Subject) {
 /// After an outage longer than a session, the same connection works again, nothing acknowledged is
 /// lost, and positions and tokens continue to grow. The session may have survived or not.
 pub fn an_outage_longer_than_a_session_loses_nothing(subject: &Subject) {
-    let (ttl, session) = (subject.registry.ttl(), subject.register(&broker(1)));
+    let ttl = subject.registry.ttl();
+    let session = subject.register(&broker(1));
     let before = subject.must_append(9, 1);
     (subject.outage)(ttl.mul_f64(1.2));
     let renewed = (0..100).find_map(|_| match subject.registry.renew(session) {

@@ -147,7 +147,8 @@ impl Case<'_> {
     }
 
     fn merge(&self) {
-        let (left, right) = (self.claim(0, MIDDLE, 15), self.claim(MIDDLE, u32::MAX, 10));
+        let left = self.claim(0, MIDDLE, 15);
+        let right = self.claim(MIDDLE, u32::MAX, 10);
         let merged = self.claim(0, u32::MAX, 20);
         for (half, key) in [(left, MIDDLE - 1), (right, MIDDLE)] {
             self.rejects(&half, key, "a merge fences both halves");

@@ -41,7 +41,8 @@ impl Subject {
         registry: Arc<dyn Registry>,
         advance_time: impl Fn(Duration) + 'static,
     ) -> Self {
-        let (advance_time, shared) = (Rc::new(advance_time), Arc::clone(&log));
+        let advance_time = Rc::new(advance_time);
+        let shared = Arc::clone(&log);
         Self {
             log,
             registry,

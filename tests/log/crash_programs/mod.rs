@@ -137,7 +137,8 @@ fn short_programs_survive_a_crash_while_segments_grow() {
 #[test]
 fn short_programs_survive_a_kill_and_a_later_crash() {
     for_each_halt(ALWAYS, 2, 0..3, |storage, oracle, choice, case| {
-        let (storage, mut oracle) = (storage.restart(), oracle.clone());
+        let storage = storage.restart();
+        let mut oracle = oracle.clone();
         assert!(
             ALWAYS.open(&storage, &mut oracle, 0, case).is_some(),
             "{case}"

@@ -278,7 +278,8 @@ fn copy_during_writes_is_complete() {
     let runs = interleave(&SETUPS[..1], |storage, writer| {
         let end = writer.lock().log.end();
         let target = MemoryStorage::new();
-        let (source, copy) = (Arc::new(storage.clone()), Arc::new(target.clone()));
+        let source = Arc::new(storage.clone());
+        let copy = Arc::new(target.clone());
         let mut copying = Copying::begin(source, copy, Identity::New).unwrap();
         let copied = loop {
             if let Some(copied) = copying.step().unwrap() {

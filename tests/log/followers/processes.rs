@@ -230,7 +230,8 @@ impl Follower {
 fn follower_processes_match_the_writer_across_trims() {
     let dir = tempfile::tempdir().unwrap();
     let mut writer = Writer::new(dir.path());
-    let (mut free, mut slow) = (Follower::start(dir.path()), Follower::start(dir.path()));
+    let mut free = Follower::start(dir.path());
+    let mut slow = Follower::start(dir.path());
     for _ in 0..ROUNDS {
         (0..ENTRIES_PER_ROUND).for_each(|_| writer.advance_oldest_bundle());
         // The log is compacted and trimmed while it reads these.

@@ -78,7 +78,8 @@ pub(crate) fn lines(text: &'static str) -> impl Iterator<Item = (&'static str, V
 
 #[test]
 fn diagrams_match_their_tables() {
-    let (tables, drawings) = (layouts(), drawings());
+    let tables = layouts();
+    let drawings = drawings();
     assert_eq!(tables.len(), Table::Part as usize + 1);
     assert_eq!(tables, drawings);
     for fields in &tables {

@@ -118,7 +118,8 @@ fn metric_is_ignored_in_reference_mode_or_with_usage_and_traffic() {
 /// moved.
 fn simulate_connections(strategy: Strategy, workload: &str, seed: u64) -> [f64; 2] {
     const ROUNDS: u32 = 240;
-    let (mut rng, minute) = (ChaCha8Rng::seed_from_u64(seed), Duration::from_secs(60));
+    let mut rng = ChaCha8Rng::seed_from_u64(seed);
+    let minute = Duration::from_secs(60);
     let mut random = move || f64::from(rng.next_u32()) / f64::from(u32::MAX);
     let brokers: [BrokerId; 6] = ["a", "b", "c", "d", "e", "f"].map(broker);
     let used = match workload {
@@ -129,10 +130,12 @@ fn simulate_connections(strategy: Strategy, workload: &str, seed: u64) -> [f64; 
     let bundles = Vec::from_iter((0..96).map(bundle));
     let mut owners = Vec::from_iter((0..96).map(|index| &brokers[index % used]));
     let mut sizes = Vec::from_iter((0..96).map(|_| 10.0 * (3.0 * random()).exp()));
-    let (mut burst_ends, mut moved_at) = ([0; 96], BTreeMap::new());
+    let mut burst_ends = [0; 96];
+    let mut moved_at = BTreeMap::new();
     let mut shedder = strategy.settings(Mode::Safe).build().unwrap();
     let cool_down = shedder.cool_down().unwrap_or(30 * minute);
-    let (mut peaks, mut moved) = (0.0, 0.0);
+    let mut peaks = 0.0;
+    let mut moved = 0.0;
     for round in 0..ROUNDS {
         let mut amounts = Vec::new();
         for (size, burst_end) in sizes.iter_mut().zip(&mut burst_ends) {

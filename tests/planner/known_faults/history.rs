@@ -28,10 +28,8 @@ fn shedder(config: Config) -> ThresholdShedder {
 /// only the history is too high.
 #[test]
 fn history_causes_shedding_after_balance_in_reference_mode() {
-    let (uneven, even) = (
-        cluster(&[&[10.0; 9], &[10.0]]),
-        cluster(&[&[10.0; 5], &[10.0; 5]]),
-    );
+    let uneven = cluster(&[&[10.0; 9], &[10.0]]);
+    let even = cluster(&[&[10.0; 5], &[10.0; 5]]);
     for mode in BOTH {
         let mut shedder = shedder(config(mode));
         assert_eq!(sources(&plan(&mut shedder, &uneven)), ["a"], "{mode:?}");

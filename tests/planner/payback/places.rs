@@ -60,7 +60,8 @@ fn findings_report_failover_headroom() {
 /// All are at 70 points. Each broker of zone `a` must be able to take 40 from the other.
 #[test]
 fn headroom_is_reserved_in_restricted_pools() {
-    let (some, all) = (&[5.0; 6], &[5.0; 14]);
+    let some = &[5.0; 6];
+    let all = &[5.0; 14];
     let service = Service::new(&[("a1", some), ("a2", some), ("b1", all), ("b2", all)]);
     let mut service = service
         .with("a1", "t/p", &[40.0])

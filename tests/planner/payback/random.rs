@@ -20,7 +20,8 @@ fn until_quiet(mut round: impl FnMut() -> usize) {
 #[test]
 fn plans_converge_with_inferred_loads() {
     for_each_seed("plans_converge_with_inferred_loads", |rng| {
-        let (follows, mut load) = (follows(rng), cluster(rng, 2..21));
+        let follows = follows(rng);
+        let mut load = cluster(rng, 2..21);
         settle(&mut load, follows);
         let mut planner = planner(|_| ());
         until_quiet(|| {
@@ -54,7 +55,8 @@ fn plans_converge_under_combined_placement_rules() {
         assert_eq!(service.counts("t/kept")[2..], [0; 4]);
         let counts = service.counts("t/spread");
         let zones = || counts.chunks(2).map(|pair| pair[0] + pair[1]);
-        let (most, sums) = (zones().max().unwrap(), service.sums());
+        let most = zones().max().unwrap();
+        let sums = service.sums();
         // A zone may lag only if none of its brokers has room for one more bundle.
         for (_, sums) in zones()
             .zip(sums.chunks(2))

@@ -145,7 +145,8 @@ fn isolation_restricts_placement() {
         }
     };
     let no = |name| (name, DenyReason::NotAllowed);
-    let (x, other) = (bundle("t/x", 1), bundle("t/n", 1));
+    let x = bundle("t/x", 1);
+    let other = bundle("t/n", 1);
     only_on(&allow(1), &load, &x, &["b"], &[no("a"), no("c")]);
     only_on(&allow(2), &load, &x, &["b", "c"], &[no("a")]);
     only_on(&allow(1), &load, &other, &["a", "c"], &[no("b")]);
@@ -283,7 +284,8 @@ fn moved_bundle_frees_topic_capacity() {
         topics_max: Some(1),
         ..Constraints::default()
     };
-    let (only_a, only_b) = (named(["a"]), named(["b"]));
+    let only_a = named(["a"]);
+    let only_b = named(["b"]);
     for (kind, mut placement) in all_kinds(&constraints, &load) {
         let mut place = |index, on: &[BrokerId]| placement.place(&bundle("t/n", index), on);
         assert_eq!(place(1, &only_a), Some(broker("a")), "{kind}");

@@ -108,7 +108,8 @@ proptest! {
     fn every_kind_places_on_an_allowed_broker(drawn in drawn()) {
         let legal: Vec<_> = drawn.legal().into_iter().map(name).collect();
         let candidates: Vec<_> = (0..5).filter(|i| drawn.candidates[*i]).map(name).collect();
-        let (constraints, load) = (drawn.constraints(), drawn.load());
+        let constraints = drawn.constraints();
+        let load = drawn.load();
         for (kind, mut placement) in all_kinds(&constraints, &load) {
             let barred = placement.barred(&bundle("t/n", 9), &candidates);
             let left = candidates.iter().filter(|candidate| !barred.contains_key(*candidate));

@@ -208,10 +208,8 @@ impl Brokers {
 
     fn intern(&mut self, protocol: &Protocol, broker: usize, now: Tick, origin: Origin) -> Id {
         // Counters differ between paths to the same state, and decide nothing.
-        let (text, counters) = (
-            format!("{protocol:?}"),
-            format!("{:?}", protocol.counters()),
-        );
+        let text = format!("{protocol:?}");
+        let counters = format!("{:?}", protocol.counters());
         let (before, after) = text.rsplit_once(&counters).unwrap();
         self.states.add_as(&[before, after], || {
             let bundles = protocol.table().rows().map(|(bundle, _)| bundle);

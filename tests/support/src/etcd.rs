@@ -18,7 +18,7 @@ use tempfile::TempDir;
 pub struct Etcd {
     /// The scheme of the client endpoints.
     scheme: &'static str,
-    folder: TempDir,
+    directory: TempDir,
     peers: Vec<u16>,
     clients: Vec<u16>,
     arguments: Vec<String>,
@@ -45,7 +45,7 @@ impl Etcd {
     /// A single server whose commits wait for a disk, for measurements.
     pub fn durable() -> Self {
         let mut etcd = Self::prepare(1, "http", &[]);
-        etcd.folder = tempfile::tempdir().unwrap();
+        etcd.directory = tempfile::tempdir().unwrap();
         etcd.run(0);
         etcd.wait_ready();
         etcd
@@ -73,7 +73,7 @@ impl Etcd {
         let (peers, clients) = ports.split_at(count);
         Self {
             scheme,
-            folder: scratch::directory(),
+            directory: scratch::directory(),
             peers: peers.to_vec(),
             clients: clients.to_vec(),
             arguments: arguments.iter().map(|&argument| argument.into()).collect(),
@@ -84,7 +84,7 @@ impl Etcd {
     /// A server of the same cluster that starts from a copied state.
     pub fn behind(backup: &Path) -> Self {
         let etcd = Self::prepare(1, "http", &[]);
-        copy_folder(backup, &etcd.folder.path().join("n0"));
+        copy_directory(backup, &etcd.directory.path().join("n0"));
         etcd.run(0);
         etcd.wait_ready();
         etcd
@@ -98,7 +98,7 @@ impl Etcd {
         let all: Vec<_> = all
             .map(|(i, &port)| format!("n{i}={}", endpoint(port)))
             .collect();
-        let log = self.folder.path().join(format!("n{index}.log"));
+        let log = self.directory.path().join(format!("n{index}.log"));
         let log = File::options().create(true).append(true).open(log);
         let program = std::env::var_os("ETCD_SERVER").unwrap_or("etcd".into());
         let mut command = Command::new(program);
@@ -106,7 +106,7 @@ impl Etcd {
             .arg("--name")
             .arg(format!("n{index}"))
             .arg("--data-dir")
-            .arg(self.folder.path().join(format!("n{index}")))
+            .arg(self.directory.path().join(format!("n{index}")))
             .args([
                 "--listen-client-urls",
                 client,
@@ -263,8 +263,8 @@ impl Etcd {
     /// Copies the state that the only server has on disk.
     pub fn copy_state(&self) -> PathBuf {
         self.kill(0);
-        let backup = self.folder.path().join("backup");
-        copy_folder(&self.folder.path().join("n0"), &backup);
+        let backup = self.directory.path().join("backup");
+        copy_directory(&self.directory.path().join("n0"), &backup);
         self.run(0);
         self.wait_ready();
         backup
@@ -273,9 +273,9 @@ impl Etcd {
     /// Restores that state.
     pub fn restore_backup(&self, backup: &Path) {
         self.kill(0);
-        let state = self.folder.path().join("n0");
+        let state = self.directory.path().join("n0");
         std::fs::remove_dir_all(&state).unwrap();
-        copy_folder(backup, &state);
+        copy_directory(backup, &state);
         self.run(0);
         self.wait_ready();
     }
@@ -307,13 +307,13 @@ impl Engine for Etcd {
     }
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();
         let to = to.join(entry.file_name());
         if entry.file_type().unwrap().is_dir() {
-            copy_folder(&entry.path(), &to);
+            copy_directory(&entry.path(), &to);
         } else {
             std::fs::copy(entry.path(), to).unwrap();
         }

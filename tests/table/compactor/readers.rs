@@ -302,10 +302,8 @@ fn loaded_snapshot_keeps_versions_and_position() {
     let mut keys = Keys::new();
     keys.put("a", 1);
     keys.put("b", 1);
-    let (rows, horizon) = (
-        keys.values_in(&keys.cluster.table),
-        keys.cluster.table.next(),
-    );
+    let rows = keys.values_in(&keys.cluster.table);
+    let horizon = keys.cluster.table.next();
     let versions = |table: &deedbook::table::Table| -> Vec<_> {
         table
             .rows()
@@ -336,7 +334,8 @@ fn redelivered_entry_is_applied_once() {
     let body = Body::Changes(vec![change(&bundle, version, Some(assigning("b")))]);
     let applied = cluster.append(0, None, body.clone());
     let entry = crate::support::entry("a1", None, body);
-    let (before, digest) = (cluster.table.clone(), cluster.table.digest());
+    let before = cluster.table.clone();
+    let digest = cluster.table.digest();
     for position in 1..=applied.position.get() {
         let again = cluster.table.apply(at(position), &entry).unwrap();
         assert_eq!(again, None, "at {position}");

@@ -46,7 +46,8 @@ fn cases(setting: &Setting) -> Vec<Case> {
     let shapes = [("one namespace", usize::MAX), ("namespaces of two", 2)];
     let pairs = workloads.into_iter().flat_map(|(name, workload)| {
         shapes.map(|(shape, per_namespace)| {
-            let (size, setting) = (setting.count(600, 2), setting.clone());
+            let size = setting.count(600, 2);
+            let setting = setting.clone();
             case(format!("{size} bundles of {shape} {name}"), move |times| {
                 let brokers = Brokers::start(&setting, Store::Memory, RULES_VERSION);
                 let brokers = brokers.with_bundles(size * times, per_namespace);

@@ -191,7 +191,8 @@ fn latencies(setting: &Setting, count: usize, index: usize) -> Vec<Figure> {
         // A large prime visits the bundles in an order that no cache predicts.
         let bundles = (0..).map(|step| &brokers.bundles[step * 7919 % count]);
         for bundle in bundles.take_while(|_| !mover.is_finished()) {
-            let (namespace, key) = (bundle.namespace(), bundle.range().lower());
+            let namespace = bundle.namespace();
+            let key = bundle.range().lower();
             latencies.time(|| black_box(brokers.channels[index].route_key(namespace, key)));
         }
     });

@@ -65,7 +65,8 @@ fn lookups(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
             vec![watch.rate("rate", count)]
         })
     };
-    let (by_key, by_two) = (Arc::clone(&table), Arc::clone(&table));
+    let by_key = Arc::clone(&table);
+    let by_two = Arc::clone(&table);
     Case {
         name: format!("{} bundles", bundles.len()),
         subjects: vec![
@@ -107,7 +108,8 @@ fn lookups(setting: &Setting, bundles: &Rc<Vec<BundleId>>) -> Case {
 fn from_two_threads(table: Arc<Table>, bundles: &[BundleId], count: usize) -> Subject {
     let bundles = bundles.to_vec();
     Subject::new(TWO_THREADS, move || {
-        let (table, bundles) = (&table, &bundles);
+        let table = &table;
+        let bundles = &bundles;
         let watch = Stopwatch::start();
         thread::scope(|scope| {
             for seed in [7, 11] {

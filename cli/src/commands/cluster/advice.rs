@@ -31,7 +31,8 @@ pub(super) fn judge(mut overview: Overview) -> Overview {
 }
 
 fn problem(rule: &'static str, text: impl Into<String>, advice: impl Into<String>) -> Problem {
-    let (text, advice) = (text.into(), advice.into());
+    let text = text.into();
+    let advice = advice.into();
     Problem { rule, text, advice }
 }
 

@@ -75,7 +75,8 @@ impl Balance {
         let now = now.map(|now| Guest::join(address).map(|guest| (now, guest)));
         let now = now.transpose()?;
         let cluster = LiveCluster::read(address, printer.err)?;
-        let (mut moves, mut changes) = (Vec::new(), Vec::new());
+        let mut moves = Vec::new();
+        let mut changes = Vec::new();
         if let Some(found) = strategy.plan(&cluster, printer.err)? {
             moves = wanted(&found.plan);
             if let Some((now, guest)) = now {
@@ -155,7 +156,9 @@ impl Now {
         moves: &[PlannedMove],
     ) -> Result<Vec<Outcome>, Error> {
         let began = BootClock.now();
-        let (mut submitted, mut ended, mut last_end) = (Vec::new(), BTreeMap::new(), began);
+        let mut submitted = Vec::new();
+        let mut ended = BTreeMap::new();
+        let mut last_end = began;
         let may_start = |last_end| BootClock.now().since(last_end) < self.within;
         while !submitted.is_empty() || balancer.planned() > 0 && may_start(last_end) {
             history.refresh()?;

@@ -146,7 +146,8 @@ impl Transfer {
     pub(super) fn run(&self, guest: &Guest, printer: &mut Printer<'_>) -> Result<Status, Error> {
         guest.check_broker(&self.to)?;
         if self.force {
-            let (to, done) = (Some(&self.to), format!("{} has it; {FORCED}", self.to));
+            let to = Some(&self.to);
+            let done = format!("{} has it; {FORCED}", self.to);
             let force = |command: BundleCommand<'_>| command.force_transfer(self.to.clone());
             return self.bundles.intervene(guest, printer, to, &done, force);
         }
@@ -332,7 +333,8 @@ pub(super) fn add_hooks(guest: &Guest, outcomes: &mut [Outcome], began: Tick) {
     if outcomes.iter().any(|outcome| !outcome.done) {
         pause(REPORT_DELAY);
     }
-    let (hooks, waited) = (guest.hooks(), BootClock.now().since(began));
+    let hooks = guest.hooks();
+    let waited = BootClock.now().since(began);
     for outcome in outcomes {
         outcome.add_hooks(&hooks, waited);
     }
@@ -481,7 +483,9 @@ pub(super) fn explain(error: &CommandError) -> String {
 
 impl fmt::Display for Outcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (bundle, text, seconds) = (&self.bundle, &self.text, self.seconds);
+        let bundle = &self.bundle;
+        let text = &self.text;
+        let seconds = self.seconds;
         let verdict = if self.done { "done" } else { "NOT DONE" };
         let time = if seconds < 10.0 {
             format!("{seconds:.1} s")

@@ -115,7 +115,8 @@ impl Drain {
         let remove = || _ = channel.delete_namespace(&signal).wait_for(CHECK_MAX);
         remove();
         channel.ensure_namespace(&signal, None).wait_result()?;
-        let (asked, began) = (channel.version_of(&signal), BootClock.now());
+        let asked = channel.version_of(&signal);
+        let began = BootClock.now();
         let answer = loop {
             let health = self.health(guest);
             let answer = health.filter(|health| health.drain_checked >= Some(asked));

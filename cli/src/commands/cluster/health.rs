@@ -151,7 +151,10 @@ impl fmt::Display for Unserved {
 
 impl fmt::Display for Failed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (broker, hook, bundle, error) = (&self.broker, self.hook, &self.bundle, &self.error);
+        let broker = &self.broker;
+        let hook = self.hook;
+        let bundle = &self.bundle;
+        let error = &self.error;
         let ago = length(Duration::from_secs(self.seconds_ago));
         write!(
             f,

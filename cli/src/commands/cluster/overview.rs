@@ -298,7 +298,8 @@ fn without_server<'a>(
         let mut staying = members.sessions().values().filter(|info| !info.draining);
         staying.any(|info| members.serves(&info.broker, namespace))
     };
-    let (mut unwanted, mut idle_partitions) = (BTreeSet::new(), BTreeSet::new());
+    let mut unwanted = BTreeSet::new();
+    let mut idle_partitions = BTreeSet::new();
     for (bundle, row) in bundles.filter(|(_, row)| row.record.holder().is_none()) {
         let namespace = bundle.namespace();
         if !is_served(namespace) {
@@ -484,7 +485,8 @@ fn in_flight(history: &ClusterHistory, now: UnixTime) -> Vec<InFlight> {
 
 impl Moved {
     fn new(one: &Move, history: &ClusterHistory) -> Self {
-        let (began, ended) = (history.times.at(one.began), history.times.at(one.ended));
+        let began = history.times.at(one.began);
+        let ended = history.times.at(one.ended);
         let took = ended.zip(began).map(|(ended, began)| ended.since(began));
         Self {
             bundle: one.bundle.clone(),

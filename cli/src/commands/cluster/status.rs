@@ -40,7 +40,8 @@ pub(super) fn run(address: &Path, printer: &mut Printer<'_>) -> Result<Exit, Err
 
 impl Display for Problem {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (text, advice) = (one_line(&self.text), one_line(&self.advice));
+        let text = one_line(&self.text);
+        let advice = one_line(&self.advice);
         writeln!(f, "\n! {text}\n  {advice}")
     }
 }

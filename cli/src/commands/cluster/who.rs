@@ -85,7 +85,8 @@ impl Who {
                 let mut observer = Observer::start(connection)?;
                 let overview = observer.refresh_state()?;
                 let history = observer.history();
-                let (times, owned_since) = (&history.times, &history.owned_since);
+                let times = &history.times;
+                let owned_since = &history.owned_since;
                 self.answer(history.table(), times, owned_since, None, Some(&overview))?
             }
         };
@@ -120,7 +121,8 @@ impl Who {
         };
         let describe = |(bundle, row): (&BundleId, &Row)| {
             let holder = row.record.holder();
-            let (offer, began) = (offer_of(table, bundle), owned_since.position(bundle, row));
+            let offer = offer_of(table, bundle);
+            let began = owned_since.position(bundle, row);
             let is_probed = offer.as_ref().is_some_and(is_probe);
             let offer = offer.filter(|_| !is_probed);
             Ownership {
@@ -157,7 +159,8 @@ impl Who {
 /// The table as it was at a time by the clocks of the authors.
 fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, OwnedSince), Error> {
     let mut feed = Feed::new(Arc::clone(&connection.history), Position::ZERO.next());
-    let (mut table, mut times) = (Table::default(), Times::default());
+    let mut table = Table::default();
+    let mut times = Times::default();
     let mut owned_since = OwnedSince::default();
     // Whether a snapshot is all that the log has about bundles.
     let mut is_compacted = false;

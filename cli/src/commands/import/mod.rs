@@ -12,7 +12,7 @@ mod source;
 mod text;
 mod write_log;
 
-use crate::folder::check_writable;
+use crate::directory::check_writable;
 use crate::printer::Printer;
 use crate::text::warn;
 use crate::{Error, Status, interrupt};
@@ -72,8 +72,8 @@ pub(crate) fn count_events(bytes: &[u8]) -> std::io::Result<[u64; 3]> {
 
 impl Pulsar {
     pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        if let Some(folder) = &self.out {
-            check_writable(folder)?;
+        if let Some(directory) = &self.out {
+            check_writable(directory)?;
         }
         let stop = interrupt::flag();
         let brokers = if self.ignore_brokers {
@@ -101,7 +101,7 @@ impl Pulsar {
         let missing = replay.missing_history().filter(|_| !self.allow_partial);
         let wrong_owners = replay.wrong_owners();
         let is_usable = replay.accepted > 0 && !replay.interrupted;
-        if let Some(folder) = self.out.as_ref().filter(|_| is_usable) {
+        if let Some(directory) = self.out.as_ref().filter(|_| is_usable) {
             let missing = missing.as_ref();
             let missing =
                 missing.map(|reason| format!("{reason}. --allow-partial accepts this export"));
@@ -109,7 +109,7 @@ impl Pulsar {
                 return Err(Error::MissingHistory(reason));
             }
             let import = ownership::Import::new(&replay.audit)?;
-            written = Some(write_log::write_log(folder, &import)?);
+            written = Some(write_log::write_log(directory, &import)?);
         }
         let file = self.file.display().to_string();
         let output = Output::new(file, &replay, written, self.list);

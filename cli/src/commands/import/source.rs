@@ -131,7 +131,8 @@ impl Source<'_> {
     fn end_with(&mut self, error: serde_json::Error) -> io::Result<()> {
         self.replay.lines += 1;
         if error.is_io() {
-            let (number, cause) = (self.replay.lines, io::Error::from(error));
+            let number = self.replay.lines;
+            let cause = io::Error::from(error);
             return Err(io::Error::other(format!("event {number}: {cause}")));
         }
         self.replay.reject_line(reason(&error, ""));

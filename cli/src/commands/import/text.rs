@@ -91,7 +91,9 @@ impl Output<'_> {
     }
 
     fn write_compared(&self, f: &mut fmt::Formatter<'_>, compared: &Compared<'_>) -> fmt::Result {
-        let (rules, decisions, bundles) = (&compared.rules, compared.decisions, &compared.bundles);
+        let rules = &compared.rules;
+        let decisions = compared.decisions;
+        let bundles = &compared.bundles;
         let heading = format!(
             "With the rules {rules}: {} dropped; {} decided differently, {} different in the end",
             compared.dropped,

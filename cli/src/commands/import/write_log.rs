@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::commands::IMPORTER;
-use crate::folder::{LogDirectory, check_writable};
+use crate::directory::{LogDirectory, check_writable};
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, Holder, SessionToken};
 use deedbook::log::file::{FileLog, FileLogBuilder};
@@ -47,9 +47,9 @@ struct Writer {
 
 /// Writes a log into an empty directory. Each broker that holds bundles gets a session, which ends
 /// with the import: when the broker opens the log, it takes its bundles over.
-pub(super) fn write_log(folder: &Path, import: &Import) -> Result<Written, Error> {
-    check_writable(folder)?;
-    let log = Arc::new(FileLogBuilder::on(LogDirectory::create(folder)?).open()?);
+pub(super) fn write_log(directory: &Path, import: &Import) -> Result<Written, Error> {
+    check_writable(directory)?;
+    let log = Arc::new(FileLogBuilder::on(LogDirectory::create(directory)?).open()?);
     let registry = LogRegistry::new(log.clone(), Arc::new(BootClock), SESSION);
     let name = BrokerId::new(IMPORTER).map_err(|_| Error::NotLeading)?;
     let mut sessions = BTreeMap::new();
@@ -74,7 +74,7 @@ pub(super) fn write_log(folder: &Path, import: &Import) -> Result<Written, Error
     }
     let table = writer.reader.table();
     Ok(Written {
-        log: folder.display().to_string(),
+        log: directory.display().to_string(),
         entries: writer.entries,
         namespaces: import.namespace_count(),
         bundles: import.bundle_count(),

@@ -135,7 +135,8 @@ impl ClusterHistory {
             }
             ReaderEvent::Jumped { changes, .. } => {
                 self.moves.clear();
-                let (now, table) = (tick(UnixTime::now()), self.reader.table());
+                let now = tick(UnixTime::now());
+                let table = self.reader.table();
                 for change in &changes {
                     self.handovers.on_change(now, None, change, table);
                 }

@@ -61,7 +61,8 @@ impl LiveCluster {
         history.set_members(&members);
         history.catch_up()?;
         let members = apply_undrains(members, history.table());
-        let (reports, profiles) = (connection.loads(), connection.profiles());
+        let reports = connection.loads();
+        let profiles = connection.profiles();
         let leader = members.leader_holder().map(|(_, leader)| leader.broker);
         let health =
             leader.and_then(|leader| Health::of_members(&profiles, &members).remove(&leader));

@@ -61,7 +61,8 @@ impl Reason {
             | Transition::Offered { .. }
             | Transition::MergeOffered { .. }
             | Transition::SplitStarted => {
-                let (namespace, owner) = (change.bundle.namespace(), before.holder()?);
+                let namespace = change.bundle.namespace();
+                let owner = before.holder()?;
                 if table.namespace(namespace) == Some(Phase::BeingDeleted) {
                     because("namespace_deleted", format!("{namespace} is being deleted"))
                 } else if by_operator.is_some() {

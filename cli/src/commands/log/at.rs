@@ -52,8 +52,9 @@ struct Row {
 
 impl At {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let stat = self.source.folder.stat()?;
-        let (position, next) = (self.position, self.position.next());
+        let stat = self.source.directory.stat()?;
+        let position = self.position;
+        let next = self.position.next();
         if next < stat.rebuilt_from() {
             return Err(Error::TrimmedAway {
                 position,

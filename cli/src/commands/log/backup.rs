@@ -1,9 +1,9 @@
 //! `deedbook log backup` and `restore`: copies a log, and makes a new log from a copy.
 
 use super::continuation::Continuation;
-use super::{Folder, copy, positions};
+use super::{Directory, copy, positions};
+use crate::directory::write_new_log;
 use crate::engine::require_directory;
-use crate::folder::write_new_log;
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{self, count, one_line};
@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Args)]
 pub(crate) struct Backup {
     #[command(flatten)]
-    folder: Folder,
+    directory: Directory,
     /// Directory for the copy, empty or new
     target: PathBuf,
 }
@@ -36,7 +36,7 @@ pub(crate) struct Backup {
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]
-    folder: Folder,
+    directory: Directory,
     /// Directory for the new log, empty or new
     target: PathBuf,
     #[command(flatten)]
@@ -56,8 +56,8 @@ struct Output {
 
 impl Backup {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let source = self.folder.storage()?;
-        let copied = write_new_log(&self.folder.dir, &self.target, |target| {
+        let source = self.directory.storage()?;
+        let copied = write_new_log(&self.directory.dir, &self.target, |target| {
             let mut copying = Copying::begin(source, target, Identity::Same)?;
             let tracker = Tracker::bytes(copying.bytes());
             loop {
@@ -74,7 +74,7 @@ impl Backup {
 
 impl Restore {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let backup = &self.folder.dir;
+        let backup = &self.directory.dir;
         require_directory(backup)?;
         let (_, reader, end) = copy::read(backup)?;
         let next = self.continuation.first_position(end)?;

@@ -1,7 +1,7 @@
 //! `deedbook log compact`: writes a snapshot and trims the records before it.
 
 use super::{Source, torn};
-use crate::folder::LogDirectory;
+use crate::directory::LogDirectory;
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{count, one_line};
@@ -46,7 +46,7 @@ impl Compact {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         // Opening a missing log for writing would create it.
         drop(self.source.open_read_only()?);
-        let directory = LogDirectory::existing(&self.source.folder.dir)?;
+        let directory = LogDirectory::existing(&self.source.directory.dir)?;
         let builder = self.source.configure(FileLogBuilder::on(directory));
         // With threads, the log would also prepare its next segment, which is not needed here.
         let log = builder.without_threads().open()?;

@@ -4,7 +4,7 @@
 //! So the new log continues at the time in microseconds, as the PostgreSQL engine does after a
 //! failover. No cluster sustains a million records a second, so that is above all of them.
 
-use crate::folder::log_files;
+use crate::directory::log_files;
 use crate::{Error, interrupt};
 use clap::Args;
 use deedbook::ids::Position;

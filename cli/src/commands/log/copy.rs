@@ -3,8 +3,8 @@
 use super::continuation::Continuation;
 use super::replay::replay_each;
 use crate::commands::COPIER;
+use crate::directory::write_new_log;
 use crate::engine::{self, is_address};
-use crate::folder::write_new_log;
 use crate::printer::Printer;
 use crate::text::{count, one_line};
 use crate::{Error, Status};

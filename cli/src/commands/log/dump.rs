@@ -1,7 +1,7 @@
 //! `deedbook log dump`: every record as it was written.
 
 use super::replay::oldest;
-use super::{Folder, before, file_name};
+use super::{Directory, before, file_name};
 use crate::commands::offers::{Step, StepReader, describe_record};
 use crate::engine::TIMEOUT;
 use crate::moment::{as_stamp, clock};
@@ -27,7 +27,7 @@ use std::sync::Arc;
 #[derive(Debug, Args)]
 pub(crate) struct Dump {
     #[command(flatten)]
-    folder: Folder,
+    directory: Directory,
     /// Start at this position. Earlier records are not read, so rejections are not marked
     #[arg(long, value_name = "POSITION")]
     from: Option<Position>,
@@ -94,10 +94,10 @@ impl Steps {
 
 impl Dump {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        if let Some(log) = self.folder.open_shared()? {
+        if let Some(log) = self.directory.open_shared()? {
             return self.run_shared(&log, printer);
         }
-        let storage = self.folder.storage()?;
+        let storage = self.directory.storage()?;
         let stat = inspect::stat(&*storage)?;
         let from = self.from.unwrap_or(stat.first());
         if from < stat.first() {
@@ -112,7 +112,7 @@ impl Dump {
                 last: before(stat.end),
             });
         }
-        let open = || oldest(&FileLog::open_read_only(&self.folder.dir).ok()?, &stat).ok();
+        let open = || oldest(&FileLog::open_read_only(&self.directory.dir).ok()?, &stat).ok();
         // With --from, earlier records are not read.
         let log = self.from.is_none().then(open).flatten();
         let mut steps = Steps(

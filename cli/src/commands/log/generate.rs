@@ -58,8 +58,8 @@ fn percent(text: &str) -> Result<u8, String> {
 
 impl Generate {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        crate::folder::check_unused(&self.dir)?;
-        let directory = crate::folder::LogDirectory::create(&self.dir)?;
+        crate::directory::check_unused(&self.dir)?;
+        let directory = crate::directory::LogDirectory::create(&self.dir)?;
         let log = FileLogBuilder::on(directory).durability(Durability::Never);
         let log = log.open()?;
         let tracker = Tracker::records(self.changes);

@@ -60,16 +60,18 @@ struct Event {
 
 impl History {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let (log, end) = match self.source.folder.open_shared()? {
+        let (log, end) = match self.source.directory.open_shared()? {
             Some(log) => (log, None),
             None => {
-                let stat = self.source.folder.stat()?;
+                let stat = self.source.directory.stat()?;
                 let log = oldest(&self.source.open_read_only()?, &stat)?;
                 (Arc::new(log) as Arc<dyn EventLog>, Some(stat.end))
             }
         };
-        let (mut from, mut at_first) = (Position::ZERO.next(), None);
-        let (mut events, mut steps) = (Vec::new(), StepReader::default());
+        let mut from = Position::ZERO.next();
+        let mut at_first = None;
+        let mut events = Vec::new();
+        let mut steps = StepReader::default();
         replay_each(log, end, |event, table| match event {
             ReaderEvent::Jumped { to, .. } => {
                 from = *to;

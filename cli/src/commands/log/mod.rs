@@ -49,7 +49,7 @@ pub(crate) enum Log {
 
 /// The log.
 #[derive(Debug, Args)]
-struct Folder {
+struct Directory {
     /// Log directory
     dir: PathBuf,
 }
@@ -58,7 +58,7 @@ struct Folder {
 #[derive(Debug, Args)]
 struct Source {
     #[command(flatten)]
-    folder: Folder,
+    directory: Directory,
     /// Skip damaged snapshots: use the newest intact one and the entries after it
     #[arg(long)]
     skip_damaged_snapshots: bool,
@@ -86,7 +86,7 @@ impl Log {
     }
 }
 
-impl Folder {
+impl Directory {
     fn storage(&self) -> Result<Arc<FsStorage>, Error> {
         engine::require_directory(&self.dir)?;
         Ok(Arc::new(FsStorage::existing(&self.dir)?))
@@ -105,10 +105,10 @@ impl Folder {
 impl Source {
     /// The log, in files or on a server, and its end if that is known in advance.
     fn open(&self) -> Result<(Arc<dyn EventLog>, Option<Position>), Error> {
-        if let Some(log) = self.folder.open_shared()? {
+        if let Some(log) = self.directory.open_shared()? {
             return Ok((log, None));
         }
-        let end = self.folder.stat()?.end;
+        let end = self.directory.stat()?.end;
         Ok((Arc::new(self.open_read_only()?), Some(end)))
     }
 
@@ -121,8 +121,8 @@ impl Source {
     }
 
     fn open_read_only(&self) -> Result<ReadOnlyFileLog, Error> {
-        engine::require_directory(&self.folder.dir)?;
-        let builder = self.configure(FileLog::builder(&self.folder.dir));
+        engine::require_directory(&self.directory.dir)?;
+        let builder = self.configure(FileLog::builder(&self.directory.dir));
         Ok(builder.open_read_only()?)
     }
 }

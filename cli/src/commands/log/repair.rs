@@ -1,9 +1,9 @@
 //! `deedbook log repair`: saves what can be read of a damaged log.
 
-use super::Folder;
+use super::Directory;
 use super::continuation::above_lost_records;
 use super::verify::verify;
-use crate::folder::{LogDirectory, Staging, log_files};
+use crate::directory::{LogDirectory, Staging, log_files};
 use crate::printer::Printer;
 use crate::progress::Tracker;
 use crate::text::{count, one_line};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 #[derive(Debug, Args)]
 pub(crate) struct Repair {
     #[command(flatten)]
-    folder: Folder,
+    directory: Directory,
     /// Replace the damaged log with everything that can be recovered
     #[arg(long)]
     apply: bool,
@@ -68,9 +68,9 @@ struct Salvaged {
 
 impl Repair {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let storage = LogDirectory::existing(&self.folder.dir)?;
+        let storage = LogDirectory::existing(&self.directory.dir)?;
         let _lock = self.apply.then(|| storage.lock()).transpose()?;
-        let report = verify(&*storage, &self.folder.dir)?;
+        let report = verify(&*storage, &self.directory.dir)?;
         let mut output = Output {
             sound: report.is_sound(),
             flaws: list_damage(&report),

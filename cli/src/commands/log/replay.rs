@@ -25,7 +25,8 @@ pub(super) fn replay_all(log: Arc<dyn EventLog>, end: Option<Position>) -> Resul
     let tracker = Tracker::records(end.unwrap_or_default().get());
     let end = end.unwrap_or(Position::new(u64::MAX));
     let mut table = Table::default();
-    let (mut from, mut snapshot_rows) = (table.next(), 0);
+    let mut from = table.next();
+    let mut snapshot_rows = 0;
     let mut feed = Feed::new(log, from);
     while table.next() < end {
         match feed.replay(&mut table, end, TIMEOUT)? {

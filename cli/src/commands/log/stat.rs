@@ -80,11 +80,11 @@ struct InFlight {
 
 impl Stat {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        if let Some(log) = self.source.folder.open_shared()? {
+        if let Some(log) = self.source.directory.open_shared()? {
             printer.print(&Output::from_server(log)?)?;
             return Ok(Status::Good);
         }
-        let stat = self.source.folder.stat()?;
+        let stat = self.source.directory.stat()?;
         let read = replay_all(Arc::new(self.source.open_read_only()?), Some(stat.end))?;
         printer.print(&Output {
             first: stat.first().get(),

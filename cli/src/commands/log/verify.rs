@@ -1,7 +1,7 @@
 //! `deedbook log verify`: checks every byte of a log.
 
 use super::replay::replay_all;
-use super::{Folder, TORN_END, file_name, torn};
+use super::{Directory, TORN_END, file_name, torn};
 use crate::engine::is_unavailable;
 use crate::printer::Printer;
 use crate::progress::Tracker;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 #[derive(Debug, Args)]
 pub(crate) struct Verify {
     #[command(flatten)]
-    folder: Folder,
+    directory: Directory,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -60,13 +60,13 @@ struct Snapshot {
 
 impl Verify {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        if let Some(log) = self.folder.open_shared()? {
+        if let Some(log) = self.directory.open_shared()? {
             return verify_shared(log, printer);
         }
-        let storage = self.folder.storage()?;
-        let report = verify(&*storage, &self.folder.dir)?;
+        let storage = self.directory.storage()?;
+        let report = verify(&*storage, &self.directory.dir)?;
         let rebuilt = match end(&report) {
-            Some(end) => rebuild(&self.folder.dir, end).map(Some),
+            Some(end) => rebuild(&self.directory.dir, end).map(Some),
             None => Ok(None),
         };
         let rebuilt = match rebuilt {

@@ -57,7 +57,8 @@ impl Tool<'_> {
     }
 
     fn command(self, name: &str, bundle: &BundleId, options: &[&str]) -> AdminCommand {
-        let (whole, range) = (bundle.to_string(), bundle.range().to_string());
+        let whole = bundle.to_string();
+        let range = bundle.range().to_string();
         let namespace = bundle.namespace().as_str();
         let words: &[&str] = match self {
             Self::PulsarAdmin => &[

@@ -127,7 +127,9 @@ impl Compared {
 
 impl From<(DryRunResult, Vec<Namespace>)> for Comparison {
     fn from((result, misplaced): (DryRunResult, Vec<Namespace>)) -> Self {
-        let (settings, plan, effect) = (result.settings, result.plan, result.effect);
+        let settings = result.settings;
+        let plan = result.plan;
+        let effect = result.effect;
         let quiet = plan.moves.is_empty() && plan.unloads.is_empty();
         let points = |verdict: &deedbook::planner::BrokerVerdict| {
             verdict.score.as_ref().map_or(-1.0, |score| score.points)
@@ -161,7 +163,8 @@ impl From<(DryRunResult, Vec<Namespace>)> for Comparison {
 impl Display for Compared {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         paragraph(f, "", &self.verdict)?;
-        let (brokers, bundles) = (count(self.brokers, "broker"), count(self.bundles, "bundle"));
+        let brokers = count(self.brokers, "broker");
+        let bundles = count(self.bundles, "bundle");
         let hottest = self.hottest_before;
         writeln!(
             f,
@@ -186,7 +189,8 @@ impl Display for Compared {
         }
         table.fmt(f)?;
         for row in self.compared.iter().filter(|row| !row.misplaced.is_empty()) {
-            let (strategy, names) = (row.strategy, joined(&row.misplaced, ", "));
+            let strategy = row.strategy;
+            let names = joined(&row.misplaced, ", ");
             paragraph(
                 f,
                 "",

@@ -92,10 +92,8 @@ pub(super) fn broker(
     }
     let after = points(broker_output.score_after);
     line("after", &format!("{after} points after all moves"))?;
-    let (bundles, rates) = (
-        count(broker_output.bundles, "bundle"),
-        rates(broker_output.message_rate, broker_output.throughput),
-    );
+    let bundles = count(broker_output.bundles, "bundle");
+    let rates = rates(broker_output.message_rate, broker_output.throughput);
     line("load", &format!("{bundles}, {rates}"))?;
     for pair in pairs {
         let hits = format!(
@@ -142,7 +140,8 @@ pub(super) fn rates(messages: f64, bytes: f64) -> String {
 }
 
 fn amount(amount: &Amount) -> String {
-    let (reached, wanted) = (amount.reached, amount.wanted);
+    let reached = amount.reached;
+    let wanted = amount.wanted;
     match amount.measure {
         Measure::Messages => format!("{} of {} messages/s", rate(reached), rate(wanted)),
         Measure::Bytes => joined([reached, wanted].map(bytes_per_second), " of "),

@@ -31,7 +31,8 @@ impl Drained {
     /// Places the bundles as a broker with this strategy does when it is drained. The moves of the
     /// plan count as done.
     pub(super) fn new(input: Input<'_>, result: &DryRunResult) -> Self {
-        let (load, constraints) = (input.load, input.constraints);
+        let load = input.load;
+        let constraints = input.constraints;
         let mut drained = Self::default();
         if constraints.drained.is_empty() {
             return drained;

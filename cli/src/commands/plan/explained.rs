@@ -149,7 +149,9 @@ impl Display for Explained {
 
 impl Display for Explanation {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let (strategy, mode, rounds) = (self.strategy, self.mode, self.rounds);
+        let strategy = self.strategy;
+        let mode = self.mode;
+        let rounds = self.rounds;
         writeln!(f, "strategy {strategy}, mode {mode}, round {rounds}\n")?;
         if let Some(explained) = &self.bundle {
             let mut line = |label, text: &str| details::statement(f, label, text);
@@ -160,7 +162,8 @@ impl Display for Explanation {
                 explained.topics,
             ) {
                 (Some(messages), Some(bytes), Some(topics)) => {
-                    let (rates, topics) = (details::rates(messages, bytes), count(topics, "topic"));
+                    let rates = details::rates(messages, bytes);
+                    let topics = count(topics, "topic");
                     line("load", &format!("{rates}, {topics}"))?;
                 }
                 _ => line("load", "unknown")?,

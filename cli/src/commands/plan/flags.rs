@@ -154,7 +154,7 @@ impl StrategyFlags {
     }
 
     /// The same for a running cluster, whose leader has the settings of one strategy.
-    pub(super) fn over(
+    pub(super) fn settings_from_leader(
         &self,
         strategies: &[Strategy],
         leader: Option<&Settings>,
@@ -176,10 +176,11 @@ impl StrategyFlags {
         &self,
         bases: impl Iterator<Item = Result<Settings, Error>>,
     ) -> Result<Vec<Settings>, Error> {
-        let settings = bases.map(|base| base.map(|base| self.without_set(base)));
+        let settings = bases.map(|base| base.map(|base| self.apply_avg_flags(base)));
         let mut settings: Vec<Settings> = settings.collect::<Result<_, _>>()?;
         for (key, value) in &self.set {
-            let (mut unknown, mut is_used) = (None, false);
+            let mut unknown = None;
+            let mut is_used = false;
             for one in &mut settings {
                 match set(one, key, value) {
                     Ok(changed) => (*one, is_used) = (changed, true),
@@ -194,7 +195,7 @@ impl StrategyFlags {
         Ok(settings)
     }
 
-    fn without_set(&self, settings: Settings) -> Settings {
+    fn apply_avg_flags(&self, settings: Settings) -> Settings {
         match settings {
             Settings::Avg(config) => Settings::Avg(self.change(config)),
             Settings::Global(mut config) => {
@@ -253,7 +254,8 @@ impl StrategyFlags {
         let lacks_mode =
             |settings: &&Settings| self.mode.is_some() && settings.mode() != self.mode();
         for other in settings.iter().filter(lacks_mode) {
-            let (strategy, mode) = (other.strategy(), other.mode());
+            let strategy = other.strategy();
+            let mode = other.mode();
             let warning = format!("the {strategy} strategy supports only mode {mode}");
             warn(err, &warning);
         }

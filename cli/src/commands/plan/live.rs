@@ -35,10 +35,11 @@ impl StrategyChoice {
         let strategy = self.strategy.unwrap_or_else(|| cluster.strategy());
         let strategies = self
             .strategy_flags
-            .over(&[strategy], cluster.settings.as_ref())?;
+            .settings_from_leader(&[strategy], cluster.settings.as_ref())?;
         self.strategy_flags.warn(&strategies, err);
         let seen = cluster.view(strategies)?;
-        let (load, context) = (&seen.load, &seen.context);
+        let load = &seen.load;
+        let context = &seen.context;
         let constraints = self.constraint_flags.constraints()?;
         let mut constraints = self.constraint_flags.resolve(constraints, load, err)?;
         cluster.constrain(&mut constraints);

@@ -108,7 +108,8 @@ impl Measurement {
         constraints: &Constraints,
     ) -> Result<Self, Error> {
         let clock = BootClock;
-        let (strategy, mode) = (settings.strategy(), settings.mode());
+        let strategy = settings.strategy();
+        let mode = settings.mode();
         let mut dry_run = dry_run_as_leader(settings, Context::default())?;
         memory::reset_peak();
         let mut times = Vec::new();

@@ -54,7 +54,8 @@ fn merged_word(words: &[&str]) -> Option<String> {
         numbered.push((number(word)?, *word));
     }
     numbered.sort_by(|(one, _), (other, _)| one.total_cmp(other));
-    let (least, greatest) = (numbered.first()?.1, numbered.last()?.1);
+    let least = numbered.first()?.1;
+    let greatest = numbered.last()?.1;
     Some(format!(
         "{} to {greatest}",
         least.trim_end_matches([' ', ',', ';', ':'])

@@ -156,7 +156,9 @@ impl Plan {
             Some(live) => (live.leader_view(strategies)?, Vec::new(), Source::Cluster),
             None => self.load(strategies, printer.err)?,
         };
-        let (load, mut context, strategies) = (seen.load, seen.context, seen.strategies);
+        let load = seen.load;
+        let mut context = seen.context;
+        let strategies = seen.strategies;
         if let Some(path) = &self.profiles {
             context.profiles.extend(profiles::read(path, &load)?);
         }
@@ -184,10 +186,8 @@ impl Plan {
                 let _ = writeln!(printer.err, "{accuracy}");
             }
         } else {
-            let (splits, unit) = (
-                Splits::new(&load, splits)?,
-                verdict::unit(&first.settings, &load),
-            );
+            let splits = Splits::new(&load, splits)?;
+            let unit = verdict::unit(&first.settings, &load);
             let mut output =
                 Output::new(&load, first.clone(), drained, splits, notes, self.details);
             output.accuracy = accuracy;
@@ -314,7 +314,8 @@ impl Plan {
             [] => vec![live.strategy()],
             chosen => chosen.to_vec(),
         };
-        self.strategy_flags.over(&asked, live.settings.as_ref())
+        self.strategy_flags
+            .settings_from_leader(&asked, live.settings.as_ref())
     }
 
     /// The strategies to use, with their settings.
@@ -349,13 +350,13 @@ mod tests {
 
     #[test]
     fn flag_defaults_match_the_library() {
-        let plan = parse("folder");
+        let plan = parse("directory");
         assert_eq!(plan.strategy_flags.avg_config(), Config::default());
         assert_eq!(
             plan.constraint_flags.constraints().unwrap(),
             Constraints::default()
         );
-        let plan = parse("folder --compare");
+        let plan = parse("directory --compare");
         let all = Vec::from_iter(Strategy::all().map(|strategy| strategy.settings(Mode::Safe)));
         assert_eq!(plan.strategies(None).unwrap(), all);
     }
@@ -363,7 +364,7 @@ mod tests {
     #[test]
     fn each_flag_sets_its_setting() {
         let plan = parse(
-            "folder --mode reference --low-threshold 1 --high-threshold 2 \
+            "directory --mode reference --low-threshold 1 --high-threshold 2 \
             --low-hits 3 --high-hits 4 --max-unload-ratio 0.5 --min-message-rate 6 \
             --min-throughput 7 --cpu-weight 8 --direct-memory-weight 9 \
             --bandwidth-in-weight 10 --bandwidth-out-weight 11",
@@ -401,12 +402,14 @@ mod tests {
                     serde_json::Value::String(text) => text.clone(),
                     other => other.to_string(),
                 };
-                let plan = parse(&format!("folder --strategy {strategy} --set {key}={value}"));
+                let plan = parse(&format!(
+                    "directory --strategy {strategy} --set {key}={value}"
+                ));
                 plan.strategies(None).unwrap();
             }
         }
         let plan =
-            parse("folder --strategy threshold --set weights.cpu=2 --set threshold_points=3");
+            parse("directory --strategy threshold --set weights.cpu=2 --set threshold_points=3");
         let Settings::Threshold(config) = &plan.strategies(None).unwrap()[0] else {
             panic!("another strategy");
         };
@@ -417,7 +420,7 @@ mod tests {
             "threshold=1",
             "threshold_points=high",
         ] {
-            let plan = parse(&format!("folder --strategy threshold --set {wrong}"));
+            let plan = parse(&format!("directory --strategy threshold --set {wrong}"));
             assert!(plan.strategies(None).is_err(), "{wrong}");
         }
     }

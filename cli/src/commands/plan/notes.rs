@@ -8,7 +8,8 @@ use std::fmt::{self, Formatter};
 pub(super) fn notes(f: &mut Formatter<'_>, notes: &[Note], details: Details) -> fmt::Result {
     let mut rows: Vec<(Vec<String>, String)> = Vec::new();
     for note in notes {
-        let (broker, text) = (note.broker.to_string(), note.what.to_string());
+        let broker = note.broker.to_string();
+        let text = note.what.to_string();
         let same = rows.iter_mut().find(|(_, other)| *other == text);
         match same.filter(|_| !details.wanted) {
             Some((brokers, _)) => brokers.push(broker),

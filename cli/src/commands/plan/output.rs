@@ -69,7 +69,9 @@ impl Output {
         notes: Vec<Note>,
         details: Details,
     ) -> Self {
-        let (settings, rounds, plan) = (result.settings, result.rounds, result.plan);
+        let settings = result.settings;
+        let rounds = result.rounds;
+        let plan = result.plan;
         let brokers = plan.brokers.into_iter().map(|(broker, verdict)| {
             let after = drained
                 .score_after(&broker)

@@ -58,7 +58,8 @@ impl<'a> Input<'a> {
         strategies: Vec<Settings>,
         reference: Option<Reference>,
     ) -> Result<(Vec<DryRunResult>, Option<Findings>), Error> {
-        let (mut results, mut findings) = (Vec::new(), None);
+        let mut results = Vec::new();
+        let mut findings = None;
         for settings in strategies {
             if let Some(reference) = reference
                 && let Some(result) = reference.dry_run(&settings, self.load, self.constraints)?
@@ -81,7 +82,8 @@ pub(super) fn measure(
     input: Input<'_>,
     results: Vec<DryRunResult>,
 ) -> Vec<(DryRunResult, Vec<Namespace>)> {
-    let (load, profiles) = (input.load, &input.context.profiles);
+    let load = input.load;
+    let profiles = &input.context.profiles;
     let config = results.iter().find_map(|result| match &result.settings {
         Settings::Payback(config) => Some(config.clone()),
         _ => None,

@@ -72,7 +72,8 @@ impl Output {
             }
             0 => writeln!(f, "nothing moves, however long this load lasts"),
             moves => {
-                let (moves, rounds) = (count(moves, "move"), count(self.rounds, "round"));
+                let moves = count(moves, "move");
+                let rounds = count(self.rounds, "round");
                 writeln!(f, "{moves} once this load has lasted {rounds}")
             }
         }

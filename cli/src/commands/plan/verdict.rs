@@ -56,7 +56,8 @@ impl Output {
         let sources: BTreeSet<&BrokerId> = moves.iter().map(|planned| &planned.from).collect();
         let names = Vec::from_iter(sources.iter().map(ToString::to_string)).join(" and ");
         let targets: BTreeSet<&BrokerId> = moves.iter().map(|planned| &planned.to).collect();
-        let (bundles, targets) = (count(moves.len(), "bundle"), count(targets.len(), "broker"));
+        let bundles = count(moves.len(), "bundle");
+        let targets = count(targets.len(), "broker");
         let highest = self.highest_after(unit);
         let what = format!("Draining {names} moves {bundles} to {targets}");
         Some(format!("{what}; the highest score is then {highest}."))
@@ -80,7 +81,8 @@ impl Output {
             };
             return text.to_owned();
         };
-        let (broker, score) = (&hottest.broker, score_of(hottest, unit));
+        let broker = &hottest.broker;
+        let score = score_of(hottest, unit);
         if self.brokers.len() == 1 {
             return format!("The reports name only one broker, {broker} at {score}.");
         }
@@ -115,7 +117,8 @@ impl Output {
         let Some(hottest) = hot.max_by(|a, b| by_score(a, b)) else {
             return String::new();
         };
-        let (broker, score) = (&hottest.broker, score_of(hottest, unit));
+        let broker = &hottest.broker;
+        let score = score_of(hottest, unit);
         let bundles = match self.moves.len() + self.unloads.len() {
             1 => "1 bundle moves".to_owned(),
             many => format!("{many} bundles move"),
@@ -135,7 +138,8 @@ impl Output {
             let cold = &target.broker;
             return format!("{who}, {cold} at {before}: {bundles}, then {from} and {to}.");
         }
-        let (targets, after) = (count(targets.len(), "broker"), self.highest_after(unit));
+        let targets = count(targets.len(), "broker");
+        let after = self.highest_after(unit);
         format!("{who}: {bundles} to {targets}, then the highest score is {after}.")
     }
 }

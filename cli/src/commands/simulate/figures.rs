@@ -62,7 +62,8 @@ pub(super) fn write_plot(f: &mut Formatter<'_>, heading: &str, plot: &Plot) -> f
 
 /// The scenario's name, and its description if it has one.
 pub(super) fn headline(scenario: &str, about: &str) -> String {
-    let (scenario, about) = (one_line(scenario), one_line(about));
+    let scenario = one_line(scenario);
+    let about = one_line(about);
     if about.is_empty() {
         return scenario.into_owned();
     }

@@ -160,11 +160,11 @@ impl Simulate {
         let shedder = loaded.reference.shedder(shedder, &mut scenario)?;
         let constraints = scenario.constraints.clone();
         let temporary = tempfile::tempdir().map_err(Error::Temporary)?;
-        let folder = self
+        let directory = self
             .log
             .clone()
             .unwrap_or_else(|| temporary.path().join("log"));
-        let mut run = self.start(scenario, shedder, &folder)?;
+        let mut run = self.start(scenario, shedder, &directory)?;
         output.record_rounds(&mut run, loaded.moments)?;
         output.verdict = output.describe_verdict();
         if output.interrupted {
@@ -224,15 +224,15 @@ impl Simulate {
         &self,
         scenario: Scenario,
         shedder: Box<dyn Shedder>,
-        folder: &Path,
+        directory: &Path,
     ) -> Result<ClusterRun, Error> {
         if let Some(address) = &self.engine {
             let log = engine::create(address, Position::ZERO)?;
             return ClusterRun::start(scenario, shedder, move |_| log).map_err(Error::from);
         }
-        crate::folder::check_unused(folder)?;
+        crate::directory::check_unused(directory)?;
         // The log of a simulation need not survive a power cut, so it is never synced.
-        let log = FileLogBuilder::on(crate::folder::LogDirectory::create(folder)?)
+        let log = FileLogBuilder::on(crate::directory::LogDirectory::create(directory)?)
             .durability(Durability::Never)
             .segment_bytes(SEGMENT_BYTES)
             .open()?;

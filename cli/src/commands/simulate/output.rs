@@ -172,7 +172,8 @@ impl RoundOutput {
             moves: moves.collect(),
             splits: round.splits.iter().map(SplitOutput::from).collect(),
             compacted: round.compacted.as_ref().map(|compacted| {
-                let (bundle, horizon) = (&compacted.bundle, compacted.horizon);
+                let bundle = &compacted.bundle;
+                let horizon = compacted.horizon;
                 let record = &compacted.row.record;
                 format!("{bundle} was {record} when the log was compacted up to {horizon}")
             }),

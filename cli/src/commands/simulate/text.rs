@@ -60,7 +60,8 @@ impl Output {
         plot.add("coldest", coldest, f64::min);
         for (index, round) in self.rounds.iter().enumerate() {
             for event in &round.events {
-                let (number, time) = (round.round, time(round.at_s));
+                let number = round.round;
+                let time = time(round.at_s);
                 plot.add_event(index, format!("{event} (round {number}, {time})"));
             }
         }

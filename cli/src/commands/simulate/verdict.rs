@@ -17,7 +17,8 @@ impl Output {
     }
 
     fn describe_moves(&self) -> String {
-        let (strategy, moves) = (self.strategy, self.moves);
+        let strategy = self.strategy;
+        let moves = self.moves;
         let rounds = count(self.rounds.len(), "round");
         let splits = match self.splits {
             0 => String::new(),

@@ -10,7 +10,8 @@ use std::fmt;
 impl fmt::Display for Output {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         paragraph(f, "", &self.verdict)?;
-        let (tried, seeds) = (count(self.tried, "setting"), count(self.seeds, "seed"));
+        let tried = count(self.tried, "setting");
+        let seeds = count(self.seeds, "seed");
         let scenarios = self.scenarios.join(", ");
         writeln!(
             f,
@@ -25,7 +26,8 @@ impl fmt::Display for Output {
             self.show_curve(f)?;
         }
         if self.holds() || (self.held_back.runs == 0 && !self.best.is_empty()) {
-            let (strategy, mode) = (self.strategy, self.mode);
+            let strategy = self.strategy;
+            let mode = self.mode;
             let intro = "To use the best settings in a scenario:";
             writeln!(f, "\n{intro}\n\n[shedder]\nstrategy = \"{strategy}\"")?;
             if mode == Mode::Reference {
@@ -109,7 +111,8 @@ impl Output {
 
 impl fmt::Display for HeldBack {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (gain, error) = (self.gain, self.gain_error);
+        let gain = self.gain;
+        let error = self.gain_error;
         if self.runs == 1 {
             return writeln!(
                 f,

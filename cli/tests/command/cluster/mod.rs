@@ -1,4 +1,4 @@
-//! `deedbook cluster` on the folder of a log: its output about brokers, moves and times.
+//! `deedbook cluster` on the directory of a log: its output about brokers, moves and times.
 
 mod connections;
 mod offers;
@@ -24,24 +24,31 @@ const TWO: u64 = 1_748_786_400;
 
 /// A log whose entries were written at chosen times.
 struct Day {
-    folder: TempDir,
+    directory: TempDir,
     log: FileLog,
     counter: u64,
 }
 
 impl Day {
     fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let log = FileLog::builder(folder.path().join("log")).open().unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let log = FileLog::builder(directory.path().join("log"))
+            .open()
+            .unwrap();
         Self {
-            folder,
+            directory,
             log,
             counter: 0,
         }
     }
 
     fn dir(&self) -> String {
-        self.folder.path().join("log").to_str().unwrap().to_owned()
+        self.directory
+            .path()
+            .join("log")
+            .to_str()
+            .unwrap()
+            .to_owned()
     }
 
     fn member(&self, member: Member) -> Position {
@@ -115,7 +122,8 @@ impl Day {
 /// upper one. At 14:05 it gives the lower bundle to `b:1`, which is done at 14:06.
 fn afternoon() -> (Day, Holder, Holder, Epoch) {
     let mut day = Day::new();
-    let (a, b) = (day.join("a:1"), day.join("b:1"));
+    let a = day.join("a:1");
+    let b = day.join("b:1");
     let session = a.session;
     let epoch = Epoch::at(day.member(Member::Elected { session }));
     day.write(0, &a, Some(epoch), Body::LeaderStarted);
@@ -224,7 +232,8 @@ fn status_starts_with_a_dead_broker() {
         let found = cluster(&day.dir(), &["who", bundle], 0);
         Position::new(found["bundles"][0]["position"].as_u64().unwrap())
     };
-    let (lower, upper) = (position(LOWER), position(UPPER));
+    let lower = position(LOWER);
+    let upper = position(UPPER);
     day.give(400, (&a, Some(epoch)), LOWER, lower, &a);
     day.give(400, (&a, Some(epoch)), UPPER, upper, &a);
     let status = cluster(&day.dir(), &["status"], 0);
@@ -463,7 +472,7 @@ fn log_that_no_process_has_open_serves_nothing() {
 fn compaction_keeps_the_reason_of_a_drain_and_is_named_for_lost_history() {
     let (
         Day {
-            folder,
+            directory,
             log,
             counter,
         },
@@ -472,13 +481,13 @@ fn compaction_keeps_the_reason_of_a_drain_and_is_named_for_lost_history() {
         _,
     ) = afternoon();
     drop(log);
-    let dir = folder.path().join("copy").to_str().unwrap().to_owned();
+    let dir = directory.path().join("copy").to_str().unwrap().to_owned();
     // A copy consists of a snapshot alone.
-    let original = folder.path().join("log");
+    let original = directory.path().join("log");
     crate::text(&["log", "copy", original.to_str().unwrap(), &dir]);
     let log = FileLog::open(&dir).unwrap();
     let mut day = Day {
-        folder,
+        directory,
         log,
         counter,
     };

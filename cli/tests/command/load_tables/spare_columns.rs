@@ -6,7 +6,8 @@ use deedbook_cli::readers::load_table;
 /// Half an hour of four shards with the loads 100 to 400, which grow by one in odd minutes.
 fn table(header: &str, template: &str) -> String {
     let rows = (0..120).map(|row| {
-        let (minute, shard) = (row / 4, row % 4);
+        let minute = row / 4;
+        let shard = row % 4;
         let cells = template.split(',').map(|cell| match cell {
             "DATE" => format!("2026-01-31 14:{minute:02}"),
             "UNIX" => (1_769_868_000 + minute * 60).to_string(),

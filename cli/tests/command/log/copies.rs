@@ -28,7 +28,8 @@ fn payloads(dir: &str) -> Vec<(Position, deedbook::log::Payload)> {
 #[test]
 fn copy_has_equal_ownership_and_continues_above_all_positions() {
     let fixture = Fixture::trimmed();
-    let (copy, above) = (fixture.place("copy"), fixture.place("above"));
+    let copy = fixture.place("copy");
+    let above = fixture.place("above");
     let copied = json(&["log", "copy", &fixture.dir(), &copy], 0);
     let mut printed = BTreeSet::new();
     keys(&copied, "", &mut printed);
@@ -60,7 +61,8 @@ fn copy_has_equal_ownership_and_continues_above_all_positions() {
 #[test]
 fn backup_equals_the_log_and_a_restored_log_has_a_new_id() {
     let fixture = Fixture::trimmed();
-    let (copy, restored) = (fixture.place("copy"), fixture.place("restored"));
+    let copy = fixture.place("copy");
+    let restored = fixture.place("restored");
     let copied = json(&["log", "backup", &fixture.dir(), &copy], 0);
     assert_eq!(payloads(&copy), payloads(&fixture.dir()));
     let digest = |dir: &str| json(&["log", "digest", dir], 0);
@@ -178,11 +180,12 @@ fn copy_never_replaces_files() {
 
 #[test]
 fn damage_is_not_copied() {
-    let folder = Fixture::trimmed().close();
-    let dir = folder.path().join("log");
+    let directory = Fixture::trimmed().close();
+    let dir = directory.path().join("log");
     super::damage::flip(&super::damage::segments(&dir)[1], 100);
-    let target = folder.path().join("copy");
-    let (dir, target) = (dir.to_str().unwrap(), target.to_str().unwrap());
+    let target = directory.path().join("copy");
+    let dir = dir.to_str().unwrap();
+    let target = target.to_str().unwrap();
     let output = refused(&["log", "backup", dir, target]);
     assert!(output.contains("is damaged at byte"), "{output}");
     assert!(!Path::new(target).exists());

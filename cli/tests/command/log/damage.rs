@@ -39,9 +39,9 @@ fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
         .collect()
 }
 
-/// A closed log in its folder, with the digest after each record.
+/// A closed log in its directory, with the digest after each record.
 struct Closed {
-    _folder: tempfile::TempDir,
+    _directory: tempfile::TempDir,
     dir: PathBuf,
     digests: BTreeMap<u64, String>,
     end: u64,
@@ -52,10 +52,10 @@ impl Closed {
         let fixture = Fixture::trimmed();
         let digests = fixture.digests().into_iter().collect();
         let end = fixture.log.end().get();
-        let folder = fixture.close();
-        let dir = folder.path().join("log");
+        let directory = fixture.close();
+        let dir = directory.path().join("log");
         Self {
-            _folder: folder,
+            _directory: directory,
             dir,
             digests,
             end,

@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::process::Command;
 
-/// Runs a script in which `$1` is the command and `$2` a folder where a disk of 4 MiB can be
+/// Runs a script in which `$1` is the command and `$2` a directory where a disk of 4 MiB can be
 /// mounted, in its own mount namespace.
 fn on_a_small_disk(script: &str) -> String {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let mount = "mount -t tmpfs -o size=4m tmpfs \"$2\" || exit 99\n";
     let run = Command::new("unshare")
         .args(["--user", "--map-root-user", "--mount", "sh", "-c"])
         .arg(format!("{mount}{script}"))
         .args(["sh", env!("CARGO_BIN_EXE_deedbook")])
-        .arg(folder.path())
+        .arg(directory.path())
         .output()
         .expect("`unshare` is installed");
     assert!(run.status.success(), "{run:?}");
@@ -85,12 +85,12 @@ fn mount_point_is_restored_and_repaired_and_keeps_the_damaged_files() {
     assert_eq!(output, "restore 0\nrepair 0\nrepaired 0\noriginal 1\n");
 }
 
-/// Runs a script in which `$1` is the command and `$2` an empty folder.
+/// Runs a script in which `$1` is the command and `$2` an empty directory.
 fn run(script: &str) -> std::process::Output {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     Command::new("sh")
         .args(["-c", script, "sh", env!("CARGO_BIN_EXE_deedbook")])
-        .arg(folder.path())
+        .arg(directory.path())
         .output()
         .unwrap()
 }

@@ -41,8 +41,8 @@ fn lose_last_segment(dir: &str) {
 fn fences_increase_across_any_sequence_of_restores_copies_and_repairs() {
     for seed in selected(0..3) {
         let mut rng = ChaCha8Rng::seed_from_u64(seed);
-        let folder = tempfile::tempdir().unwrap();
-        let place = |name: String| folder.path().join(name).display().to_string();
+        let directory = tempfile::tempdir().unwrap();
+        let place = |name: String| directory.path().join(name).display().to_string();
         let mut live = place("first".to_owned());
         let mut highest = serve(&live);
         json(&["log", "compact", &live], 0);
@@ -100,8 +100,8 @@ fn log_that_is_ahead_of_the_clock_needs_an_explicit_position() {
 /// The log was last restored on a machine whose clock is a little ahead of this one's.
 #[test]
 fn fences_increase_if_the_backup_is_slightly_ahead_of_the_clock() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let place = |name: &str| directory.path().join(name).display().to_string();
     let [first, live, backup] = ["first", "live", "backup"].map(place);
     serve(&first);
     let ahead = jiff::Timestamp::now() + Duration::from_secs(2);
@@ -121,8 +121,8 @@ fn fences_increase_if_the_backup_is_slightly_ahead_of_the_clock() {
 /// As after the machine's clock was set back.
 #[test]
 fn fences_increase_across_the_repair_of_a_log_that_is_ahead_of_the_clock() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = |name: &str| folder.path().join(name).display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let place = |name: &str| directory.path().join(name).display().to_string();
     let [first, live] = ["first", "live"].map(place);
     let mut highest = serve(&first);
     json(

@@ -18,7 +18,7 @@ const SEGMENT_BYTES: u64 = 512;
 
 /// The log, open for writing as in a broker.
 pub(crate) struct Fixture {
-    folder: TempDir,
+    directory: TempDir,
     pub(crate) log: FileLog,
     a: Holder,
     b: Holder,
@@ -30,8 +30,8 @@ impl Fixture {
     /// Writes positions 1 to 5: a and b join, a becomes leader with epoch 4 and creates the
     /// namespace.
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let log = FileLog::builder(folder.path().join("log"))
+        let directory = tempfile::tempdir().unwrap();
+        let log = FileLog::builder(directory.path().join("log"))
             .segment_bytes(SEGMENT_BYTES)
             .open()
             .unwrap();
@@ -45,11 +45,12 @@ impl Fixture {
             });
             Holder::new(broker, SessionToken::at(session))
         };
-        let (a, b) = (join("a"), join("b"));
+        let a = join("a");
+        let b = join("b");
         let session = a.session;
         let epoch = Epoch::at(member(Member::Elected { session }));
         let mut fixture = Self {
-            folder,
+            directory,
             log,
             a,
             b,
@@ -66,7 +67,7 @@ impl Fixture {
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     pub(crate) fn dir(&self) -> String {
@@ -75,7 +76,12 @@ impl Fixture {
 
     /// A path beside the log.
     pub(crate) fn place(&self, name: &str) -> String {
-        self.folder.path().join(name).to_str().unwrap().to_owned()
+        self.directory
+            .path()
+            .join(name)
+            .to_str()
+            .unwrap()
+            .to_owned()
     }
 
     fn write(&mut self, author: char, body: Body) -> u64 {
@@ -193,9 +199,9 @@ impl Fixture {
         deedbook::storage::FsStorage::existing(self.dir()).unwrap()
     }
 
-    /// Closes the log and returns its folder.
+    /// Closes the log and returns its directory.
     pub(crate) fn close(self) -> TempDir {
         self.log.close();
-        self.folder
+        self.directory
     }
 }

@@ -1,4 +1,4 @@
-//! Folders that no command can use, and the errors.
+//! Directories that no command can use, and the errors.
 
 use super::{Fixture, json, refused};
 use std::fs;
@@ -24,16 +24,14 @@ fn open_log_can_be_read_but_not_written() {
 
 #[test]
 fn every_command_reports_a_missing_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let directory = tempfile::tempdir().unwrap();
+    let place = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
     fs::create_dir(place("empty")).unwrap();
     fs::write(place("file"), "x").unwrap();
-    let (empty, missing, file, target) = (
-        place("empty"),
-        place("missing"),
-        place("file"),
-        place("target"),
-    );
+    let empty = place("empty");
+    let missing = place("missing");
+    let file = place("file");
+    let target = place("target");
     let bundle = super::fixture::LOWER;
     let further: [(&str, &[&str]); 10] = [
         ("stat", &[]),
@@ -67,7 +65,7 @@ fn every_command_reports_a_missing_log() {
     }
     assert_eq!(fs::read_dir(&empty).unwrap().count(), 0);
     assert_eq!(
-        fs::read_dir(folder.path()).unwrap().count(),
+        fs::read_dir(directory.path()).unwrap().count(),
         2,
         "nothing was made"
     );
@@ -75,8 +73,8 @@ fn every_command_reports_a_missing_log() {
 
 #[test]
 fn newer_format_is_not_reported_as_damage_or_repaired() {
-    let folder = Fixture::trimmed().close();
-    let dir = folder.path().join("log");
+    let directory = Fixture::trimmed().close();
+    let dir = directory.path().join("log");
     let segment = &super::damage::segments(&dir)[0];
     let mut bytes = fs::read(segment).unwrap();
     bytes[8] = 2;

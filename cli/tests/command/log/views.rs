@@ -117,7 +117,8 @@ fn stat_counts_records_and_names_the_oldest_bundle_in_flight() {
 fn at_shows_ownership_at_every_known_position() {
     let fixture = Fixture::trimmed();
     let digests = fixture.digests();
-    let (oldest, last) = (digests[0].0, digests.last().unwrap().0);
+    let oldest = digests[0].0;
+    let last = digests.last().unwrap().0;
     assert!(oldest > 5 && last - oldest > 30, "{oldest} to {last}");
     for (position, digest) in digests.iter().step_by(7).chain(digests.last()) {
         let found = json(&["log", "at", &fixture.dir(), &position.to_string()], 0);
@@ -175,9 +176,10 @@ fn dump_begins_at_a_position_and_has_a_line_for_each_record() {
 #[cfg(unix)]
 #[test]
 fn ctrl_c_leaves_no_partial_result() {
-    let folder = tempfile::tempdir().unwrap();
-    let place = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let (dir, copy) = (place("log"), place("copy"));
+    let directory = tempfile::tempdir().unwrap();
+    let place = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let dir = place("log");
+    let copy = place("copy");
     let made = json(&["log", "generate", &dir, "--changes", "5000"], 0);
     let commands = [
         (vec!["backup", &dir, &copy], place("copy/deedbook-staging")),

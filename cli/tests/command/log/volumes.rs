@@ -62,7 +62,7 @@ fn new_log_is_written_into_the_volume_and_belongs_to_its_owner() {
 fn owner_and_mode_survive_repair_compaction_backup_and_restore() {
     let fixture = Fixture::trimmed();
     let [dir, backup, restored] = ["log", "backup", "restored"].map(|name| fixture.place(name));
-    let _folder = fixture.close();
+    let _directory = fixture.close();
     flip(&segments(Path::new(&dir))[0], 100);
     fs::remove_file(format!("{dir}/LOCK")).unwrap();
     for file in files(&dir) {
@@ -128,7 +128,7 @@ fn interrupted_repair_can_be_repeated() {
     for moved in [&[][..], &["snapshot"], &["snapshot", "log"]] {
         let fixture = Fixture::trimmed();
         let [dir, crashed] = ["log", "log.damaged-1"].map(|name| fixture.place(name));
-        let _folder = fixture.close();
+        let _directory = fixture.close();
         flip(&segments(Path::new(&dir)).pop().unwrap(), 80);
         let repaired = json(&["log", "repair", &dir, "--apply"], 0);
 

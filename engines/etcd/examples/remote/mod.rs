@@ -44,7 +44,8 @@ fn reply(line: &str, storage: &dyn Shared) -> Option<String> {
     let request = words.next()?;
     let numbers: Option<Vec<u64>> = words.map(|word| word.parse().ok()).collect();
     let [first, second, fence] = numbers?.try_into().ok()?;
-    let (first, fence) = (u32::try_from(first).ok()?, Fence::new(fence));
+    let first = u32::try_from(first).ok()?;
+    let fence = Fence::new(fence);
     if request == "write" {
         let written = storage.write(first, second, fence);
         return Some(if written.is_ok() { "ok" } else { "fenced" }.to_owned());

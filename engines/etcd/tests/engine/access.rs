@@ -114,14 +114,15 @@ fn user_is_accepted_while_auth_is_disabled() {
 /// user.
 #[test]
 fn changing_users_stops_no_broker() {
-    let folder = tempfile::tempdir().unwrap();
-    let key = folder.path().join("key");
+    let directory = tempfile::tempdir().unwrap();
+    let key = directory.path().join("key");
     std::fs::write(&key, "signs the tokens").unwrap();
     let tokens = format!("jwt,priv-key={},sign-method=HS256,ttl=10m", key.display());
     let etcd = Etcd::start(1, &["--auth-token", &tokens]);
     enable_auth(&etcd);
     let cluster = etcd.connect(patient().user("root", "secret"));
-    let (registry, log) = (cluster.registry(), cluster.log());
+    let registry = cluster.registry();
+    let log = cluster.log();
     let session = registry.register(&"a:1".parse().unwrap()).unwrap();
     let mut tail = log.tail(Position::ZERO).unwrap();
     for (counter, name) in (1..).zip(["first", "second"]) {
@@ -130,7 +131,8 @@ fn changing_users_stops_no_broker() {
             client.user_add(name, "secret", None).await.map(drop)
         });
         assert_eq!(registry.renew(session), Ok(()), "after the {name} change");
-        let (entry, guard) = (entry(9, counter), Guard::None);
+        let entry = entry(9, counter);
+        let guard = Guard::None;
         let appended = log.append(Append { entry, guard }).wait().unwrap();
         let position = appended.unwrap().position;
         until("the entry is read", || {
@@ -148,7 +150,8 @@ fn read_only_user_can_list_members() {
     add_user(&etcd, "reader", PermissionType::Read);
     enable_auth(&etcd);
     let connect = |name| etcd.connect(patient().user(name, "secret")).registry();
-    let (brokers, reader) = (connect("root"), connect("reader"));
+    let brokers = connect("root");
+    let reader = connect("reader");
     let session = brokers.register(&"a:1".parse().unwrap()).unwrap();
     assert!(reader.members().unwrap().is_alive(session));
     etcd.operate(0, |mut client| async move {
@@ -173,7 +176,8 @@ fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
         EtcdCluster::connect([endpoint(deaf.port()), endpoint(late.port())], options).unwrap();
     deaf.hold_responses(true);
     late.hold(true);
-    let (entry, guard) = (entry(9, 1), Guard::None);
+    let entry = entry(9, 1);
+    let guard = Guard::None;
     let outcome = cluster.log().append(Append { entry, guard });
     let entries = || {
         etcd.operate(0, |mut client| async move {
@@ -209,8 +213,8 @@ fn closed_port_is_reported_immediately() {
 }
 
 fn file(name: &str) -> PathBuf {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls");
-    folder.join(name)
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/tls");
+    directory.join(name)
 }
 
 fn path(name: &str) -> String {
@@ -231,7 +235,8 @@ fn tls_with_client_certificate() -> Tls {
 
 /// A server with TLS.
 fn encrypted(flags: &[&str]) -> Etcd {
-    let (certificate, key) = (path("server.pem"), path("server.key"));
+    let certificate = path("server.pem");
+    let key = path("server.key");
     let files = ["--cert-file", &certificate, "--key-file", &key];
     let etcd = Etcd::encrypted(&[&files, flags].concat());
     until("it answers", || {
@@ -263,7 +268,8 @@ fn mutual_tls_admits_only_clients_with_a_certificate() {
             matches!(error, Error::Insecure { reason, .. } if reason == expected)
         });
     };
-    let (tls, endpoint) = (patient().tls(tls_with_ca()), etcd.endpoints().remove(0));
+    let tls = patient().tls(tls_with_ca());
+    let endpoint = etcd.endpoints().remove(0);
     is_named(tls.clone(), endpoint.clone(), TlsFault::ClientRefused);
     let endpoint = format!("http://{}", etcd.host());
     is_named(patient(), endpoint, TlsFault::ClientPlain);

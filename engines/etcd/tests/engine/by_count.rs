@@ -81,7 +81,8 @@ fn start(etcd: &Etcd, name: &str, hooks: &Hooks, balancer: Option<ByCount>) -> C
 fn run(etcd: &Etcd, args: &[&str]) -> Value {
     let server = format!("etcd://{}", etcd.host());
     let address = format!("{server}/count/");
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let command = ["deedbook", "--json", "cluster", &address];
     deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
     assert!(!out.is_empty(), "{}", String::from_utf8_lossy(&err));
@@ -122,7 +123,8 @@ fn only_a() -> Constraints {
 /// No round is scheduled, so the arrivals alone start the moves. `--nocapture` shows their time.
 #[test]
 fn scaling_from_three_to_five_brokers_takes_48_moves() {
-    let (etcd, hooks) = (Etcd::one(), Hooks::default());
+    let etcd = Etcd::one();
+    let hooks = Hooks::default();
     let mut by_count = ByCount::default();
     by_count.schedule.interval = Duration::from_secs(3600);
     let join = |name| start(&etcd, name, &hooks, Some(by_count.clone()));
@@ -151,7 +153,8 @@ fn scaling_from_three_to_five_brokers_takes_48_moves() {
 
 #[test]
 fn balance_command_evens_counts_and_lists_avoided_brokers() {
-    let (etcd, hooks) = (Etcd::one(), Hooks::default());
+    let etcd = Etcd::one();
+    let hooks = Hooks::default();
     let run = |args: &[&str]| run(&etcd, args);
     let (a, b) = full_and_empty(&etcd, 12, &hooks);
     let sick = Hooks {
@@ -184,7 +187,8 @@ fn balance_command_evens_counts_and_lists_avoided_brokers() {
 /// Two manual transfers are in flight, so four more moves even out twelve bundles.
 #[test]
 fn balance_command_counts_moves_in_flight_and_refills_promptly() {
-    let (etcd, hooks) = (Etcd::one(), Hooks::slow());
+    let etcd = Etcd::one();
+    let hooks = Hooks::slow();
     let (a, b) = full_and_empty(&etcd, 12, &hooks);
     let bundles: Vec<_> = a.read(|table| table.rows().map(|row| row.0.clone()).collect());
     for bundle in &bundles[..2] {
@@ -220,7 +224,8 @@ fn balance_command_counts_moves_in_flight_and_refills_promptly() {
 
 #[test]
 fn drain_command_is_refused_if_constraints_forbid_it() {
-    let (etcd, hooks) = (Etcd::one(), Hooks::default());
+    let etcd = Etcd::one();
+    let hooks = Hooks::default();
     let (a, b) = full_and_empty(&etcd, 2, &hooks);
     a.constrain(only_a());
     let refused = run(&etcd, &["drain", "a:1", "--within", "40s"]);
@@ -235,7 +240,8 @@ fn drain_command_is_refused_if_constraints_forbid_it() {
 
 #[test]
 fn drain_command_explains_a_stuck_drain() {
-    let (etcd, hooks) = (Etcd::one(), Hooks::slow());
+    let etcd = Etcd::one();
+    let hooks = Hooks::slow();
     let (a, _b) = full_and_empty(&etcd, 2, &hooks);
     let drain = || run(&etcd, &["drain", "a:1", "--within", "1m"]);
     let first = thread::scope(|scope| {

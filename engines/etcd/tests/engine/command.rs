@@ -14,7 +14,8 @@ use std::time::Duration;
 
 /// Runs the command. Returns its JSON output and its status.
 pub(crate) fn run(args: &[&str]) -> (Value, Status) {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let args = ["deedbook", "--json"].iter().chain(args);
     let status = deedbook_cli::run(args, &mut out, &mut err);
     let found = serde_json::from_slice(&out).unwrap_or_default();
@@ -49,10 +50,12 @@ fn address(etcd: &Etcd, prefix: &str) -> String {
 #[test]
 fn log_copy_between_files_and_etcd_keeps_the_content() {
     let etcd = Etcd::one();
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    let (first, last) = (path("first"), path("last"));
-    let (one, other) = (address(&etcd, "one"), address(&etcd, "other"));
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).to_str().unwrap().to_owned();
+    let first = path("first");
+    let last = path("last");
+    let one = address(&etcd, "one");
+    let other = address(&etcd, "other");
     let made_up = ["--bundles", "50", "--changes", "300"];
     run_ok(&[&["log", "generate", &first], &made_up[..]].concat());
     let digest = |log: &str| run_ok(&["log", "digest", log])["digest"].clone();
@@ -210,7 +213,8 @@ fn owners(address: &str) -> Vec<String> {
 #[test]
 fn cluster_commands_inspect_and_control_a_running_cluster() {
     let etcd = Etcd::one();
-    let (a, b) = (broker(&etcd, "a:1", 80.0), broker(&etcd, "b:1", 10.0));
+    let a = broker(&etcd, "a:1", 80.0);
+    let b = broker(&etcd, "b:1", 10.0);
     let bundles = fill(&a, 4);
     let address = address(&etcd, "live");
     let names: Vec<_> = bundles.iter().map(ToString::to_string).collect();
@@ -306,7 +310,8 @@ fn balancing_switch_applies_to_all_brokers() {
 #[test]
 fn balance_command_uses_reported_load() {
     let etcd = Etcd::one();
-    let (a, b) = (broker(&etcd, "a:1", 80.0), broker(&etcd, "b:1", 10.0));
+    let a = broker(&etcd, "a:1", 80.0);
+    let b = broker(&etcd, "b:1", 10.0);
     fill(&a, 8);
     a.report_load(load(&a, 80.0));
     b.report_load(load(&b, 10.0));
@@ -343,7 +348,8 @@ fn balance_command_uses_reported_load() {
 fn address_without_a_cluster_is_an_error_with_advice() {
     let etcd = Etcd::one();
     let output = |address: &str| {
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let status = deedbook_cli::run(["deedbook", "cluster", address], &mut out, &mut err);
         assert_eq!((status, out), (Status::Unusable, Vec::new()));
         String::from_utf8(err).unwrap()

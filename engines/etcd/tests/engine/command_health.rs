@@ -51,7 +51,8 @@ impl World {
 
     fn run(&self, args: &[&str]) -> (String, Status) {
         let address = format!("etcd://{}", self.0.host());
-        let (mut out, mut err) = (Vec::new(), Vec::new());
+        let mut out = Vec::new();
+        let mut err = Vec::new();
         let command = ["deedbook", "cluster", &address];
         let status = deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
         (String::from_utf8([out, err].concat()).unwrap(), status)
@@ -145,7 +146,8 @@ impl OwnershipHandler for ManualRelease {
 
 #[test]
 fn status_blames_the_source_for_a_stuck_release_and_lists_a_suspended_bundle() {
-    let (world, bundle) = (World(Etcd::one()), BUNDLE.parse().unwrap());
+    let world = World(Etcd::one());
+    let bundle = BUNDLE.parse().unwrap();
     let (sender, releases) = mpsc::channel();
     let source = world.join("a:1", ManualRelease(sender));
     source.place(&bundle).wait_result().unwrap();
@@ -206,7 +208,8 @@ fn broker() {
     until("all have joined", || broker.members().sessions().len() == 3);
     if name == "a:1" {
         assert!(broker.wait_ready(TIMEOUT));
-        let (namespace, cuts) = ("t/n".parse().unwrap(), Cuts::even(KeyRange::FULL, 24));
+        let namespace = "t/n".parse().unwrap();
+        let cuts = Cuts::even(KeyRange::FULL, 24);
         broker
             .ensure_namespace(&namespace, cuts)
             .wait_result()
@@ -232,10 +235,8 @@ fn cluster_serves_all_keys_although_one_broker_opens_none() {
         let mut command = child_test("command_health::broker");
         command.envs([("BROKER", name), ("ETCD", &world.0.endpoints()[0])]);
         let mut process = Process::spawn(command.stdout(Stdio::piped()));
-        let (output, sender) = (
-            BufReader::new(process.stdout.take().unwrap()),
-            sender.clone(),
-        );
+        let output = BufReader::new(process.stdout.take().unwrap());
+        let sender = sender.clone();
         thread::spawn(move || {
             output
                 .lines()
@@ -243,7 +244,8 @@ fn cluster_serves_all_keys_although_one_broker_opens_none() {
         });
         process
     });
-    let (mut served, mut began) = (BTreeSet::new(), BootClock.now());
+    let mut served = BTreeSet::new();
+    let mut began = BootClock.now();
     while served.len() < 24 {
         match lines.recv_timeout(TIMEOUT).unwrap() {
             line if line == "asking" => began = BootClock.now(),

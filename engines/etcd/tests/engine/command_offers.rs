@@ -31,7 +31,8 @@ impl OwnershipHandler for ManualPrepare {
 }
 
 fn run(args: &[&str], expected: Status) -> Value {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let status = deedbook_cli::run(
         ["deedbook", "--json"].iter().chain(args),
         &mut out,
@@ -142,8 +143,8 @@ fn offer_is_shown_and_copied_until_its_preparation_fails() {
         let dump = run(&["log", "dump", &address], Status::Good);
         assert!(dump.to_string().contains("is offered to b:1"), "{dump}");
 
-        let folder = tempfile::tempdir().unwrap();
-        let files = folder.path().join("copy");
+        let directory = tempfile::tempdir().unwrap();
+        let files = directory.path().join("copy");
         let back = format!("etcd://{}/back/", etcd.host());
         run(
             &["log", "copy", &address, files.to_str().unwrap()],

@@ -24,7 +24,8 @@ fn idle_reader_keeps_its_watch() {
     until("it watches", || watches() > 0.0);
     // A busy server may be late once; one that does not answer is late every time.
     until("a watch lasts, and the reader knows it", || {
-        let (before, seen_at) = (watches(), tail.live_at());
+        let before = watches();
+        let seen_at = tail.live_at();
         sleep(Duration::from_secs(5));
         watches() == before && tail.live_at() > seen_at
     });
@@ -65,7 +66,8 @@ fn large_entry(counter: u64) -> Arc<Entry> {
 }
 
 fn append(log: &Arc<dyn EventLog>, counter: u64) -> Position {
-    let (entry, guard) = (large_entry(counter), Guard::None);
+    let entry = large_entry(counter);
+    let guard = Guard::None;
     let appended = log.append(Append { entry, guard }).wait().unwrap();
     appended.unwrap().position
 }
@@ -86,7 +88,9 @@ fn stalled_reader_buffers_few_bytes() {
     const ENTRIES: usize = 210;
     let etcd = Etcd::one();
     let connect = || etcd.connect(patient()).log();
-    let (writer, follower, newcomer) = (connect(), connect(), connect());
+    let writer = connect();
+    let follower = connect();
+    let newcomer = connect();
     let mut following = follower.tail(Position::ZERO).unwrap();
     let item = following.next(TIMEOUT).unwrap();
     assert!(matches!(item, Some(TailItem::CaughtUp { .. })), "{item:?}");
@@ -94,7 +98,8 @@ fn stalled_reader_buffers_few_bytes() {
     let sent = || etcd.metric("etcd_network_client_grpc_sent_bytes_total ") / f64::from(1 << 20);
     // A reader fills at least half of its queue of 16 MiB, and then stops fetching.
     let fetched_since = |before: f64| {
-        let (mut last, mut since) = (before, BootClock.now());
+        let mut last = before;
+        let mut since = BootClock.now();
         until("the reader stops fetching", || {
             sleep(Duration::from_millis(250));
             let total = sent();

@@ -57,7 +57,8 @@ fn reports(at: &EtcdCluster) -> BTreeMap<BrokerId, BrokerLoad> {
 fn newest_report_is_visible_to_all_until_it_expires() {
     let etcd = Etcd::one();
     let connect = || etcd.connect(patient());
-    let (local, remote) = (connect(), connect());
+    let local = connect();
+    let remote = connect();
     // These numbers cannot be compressed, so the report takes several keys.
     let any = || RandomState::new().hash_one(0) as f64;
     let large = load(50.0, &bundles(40_000), any);

@@ -53,7 +53,7 @@ fn recipes(name: &str) -> Vec<String> {
 /// Three machines, as ports on this one.
 struct Machines {
     servers: Vec<Process>,
-    folder: TempDir,
+    directory: TempDir,
     /// The client and peer port of each.
     ports: [[u16; 2]; 3],
 }
@@ -63,10 +63,10 @@ impl Machines {
     fn start(recipe: &str) -> Self {
         let mut machines = Self {
             servers: Vec::new(),
-            folder: scratch::directory(),
+            directory: scratch::directory(),
             ports: [(); 3].map(|()| [free_port(), free_port()]),
         };
-        let command = machines.folder.path().join("deedbook");
+        let command = machines.directory.path().join("deedbook");
         fs::write(&command, COMMAND).unwrap();
         for (number, [client, peer]) in (1..).zip(machines.ports) {
             let name = format!("m{number}");
@@ -84,7 +84,7 @@ impl Machines {
     fn shell(&self, recipe: &str) -> Command {
         assert_no_literal_host(recipe);
         // Shared memory may not allow programs to run, so the shell reads the script.
-        let own = self.folder.path().join("deedbook");
+        let own = self.directory.path().join("deedbook");
         let recipe = recipe
             .replace("deedbook cluster", &format!("sh {} cluster", own.display()))
             .replace("deedbook log", &format!("sh {} log", own.display()));
@@ -92,7 +92,7 @@ impl Machines {
         let mut shell = Command::new("sh");
         shell
             .args(["-euc", &recipe])
-            .current_dir(self.folder.path());
+            .current_dir(self.directory.path());
         shell.env_clear().env("PATH", env::var_os("PATH").unwrap());
         shell.env("TESTS", env::current_exe().unwrap());
         for (number, [client, peer]) in (1..).zip(self.ports) {

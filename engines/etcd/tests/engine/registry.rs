@@ -38,7 +38,8 @@ fn protocol_version_belongs_to_the_session_not_the_name() {
 fn metadata_is_listed_and_removed_with_its_session() {
     let etcd = Etcd::one();
     let [writer, reader] = [(); 2].map(|()| etcd.connect(options_with_ttl(3600)).registry());
-    let (broker, text) = ("a:1".parse().unwrap(), "version 1\naddress 10.0.0.7:80");
+    let broker = "a:1".parse().unwrap();
+    let text = "version 1\naddress 10.0.0.7:80";
     writer
         .register_with_metadata(&broker, Registration::default(), text)
         .unwrap();

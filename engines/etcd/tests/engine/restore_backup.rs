@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 fn append(log: &Arc<dyn EventLog>, counter: u64) -> Position {
-    let (entry, guard) = (entry(9, counter), Guard::None);
+    let entry = entry(9, counter);
+    let guard = Guard::None;
     log.append(Append { entry, guard })
         .wait()
         .unwrap()

@@ -57,17 +57,16 @@ impl Pod {
 
 #[test]
 fn forwarded_clients_are_served_again_after_the_owner_hangs() {
-    let (etcd, names) = (Etcd::one(), ["pod-1", "pod-2", "gateway"]);
+    let etcd = Etcd::one();
+    let names = ["pod-1", "pod-2", "gateway"];
     let pods = names.map(|name| Pod::start(&etcd, name, free_address()));
     let _direct = pods.each_ref().map(|pod| pod.enter("lobby"));
     let mut second_copy = Pod::start(&etcd, "pod-1", pods[0].address.clone());
     assert!(!second_copy.process.wait().unwrap().success());
 
     let operator = Channel::guest(etcd.connect(patient()), "operator".parse().unwrap());
-    let (operator, rooms) = (
-        operator.start().unwrap(),
-        Namespace::new("game/rooms").unwrap(),
-    );
+    let operator = operator.start().unwrap();
+    let rooms = Namespace::new("game/rooms").unwrap();
     let owner = operator
         .find_owner(&rooms, key_of("lobby"), TIMEOUT)
         .wait_result()

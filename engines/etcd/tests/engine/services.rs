@@ -42,7 +42,8 @@ fn start(builder: Builder) -> Channel {
 
 fn run(etcd: &Etcd, args: &[&str]) -> String {
     let address = format!("etcd://{}", etcd.host());
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let command = ["deedbook", "cluster", &address];
     deedbook_cli::run(command.iter().chain(args), &mut out, &mut err);
     String::from_utf8([out, err].concat()).unwrap()
@@ -61,10 +62,13 @@ fn assert_nothing_is_invented(text: &str) {
 
 #[test]
 fn jobs_run_once_through_a_rescale_and_a_full_restart_beside_another_service() {
-    let (etcd, tasks, runtime) = (Etcd::one(), Tasks::default(), Runtime::new().unwrap());
+    let etcd = Etcd::one();
+    let tasks = Tasks::default();
+    let runtime = Runtime::new().unwrap();
     let has_overlapped = Arc::new(Mutex::new(false));
     let worker = |pod, partitions| {
-        let (tasks, has_overlapped) = (Arc::clone(&tasks), Arc::clone(&has_overlapped));
+        let tasks = Arc::clone(&tasks);
+        let has_overlapped = Arc::clone(&has_overlapped);
         let task = move |index, served: Served| {
             let mut all = tasks.lock();
             let pods = all.entry(index).or_default();
@@ -134,7 +138,8 @@ fn server(etcd: &Etcd, name: &str) -> Channel {
 
 #[test]
 fn status_shows_the_measured_number_and_plan_uses_the_settings_of_the_leader() {
-    let (etcd, rooms) = (Etcd::one(), Namespace::new("game/rooms").unwrap());
+    let etcd = Etcd::one();
+    let rooms = Namespace::new("game/rooms").unwrap();
     let a = server(&etcd, "a");
     let created = a.ensure_namespace(&rooms, Cuts::even(KeyRange::FULL, 40));
     created.wait_result().unwrap();

@@ -202,7 +202,8 @@ fn cluster_recovers_from_a_full_quota() {
     let etcd = Etcd::start(1, &["--quota-backend-bytes", "16777216"]);
     let log = etcd.connect(patient()).log();
     let append = |counter| {
-        let (entry, guard) = (entry(9, counter), Guard::None);
+        let entry = entry(9, counter);
+        let guard = Guard::None;
         log.append(Append { entry, guard }).wait().unwrap()
     };
     let first = append(1).unwrap();

@@ -118,14 +118,13 @@ impl Workload {
         let probed = (nodes.clone(), Arc::clone(&storage), Arc::clone(&is_stopped));
         let prober = thread::spawn(move || probe(&probed.0, &*probed.1, &probed.2));
         let writers = (1..=WRITERS).map(|writer| {
-            let (log, is_stopped) = (
-                cluster.server.connect(options()).log(),
-                Arc::clone(&is_stopped),
-            );
+            let log = cluster.server.connect(options()).log();
+            let is_stopped = Arc::clone(&is_stopped);
             thread::spawn(move || write(&*log, writer, &is_stopped))
         });
         let last_written = Arc::new(OnceLock::new());
-        let (log, stop) = (watched.log(), Arc::clone(&last_written));
+        let log = watched.log();
+        let stop = Arc::clone(&last_written);
         Self {
             nodes,
             served: AtomicU64::new(0),
@@ -252,7 +251,9 @@ impl Workload {
             .flat_map(|writer| writer.acknowledged.values());
         self.last_written.set(*positions.max().unwrap()).unwrap();
         let mut read = self.reader.join().unwrap();
-        let (mut acknowledged, mut unknown, mut pause) = (0, 0, Duration::ZERO);
+        let mut acknowledged = 0;
+        let mut unknown = 0;
+        let mut pause = Duration::ZERO;
         for writer in written {
             acknowledged += writer.acknowledged.len();
             unknown += writer.unknown;
@@ -310,7 +311,8 @@ fn print_state(node: &Node) {
 
 /// Gives every bundle an owner before the first fault. One that nobody has asked for stays free.
 fn assign_all(node: &Node) {
-    let (channel, namespace) = (&node.channel, "acme/counters".parse().unwrap());
+    let channel = &node.channel;
+    let namespace = "acme/counters".parse().unwrap();
     until_within("all bundles are assigned", TIMEOUT, || {
         let created = channel.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 8));
         let locate = |part: u32| channel.locate_key(&namespace, (part << 29) + 1, TIMEOUT / 6);
@@ -332,7 +334,8 @@ fn write(log: &dyn EventLog, writer: u64, is_stopped: &AtomicBool) -> WriterResu
         }
         let entry = entry(1_000_000 + writer, counter);
         let position = loop {
-            let (entry, guard) = (Arc::clone(&entry), Guard::None);
+            let entry = Arc::clone(&entry);
+            let guard = Guard::None;
             match log.append(Append { entry, guard }).wait() {
                 Ok(Ok(appended)) => break appended.position,
                 Ok(Err(AppendError::Refused(AppendRefused::Full { .. }))) => {}
@@ -354,7 +357,8 @@ fn read(log: &dyn EventLog, last_written: &OnceLock<Position>) -> ReaderResult {
     let mut read = ReaderResult::default();
     let mut pause = Pause::new();
     let mut tail = log.tail(Position::ZERO).unwrap();
-    let (mut next, mut quiet) = (Position::ZERO, 0);
+    let mut next = Position::ZERO;
+    let mut quiet = 0;
     while quiet < 5 {
         let item = match tail.next(Duration::from_millis(200)) {
             Err(ReadError::Unavailable { .. }) => continue,

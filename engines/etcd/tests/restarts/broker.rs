@@ -62,7 +62,8 @@ impl Bundles {
 impl OwnershipHandler for Bundles {
     fn acquire(&self, bundle: &BundleId, fence: Fence, done: Completion) {
         let is_loaded = self.loaded.lock().remove(bundle);
-        let (bundles, bundle) = (self.clone(), bundle.clone());
+        let bundles = self.clone();
+        let bundle = bundle.clone();
         let take = move || {
             let counts = bundles.storage.open(bundle.range(), fence);
             bundles.served.lock().insert(bundle, (fence, counts));

@@ -90,7 +90,8 @@ fn rolling_restart(program: Program) {
         balances,
         ..Settings::for_program(program)
     });
-    let (mut restarts, mut shares_after) = (Pauses::default(), Vec::new());
+    let mut restarts = Pauses::default();
+    let mut shares_after = Vec::new();
     for _ in 0..2 {
         for index in 0..BROKERS {
             restarts.measure_broker_event(&mut topics, index, |topics| {

@@ -66,7 +66,8 @@ struct Preparing(Bundles);
 
 impl OwnershipHandler for Preparing {
     fn prepare(&self, bundle: &BundleId, _: &Origin, done: Completion) {
-        let (bundles, bundle) = (self.0.clone(), bundle.clone());
+        let bundles = self.0.clone();
+        let bundle = bundle.clone();
         Bundles::load(move || {
             bundles.loaded.lock().insert(bundle);
             done.done();

@@ -107,7 +107,8 @@ fn silent_connection_is_probed_within_seconds() {
 fn names_and_load_reports_are_not_executed_as_sql() {
     let server = Postgres::start();
     server.set("standard_conforming_strings", "off");
-    let (writer, reader) = (server.connect(options()), server.connect(options()));
+    let writer = server.connect(options());
+    let reader = server.connect(options());
     let name: BrokerId = r#"a'),\';--"$$é🦀"#.parse().unwrap();
     let session = writer.registry().register(&name).unwrap();
     assert_eq!(
@@ -165,7 +166,8 @@ fn printed_schema_works_for_a_role_with_only_row_privileges() {
 #[test]
 fn new_connection_uses_the_current_password_from_a_callback_or_file() {
     let server = Postgres::start();
-    let (file, url) = (server.path("pgpass"), server.url_as("app", ""));
+    let file = server.path("pgpass");
+    let url = server.url_as("app", "");
     assert!(refusal(&format!("{url}?passfile={}", file.display())).contains("PGPASSWORD"));
     let secret = Arc::new(Mutex::new(String::new()));
     let rotate = |password: &str| {

@@ -74,7 +74,8 @@ impl Brokers {
         });
         let bundles: Vec<_> = whole.children(&cuts).collect();
         let (stop, stopped) = mpsc::channel();
-        let (watched, keys) = (channels.clone(), bundles.clone());
+        let watched = channels.clone();
+        let keys = bundles.clone();
         let witness = thread::spawn(move || {
             while stopped.try_recv() == Err(TryRecvError::Empty) {
                 keys.iter().for_each(|key| assert_one_owner(&watched, key));
@@ -96,7 +97,8 @@ impl Brokers {
         eventually("all brokers are ready, and agree", || {
             let first = &self.channels[0];
             let owner = |bundle: &BundleId| {
-                let (namespace, key) = (bundle.namespace(), bundle.range().lower());
+                let namespace = bundle.namespace();
+                let key = bundle.range().lower();
                 let _ = first.route_key_within(namespace, key, TIMEOUT / 60).wait();
                 self.channels
                     .iter()

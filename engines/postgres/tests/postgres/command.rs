@@ -12,7 +12,8 @@ use std::time::Duration;
 
 /// Runs the command. Returns its status and all that it prints, which never has the password.
 pub(crate) fn run(arguments: &[&str]) -> (Status, String) {
-    let (mut out, mut err) = (Vec::new(), Vec::new());
+    let mut out = Vec::new();
+    let mut err = Vec::new();
     let status = deedbook_cli::run(["deedbook"].iter().chain(arguments), &mut out, &mut err);
     let text = String::from_utf8([out, err].concat()).unwrap();
     assert!(!text.contains(PASSWORD), "{text}");
@@ -55,7 +56,8 @@ fn operator_inspects_and_steers_a_cluster() {
 fn pasted_addresses_work_and_never_show_their_password() {
     let server = Postgres::start();
     server.connect(options());
-    let (url, port) = (server.url(), server.port);
+    let url = server.url();
+    let port = server.port;
     for address in [
         format!("\"{url}\""),
         format!("psql '{url}?sslmode=disable'"),
@@ -140,7 +142,8 @@ fn fences_keep_growing_across_copies() {
 
 #[test]
 fn copy_of_a_restored_schema_continues_above_the_fences_that_were_lost() {
-    let (original, restored) = (Postgres::start(), Postgres::start());
+    let original = Postgres::start();
+    let restored = Postgres::start();
     let brokers = Brokers::start(&original.url(), LONG);
     let dump = original.dump();
     let lost = brokers.rotate().into_iter().max().unwrap();

@@ -87,7 +87,8 @@ impl Counters {
 
     /// The bundle of the first counter.
     fn bundle(&self) -> BundleId {
-        let (namespace, key) = ("shop/counters".parse().unwrap(), key_of(NAMES[0]));
+        let namespace = "shop/counters".parse().unwrap();
+        let key = key_of(NAMES[0]);
         let locate = || {
             self.operator
                 .locate_key(&namespace, key, TIMEOUT)

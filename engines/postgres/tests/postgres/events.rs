@@ -41,7 +41,8 @@ fn heartbeats_continue_while_another_registry_call_waits() {
         let query = format!("select query_start from pg_stat_activity where {WAITS}");
         let waiting = || server.admin(&format!("{query} and query ~ 'leave|campaign'"));
         eventually("a heartbeat arrives, or the lease ends", || {
-            let (call, before) = (waiting(), heartbeats());
+            let call = waiting();
+            let before = heartbeats();
             let is_renewed = !call.is_empty() && heartbeats() != before && waiting() == call;
             (is_renewed || !channel.is_ready()).then(|| is_renewed.then_some(()))
         })
@@ -123,7 +124,8 @@ fn timed_out_call_is_cancelled_on_the_server() {
     with_short_limit("an append waits for the lock", |limit| {
         let options = options().timeout(limit);
         let cluster = PostgresCluster::connect(&server.url(), options).wait_result();
-        let (cluster, mut has_waited) = (cluster.ok()?, false);
+        let cluster = cluster.ok()?;
+        let mut has_waited = false;
         thread::scope(|scope| {
             let call = scope.spawn(|| append(&cluster, 1).unwrap_err());
             until("the call ends", || {
@@ -138,7 +140,8 @@ fn timed_out_call_is_cancelled_on_the_server() {
 
 #[test]
 fn timed_out_claim_stops_waiting_for_a_standby() {
-    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
     server.connect(options());
     server.set("synchronous_standby_names", "absent");
     let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
@@ -222,7 +225,8 @@ fn first_write_on_a_read_only_server_retires_every_connection() {
 
 #[test]
 fn engine_with_its_own_address_works_while_the_pooler_is_exhausted() {
-    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
     let (_pooler, pooled) = server.pooler();
     let direct = options().engine_address(server.url().parse().unwrap());
     runtime.block_on(async {

@@ -14,7 +14,8 @@ use std::net::TcpListener;
 use std::time::Duration;
 
 pub(crate) fn append(cluster: &PostgresCluster, counter: u64) -> AppendResult {
-    let (entry, guard) = (entry(9, counter), Guard::None);
+    let entry = entry(9, counter);
+    let guard = Guard::None;
     cluster
         .log()
         .append(Append { entry, guard })
@@ -105,7 +106,8 @@ fn client_paused_during_a_call_does_not_block_others() {
     for (counter, held_back) in [(3, 1), (4, 5), (5, call / 2)] {
         let paused_at = proxy.request_bytes() + call - held_back;
         proxy.hold_requests_after(call - held_back);
-        let (entry, guard) = (entry(9, counter), Guard::None);
+        let entry = entry(9, counter);
+        let guard = Guard::None;
         let pending = paused.log().append(Append { entry, guard });
         until("the client is paused", || {
             proxy.request_bytes() >= paused_at
@@ -148,7 +150,8 @@ fn unanswered_call_is_indeterminate_and_its_retry_is_recognised() {
     let waiting = "from pg_stat_activity where wait_event = 'SyncRep'";
     let (counter, pending) = (1..)
         .find_map(|counter| {
-            let (entry, guard) = (entry(9, counter), Guard::None);
+            let entry = entry(9, counter);
+            let guard = Guard::None;
             let pending = cluster.log().append(Append { entry, guard });
             until("the commit ends or waits", || {
                 pending.get().is_some() || server.admin(&format!("select 1 {waiting}")) == "1"
@@ -186,10 +189,8 @@ fn readers_stop_at_damage_and_at_another_log() {
 fn lease_of_a_replaced_session_expires() {
     let server = Postgres::start();
     let ttl = Duration::from_secs(6);
-    let (registry, began) = (
-        server.connect(options().session_ttl(ttl)).registry(),
-        BootClock.now(),
-    );
+    let registry = server.connect(options().session_ttl(ttl)).registry();
+    let began = BootClock.now();
     let old = Holder::new(broker(1), registry.register(&broker(1)).unwrap());
     let new = registry.register(&broker(1)).unwrap();
     until("it has expired", || {
@@ -207,7 +208,8 @@ fn idle_broker_sends_at_most_nine_queries_a_second() {
     server.set("log_statement", "all");
     let queries = || server.log().matches("statement:").count();
     let rate_within = |window| {
-        let (began, before) = (BootClock.now(), queries());
+        let began = BootClock.now();
+        let before = queries();
         sleep(window);
         let each = (queries() - before) as f64 / 3.0;
         Some(each / BootClock.now().since(began).as_secs_f64()).filter(|rate| *rate <= 9.0)

@@ -39,7 +39,8 @@ impl Design {
             .block_on(FencedStore::connect(url, options()))
             .unwrap();
         server.admin("truncate deedbook.fences");
-        let (claim, check) = (claim.to_owned(), check.to_owned());
+        let claim = claim.to_owned();
+        let check = check.to_owned();
         Self {
             store,
             runtime,
@@ -54,7 +55,9 @@ impl Design {
         let page = include_str!("../../../../docs/fencing.md");
         let mut blocks = page.split("```sql\n").skip(1);
         let mut next = || blocks.next().unwrap().split("```").next().unwrap();
-        let (claim, write, settle) = (next(), next(), next().to_owned());
+        let claim = next();
+        let write = next();
+        let settle = next().to_owned();
         let design = Self::new(server, url, claim, write.split("UPDATE").next().unwrap());
         Self { settle, ..design }
     }
@@ -193,7 +196,8 @@ fn snapshot_from_before_the_claim_does_not_pass_the_guard() {
 /// A broker in memory, and the one bundle that it serves.
 pub(crate) fn serve(namespace: &str) -> (Channel, Served) {
     let broker = Channel::join(Cluster::memory(), "a:1".parse().unwrap());
-    let (broker, namespace) = (broker.start().unwrap(), namespace.parse().unwrap());
+    let broker = broker.start().unwrap();
+    let namespace = namespace.parse().unwrap();
     assert!(broker.wait_ready(TIMEOUT));
     broker
         .ensure_namespace(&namespace, None)
@@ -210,7 +214,8 @@ fn write_needs_a_committed_transaction_of_the_owner() {
     let server = Postgres::start();
     server.script("create table data (value int primary key)");
     let (broker, served) = serve("o'neil/$$--\\");
-    let (bundle, fence) = (served.bundle(), served.fence());
+    let bundle = served.bundle();
+    let fence = served.fence();
     Runtime::new().unwrap().block_on(async {
         let store = FencedStore::connect(&server.url(), options().connections(1)).await;
         let store = store.unwrap();
@@ -258,7 +263,8 @@ fn paused_owner_is_terminated_and_its_successor_proceeds() {
     let runtime = Runtime::new().unwrap();
     for (url, namespace) in [(server.url(), "a/direct"), (pooled, "a/pooled")] {
         let (_broker, served) = serve(namespace);
-        let (bundle, fence) = (served.bundle(), served.fence());
+        let bundle = served.bundle();
+        let fence = served.fence();
         runtime.block_on(async {
             // The paused transaction has the only connection, as after a split on a busy broker.
             let store = FencedStore::connect(&url, options().connections(1)).await;
@@ -298,7 +304,8 @@ fn open_transaction_on_a_pooled_connection_does_not_lose_the_next_write() {
 /// A broker that takes over thousands of bundles claims them all at once.
 #[test]
 fn claims_wait_for_each_other_longer_than_the_timeout() {
-    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
     let options = options().connections(4).timeout(Duration::from_secs(1));
     let store = eventually("a connection is made", || {
         let store = runtime.block_on(FencedStore::connect(&server.url(), options.clone()));
@@ -330,7 +337,8 @@ fn claims_wait_for_each_other_longer_than_the_timeout() {
 fn invalid_claim_terminates_no_session() {
     let server = Postgres::start();
     let design = Design::documented(&server, &server.url());
-    let (owner, other) = (design.connection(), design.connection());
+    let owner = design.connection();
+    let other = design.connection();
     let claim = |arguments| design.run(&other, &format!("select deedbook.claim({arguments})"));
     claim("'a/b', 0, 99, 1").unwrap();
     let guard = "begin; select deedbook.guard('a/b', 0, 99, 1)";
@@ -351,7 +359,8 @@ fn invalid_claim_terminates_no_session() {
 
 #[test]
 fn waiting_for_a_connection_of_a_full_pool_times_out() {
-    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
     let options = options().connections(1).timeout(Duration::from_secs(2));
     let (store, _held) = eventually("a connection is made", || {
         let store = runtime.block_on(FencedStore::connect(&server.url(), options.clone()));
@@ -369,7 +378,8 @@ fn waiting_for_a_connection_of_a_full_pool_times_out() {
 fn client_paused_before_the_commit_of_its_claim_does_not_block_the_namespace() {
     let server = Postgres::start();
     let design = Design::documented(&server, &server.url());
-    let (paused, other) = (design.connection(), design.connection());
+    let paused = design.connection();
+    let other = design.connection();
     let claim = "begin; select deedbook.claim('a/b', 0, 9, 1)";
     design.run(&paused, claim).unwrap();
     let claim = "set local lock_timeout = '30s'; select deedbook.claim('a/b', 10, 19, 2)";
@@ -386,7 +396,8 @@ fn claim_terminates_a_paused_owner_after_set_role() {
          alter role member set role app"
     ));
     let design = Design::documented(&server, &server.url_as("member", PASSWORD));
-    let (paused, successor) = (design.connection(), design.connection());
+    let paused = design.connection();
+    let successor = design.connection();
     let claim = |fence| format!("select deedbook.claim('a/b', 0, 9, {fence}, '0')");
     design.run(&paused, &claim(1)).unwrap();
     let guard = "begin; select deedbook.guard('a/b', 0, 9, 1)";

@@ -398,13 +398,15 @@ fn begin_replaces_a_connection_that_turns_out_to_be_closed() {
 
 #[test]
 fn last_checkpoint_without_a_server_is_reported() {
-    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
     let store = runtime
         .block_on(FencedStore::connect(&server.url(), options()))
         .unwrap();
     let (sender, started) = std::sync::mpsc::channel();
     let task = move |_, served: Served| {
-        let (store, sender) = (store.clone(), sender.clone());
+        let store = store.clone();
+        let sender = sender.clone();
         async move {
             let lost = served.lost();
             sender.send(())?;

@@ -47,7 +47,8 @@ fn heartbeats_and_member_lists_do_not_read_the_rows_that_an_old_snapshot_keeps()
     };
     let renew = format!("select deedbook.renew({session})");
     let all = || pages(&renew) + pages("select * from deedbook.members");
-    let (_report, before) = (server.hold(OLD_SNAPSHOT), all());
+    let _report = server.hold(OLD_SNAPSHOT);
+    let before = all();
     age(&server, 10_000);
     // These heartbeats alone fill more than 60 pages. Each index has grown by one level.
     let after = all();

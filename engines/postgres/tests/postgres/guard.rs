@@ -26,7 +26,8 @@ fn guard_notices_a_claim_between_its_snapshot_and_its_lock() {
     );
     owner.run(&expect_prepared(1)).unwrap();
     let stop = server.hold("select pg_advisory_xact_lock(1)");
-    let (store, served) = (owner.store.clone(), owner.served.clone());
+    let store = owner.store.clone();
+    let served = owner.served.clone();
     let begin = async move { store.begin(&served).await.map(drop) };
     let begun = owner.runtime.spawn(begin);
     until("the guard stops", || {
@@ -44,7 +45,8 @@ fn guard_waits_behind_a_claim_that_has_not_yet_replaced_its_fence() {
     let owner = Owner::start(&server.url(), options());
     let gate = format!("deedbook.gate('a/b', 0, {})", owner.served.fence());
     let _claim = server.hold(&format!("select pg_advisory_xact_lock({gate})"));
-    let (store, served) = (owner.store.clone(), owner.served.clone());
+    let store = owner.store.clone();
+    let served = owner.served.clone();
     let begin = async move { store.begin(&served).await.map(drop) };
     let begun = owner.runtime.spawn(begin);
     until("the guard waits", || {

@@ -38,7 +38,8 @@ fn inspect(url: &str, bundle: &str) {
 
 #[test]
 fn inspection_works_with_a_read_only_role_on_a_standby_and_on_a_copy_that_stays_unchanged() {
-    let (server, copy) = (Postgres::start(), Postgres::start());
+    let server = Postgres::start();
+    let copy = Postgres::start();
     let brokers = Brokers::start(&server.url(), LONG);
     let bundle = brokers.bundles[0].to_string();
     let dump = server.dump_with(&["--no-privileges"]);
@@ -114,14 +115,13 @@ fn verify_distinguishes_a_refusal_from_damage() {
 #[test]
 fn status_reads_the_metadata_of_sessions() {
     let server = Postgres::start();
-    let (files, url) = (server.path("files").display().to_string(), server.url());
+    let files = server.path("files").display().to_string();
+    let url = server.url();
     succeeds(&["log", "generate", &files, "--changes", "0"]);
     succeeds(&["log", "copy", &files, &url]);
     let registry = server.connect(options().session_ttl(LONG)).registry();
-    let (plain, picky) = (
-        Registration::default(),
-        "version 1\nnamespaces o'neil/other\n",
-    );
+    let plain = Registration::default();
+    let picky = "version 1\nnamespaces o'neil/other\n";
     let session = registry.register_with_metadata(&broker(1), plain, picky);
     registry.campaign(session.unwrap()).unwrap();
     GuestRegistry::new(registry).register(&broker(2)).unwrap();

@@ -49,7 +49,8 @@ fn broker_finishes_a_recovery_that_outlasts_its_timeout() {
 #[test]
 fn store_beside_another_engine_finishes_a_recovery_that_outlasts_its_timeout() {
     let (server, options) = crashed_with_slow_claims();
-    let (runtime, url) = (Runtime::new().unwrap(), server.url());
+    let runtime = Runtime::new().unwrap();
+    let url = server.url();
     let connect = || runtime.block_on(FencedStore::connect(&url, options.clone()));
     let store = eventually("it connects", || connect().ok());
     let bundle = "a/b/0x00000000_0xffffffff".parse().unwrap();
@@ -129,7 +130,8 @@ impl AsyncHandler for ClaimsByHand {
 #[test]
 fn store_forgets_a_bundle_with_its_last_served() {
     for claimer in ["broker", "join", "hook", "request"] {
-        let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+        let server = Postgres::start();
+        let runtime = Runtime::new().unwrap();
         let store = runtime
             .block_on(FencedStore::connect(&server.url(), options()))
             .unwrap();
@@ -163,7 +165,8 @@ fn store_forgets_a_bundle_with_its_last_served() {
 
 #[test]
 fn store_forgets_the_partitions_of_a_job() {
-    let (server, runtime) = (Postgres::start(), Runtime::new().unwrap());
+    let server = Postgres::start();
+    let runtime = Runtime::new().unwrap();
     let store = runtime
         .block_on(FencedStore::connect(&server.url(), options()))
         .unwrap();

@@ -47,7 +47,8 @@ impl Producer {
         let runtime = Runtime::new().unwrap();
         let pool = runtime.block_on(PgPool::connect(&server.url())).unwrap();
         let partitions = Arc::new(AtomicI64::new(32));
-        let (own_pool, count) = (pool.clone(), Arc::clone(&partitions));
+        let own_pool = pool.clone();
+        let count = Arc::clone(&partitions);
         runtime.spawn(async move {
             let mut ticks = tokio::time::interval(Duration::from_millis(200));
             while let count @ 1.. = count.load(Ordering::SeqCst) {

@@ -71,7 +71,8 @@ fn brokers_survive_the_restore_of_a_dump_into_the_running_server() {
 /// Servers that were set up alike assign the same database OID and the same transaction IDs.
 #[test]
 fn restore_of_a_dump_into_an_identical_server_ends_all_sessions() {
-    let (original, replacement) = (Postgres::start(), Postgres::start());
+    let original = Postgres::start();
+    let replacement = Postgres::start();
     let registry = original.connect(options().session_ttl(LONG)).registry();
     let session = registry.register(&broker(1)).unwrap();
     replacement.script(&original.dump());
@@ -147,7 +148,8 @@ fn reader_resuming_from_a_recovery_is_sent_to_the_snapshot() {
 
 #[test]
 fn standby_is_not_read() {
-    let (primary, standby) = (Postgres::start(), Postgres::without_data());
+    let primary = Postgres::start();
+    let standby = Postgres::without_data();
     primary.connect(options());
     primary.back_up_to(&standby);
     standby.run();

@@ -24,7 +24,8 @@ fn lossless_failover_from_a_silent_primary_keeps_sessions_and_claims_and_ends_st
                 .map(|channel| channel.status().session),
         )
     };
-    let (before, fences) = (sessions(), brokers.settle());
+    let before = sessions();
+    let fences = brokers.settle();
     // No timeout of this store can end a call.
     let owner = Owner::start(&url, options().timeout(Duration::from_secs(86_400)));
     owner.run("insert into data values (1)").unwrap();

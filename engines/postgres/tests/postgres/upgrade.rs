@@ -203,7 +203,8 @@ fn opens(dump: &str, options: Options) -> String {
     let (_broker, served) = serve("acme/new");
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let store = FencedStore::connect(&server.url(), options).await;
-        let (store, lower) = (store.unwrap(), "acme/orders/0x00000000_0x80000000".parse());
+        let store = store.unwrap();
+        let lower = "acme/orders/0x00000000_0x80000000".parse();
         let stale = store.claim(&lower.unwrap(), Fence::new(6)).await;
         assert!(matches!(stale, Err(Error::Fenced { .. })));
         store.claim(served.bundle(), served.fence()).await.unwrap();

@@ -33,7 +33,8 @@ impl Publishers {
         let is_done = Arc::new(AtomicBool::new(false));
         let threads = Vec::from_iter((0..CLIENTS).map(|client| {
             let url = urls[client % urls.len()].to_owned();
-            let (statuses, is_done) = (statuses.clone(), is_done.clone());
+            let statuses = statuses.clone();
+            let is_done = is_done.clone();
             let agent = ureq::Agent::config_builder()
                 .proxy(None)
                 .max_redirects(0)

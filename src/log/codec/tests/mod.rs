@@ -90,7 +90,8 @@ proptest! {
 
     #[test]
     fn payload_sequence_round_trips(payloads in vec(payload(), 1..12)) {
-        let (mut writer, mut reader) = (Dictionary::default(), Dictionary::default());
+        let mut writer = Dictionary::default();
+        let mut reader = Dictionary::default();
         for payload in payloads {
             let bytes = writer.encode(&payload).unwrap();
             prop_assert_eq!(reader.decode(&bytes).unwrap(), payload.clone());
@@ -125,7 +126,8 @@ proptest! {
     fn failed_decode_leaves_dictionary_unchanged(
         (first, bytes, next) in (payload(), corrupted_bytes(), payload())
     ) {
-        let (mut writer, mut reader) = (Dictionary::default(), Dictionary::default());
+        let mut writer = Dictionary::default();
+        let mut reader = Dictionary::default();
         reader.decode(&writer.encode(&first).unwrap()).unwrap();
         if reader.decode(&bytes).is_err() {
             prop_assert_eq!(reader.decode(&writer.encode(&next).unwrap()).unwrap(), next);
@@ -156,7 +158,8 @@ proptest! {
         let after_first = (vec![&first], &introducing);
         for (encoded, next) in [after_first, (vec![&first, &introducing], &again)] {
             for bytes in [next.clone(), apply_edits(next.clone(), edits.clone())] {
-                let (mut short, mut whole) = (Dictionary::default(), Dictionary::default());
+                let mut short = Dictionary::default();
+                let mut whole = Dictionary::default();
                 for bytes in &encoded {
                     short.decode_with_serde(bytes).unwrap();
                     whole.decode_with_serde(bytes).unwrap();
@@ -269,7 +272,8 @@ fn fast_path_rejects_overlong_varint() {
         assert!(dictionary.decode_fast(&bytes).is_some());
         // No names; an entry with its author and session. Then the number, and after it: no epoch,
         // a list of changes, with none in it.
-        let (before, after) = (&bytes[..4], &bytes[bytes.len() - 3..]);
+        let before = &bytes[..4];
+        let after = &bytes[bytes.len() - 3..];
         for (mark, width) in [(251, 2), (252, 4), (253, 8)] {
             let number = &counter.to_le_bytes()[..width];
             let wider = [before, &[mark], number, after].concat();

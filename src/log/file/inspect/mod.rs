@@ -96,7 +96,8 @@ impl Iterator for Records {
             match self.reader.read(&|| directory::segments(storage)) {
                 Ok(payloads) => {
                     let segment = self.reader.segment()?;
-                    let (path, offset) = (segment.path().to_owned(), segment.frame_offset());
+                    let path = segment.path().to_owned();
+                    let offset = segment.frame_offset();
                     self.ready = payloads
                         .into_iter()
                         .map(|(position, payload)| StoredRecord {

@@ -241,7 +241,8 @@ impl<'a> Model<'a> {
     /// Returns the trigger of a node above the level.
     pub(in crate::planner) fn hotter(&self, index: usize, level: f64) -> Trigger {
         let node = self.node(index);
-        let (metric, points) = (self.name(node.fullest()), node.score());
+        let metric = self.name(node.fullest());
+        let points = node.score();
         Trigger::Hotter {
             metric,
             points,
@@ -337,7 +338,8 @@ impl<'a> Model<'a> {
 
     /// Checks a move against the constraints and the budget, whatever it does to the load.
     pub(in crate::planner) fn permit(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
-        let (from, to) = (self.node(step.from), self.node(step.to));
+        let from = self.node(step.from);
+        let to = self.node(step.to);
         if let Some(rule) = self.keep(&step.item) {
             Err(rule)
         } else if self
@@ -369,7 +371,8 @@ impl<'a> Model<'a> {
         self.update_movable(&step);
         self.shift(&step, 1);
         self.steps.push(step);
-        let (from, to) = (self.node(step.from), self.node(step.to));
+        let from = self.node(step.from);
+        let to = self.node(step.to);
         self.plan.moves.push(Move {
             bundle: step.item.bundle.clone(),
             from: from.report.id.clone(),

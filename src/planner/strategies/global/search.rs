@@ -159,7 +159,8 @@ impl<'a> SearchState<'a> {
 
     /// Finds a bundle of the right size for two brokers.
     fn fit(&mut self, from: usize, to: usize, move_size: MoveSize) -> Option<SearchMove> {
-        let (hot, cold) = (self.score(from), self.score(to));
+        let hot = self.score(from);
+        let cold = self.score(to);
         let top = self.top();
         let items = &self.sources.get(&from)?.items;
         let stands = |item: &usize| items.get(*item).is_some_and(|item| !item.is_moved);

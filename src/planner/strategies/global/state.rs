@@ -89,7 +89,8 @@ impl<'a> SearchState<'a> {
                 let traffic = &broker.state.load.traffic;
                 [broker.state.score(), traffic.messages(), traffic.bytes()]
             };
-            let (a, b) = (key(a), key(b));
+            let a = key(a);
+            let b = key(b);
             let ordered = a.iter().zip(&b).map(|(a, b)| a.total_cmp(b));
             ordered.fold(Ordering::Equal, Ordering::then)
         });
@@ -303,7 +304,8 @@ impl<'a> SearchState<'a> {
 
     /// Replaces one broker's part of an outcome.
     fn account(&self, outcome: &mut Outcome, old: &Projection, new: &Projection) {
-        let (was, is) = (self.squared_excess(old), self.squared_excess(new));
+        let was = self.squared_excess(old);
+        let is = self.squared_excess(new);
         outcome.imbalance = outcome
             .imbalance
             .minus(old.scores().squared())

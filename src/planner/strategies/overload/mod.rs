@@ -76,7 +76,8 @@ impl OverloadShedder {
         let limit = self.config.limit_points / 100.0;
         for broker in draft.brokers() {
             let usage = usage(broker.1, self.config.weights);
-            let (points, limit_points) = (usage * 100.0, self.config.limit_points);
+            let points = usage * 100.0;
+            let limit_points = self.config.limit_points;
             if usage < limit {
                 let stopped = StopReason::WithinLimit {
                     points,

@@ -67,7 +67,8 @@ impl Round<'_> {
 
     /// Returns why a broker sheds no more; `None` if the reasons of its bundles explain it.
     fn stop_reason(&self, node: usize) -> Option<StopReason> {
-        let (points, level) = (self.score(node), self.targets.level);
+        let points = self.score(node);
+        let level = self.targets.level;
         if !self.targets.is_hot(self.model.node(node)) {
             Some(StopReason::NearLevel { points, level })
         } else if self.model.is_full() {
@@ -110,7 +111,8 @@ impl Round<'_> {
 
     /// Sums up why the bundles of a hot broker stay.
     fn obstacle(&self, node: usize, kept: &[(BundleId, KeepReason)]) -> StopReason {
-        let (points, level) = (self.score(node), self.targets.level);
+        let points = self.score(node);
+        let level = self.targets.level;
         let metric = self.model.name(self.model.node(node).fullest());
         let told = kept.iter().find_map(|(_, rule)| match rule {
             KeepReason::NoLegalDestination { .. } => Some(StopReason::NoLegalDestination),

@@ -104,7 +104,8 @@ impl<'a> Round<'a> {
 
     /// Moves unrestricted load off the brokers that must take over from each other.
     fn reserve_headroom(&mut self) {
-        let (model, config) = (&self.model, self.config);
+        let model = &self.model;
+        let config = self.config;
         let pools = Pool::required(model, &self.layouts);
         if pools.is_empty() || !Pool::whole(model).has_room(model, config) {
             return;

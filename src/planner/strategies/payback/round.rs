@@ -98,8 +98,10 @@ impl<'a> Round<'a> {
     /// Checks that a move is allowed and repays its cost.
     pub(super) fn check(&mut self, step: &Step<'a>) -> Result<(), KeepReason> {
         self.checks_left = self.checks_left.saturating_sub(1);
-        let (from, to) = (self.model.node(step.from), self.model.node(step.to));
-        let (hot, cold) = (from.score(), to.score());
+        let from = self.model.node(step.from);
+        let to = self.model.node(step.to);
+        let hot = from.score();
+        let cold = to.score();
         let (hot_after, cold_after) = self.model.after(step);
         let bonus = self.bonus(step);
         let relieves = from.amounts(&step.item).nth(from.fullest()) > Some(0.0);
@@ -157,7 +159,8 @@ impl<'a> Round<'a> {
         self.checks_left = self.checks_left.saturating_sub(1);
         self.permit_checks += 1;
         self.model.permit(step)?;
-        let (from, to) = (self.model.node(step.from), self.model.node(step.to));
+        let from = self.model.node(step.from);
+        let to = self.model.node(step.to);
         let layout = self.layouts.get(step.item.bundle.namespace());
         let barred = layout.and_then(|layout| {
             let yields = !layout.places.strict_spread && from.score() > self.spread_limit();
@@ -181,7 +184,8 @@ impl<'a> Round<'a> {
     pub(super) fn make(&mut self, step: Step<'a>, trigger: Trigger) {
         let namespace = step.item.bundle.namespace();
         if let Some(layout) = self.layouts.get_mut(namespace) {
-            let (from, to) = (self.model.node(step.from), self.model.node(step.to));
+            let from = self.model.node(step.from);
+            let to = self.model.node(step.to);
             if layout.bar(from, to).is_some() {
                 self.yielded.insert(namespace.clone());
             }

@@ -49,7 +49,8 @@ impl<'a> Round<'a> {
 
     /// Returns the nodes that one should shed to, coldest first: one of the two misses its target.
     pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
-        let (points, is_hot) = (self.score(from), self.targets.is_hot(self.model.node(from)));
+        let points = self.score(from);
+        let is_hot = self.targets.is_hot(self.model.node(from));
         self.model.coldest_first().take_while(move |to| {
             self.score(*to) < points - self.config.tolerance_points / 2.0
                 && (is_hot || self.targets.is_cold(self.model.node(*to)))
@@ -95,8 +96,8 @@ impl<'a> Round<'a> {
         let wanted = self.wanted(from, to);
         let items = self.model.movable(from);
         let (lighter, heavier) = items.split_at(items.partition_point(|item| item.points < wanted));
-        let (mut lighter, mut heavier) =
-            (lighter.iter().rev().peekable(), heavier.iter().peekable());
+        let mut lighter = lighter.iter().rev().peekable();
+        let mut heavier = heavier.iter().peekable();
         let mut closest = std::iter::from_fn(|| {
             let short = lighter
                 .peek()
@@ -150,7 +151,8 @@ impl<'a> Round<'a> {
     fn wanted(&self, from: usize, to: usize) -> f64 {
         let dimension = self.model.node(from).fullest();
         let ratio = self.slope(to, dimension) / self.slope(from, dimension);
-        let (hot, cold) = (self.score(from), self.score(to));
+        let hot = self.score(from);
+        let cold = self.score(to);
         let to_level = (hot - self.targets.level).min((self.targets.level - cold) / ratio);
         (to_level - self.targets.below / 4.0)
             .max(WANTED_POINTS_MIN)
@@ -160,7 +162,8 @@ impl<'a> Round<'a> {
     /// Moves a bundle that is too big for every other broker to one that sheds smaller ones in
     /// exchange. Keeps these moves if all their brokers end clearly below where the source was.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
-        let (hot, margin) = (self.score(from), self.config.trigger_points / 2.0);
+        let hot = self.score(from);
+        let margin = self.config.trigger_points / 2.0;
         if hot <= self.targets.level + margin {
             return false;
         }
@@ -168,7 +171,8 @@ impl<'a> Round<'a> {
         let Some(&item) = items.iter().find(|item| item.points > margin) else {
             return false;
         };
-        let (before, owner) = (self.model.steps.len(), self.model.node(from).report.id);
+        let before = self.model.steps.len();
+        let owner = self.model.node(from).report.id;
         for to in self.colder(from).take(HOSTS_TRIED).collect::<Vec<_>>() {
             let step = Step { item, from, to };
             let fixed = self

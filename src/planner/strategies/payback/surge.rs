@@ -58,10 +58,8 @@ impl Surge {
             return;
         };
         let rises: Vec<_> = model.rises(index).collect();
-        let (metric, total) = (
-            model.name(index),
-            rises.iter().map(|rise| rise.1).sum::<f64>(),
-        );
+        let metric = model.name(index);
+        let total = rises.iter().map(|rise| rise.1).sum::<f64>();
         let known = rises.iter().filter(|rise| self.rises.contains_key(rise.0));
         let is_same = known.map(|rise| rise.1).sum::<f64>() > total / 2.0;
         if !is_same {

@@ -26,7 +26,8 @@ impl History {
         history: f64,
     ) -> f64 {
         let before = std::mem::take(&mut self.usage);
-        let (mut sum, mut count) = (0.0, 0.0);
+        let mut sum = 0.0;
+        let mut count = 0.0;
         for (broker, now) in brokers {
             let usage = before
                 .get(broker)

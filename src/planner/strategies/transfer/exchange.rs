@@ -142,7 +142,8 @@ impl<'a, 'c> Exchange<'a, 'c> {
                 continue;
             };
             let bytes = load.short_term.bytes();
-            let (top_after, bottom_after) = (top + bytes, bottom - bytes);
+            let top_after = top + bytes;
+            let bottom_after = bottom - bytes;
             if top_after < self.top_bytes && bottom_after < self.top_bytes {
                 (top, bottom) = (top_after, bottom_after);
                 swapped.push((bundle, load));

@@ -91,7 +91,9 @@ impl TransferShedder {
 
     /// Ranks the brokers, if their reports are usable.
     fn rank<'a>(&self, draft: &mut Draft<'a>) -> Result<Ranking<'a>, Skip> {
-        let (mut reported, mut missing, mut cools_down) = (Vec::new(), false, false);
+        let mut reported = Vec::new();
+        let mut missing = false;
+        let mut cools_down = false;
         for (broker, load) in draft.brokers() {
             let Some(smoothed) = &load.smoothed else {
                 draft.stop(broker, StopReason::NoData);

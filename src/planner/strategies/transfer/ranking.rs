@@ -31,7 +31,9 @@ pub(super) struct Ranking<'a> {
 impl<'a> Ranking<'a> {
     /// Ranks brokers. Returns `None` if all reports are too old.
     pub(super) fn new(mut brokers: Vec<ReportedBroker<'a>>, config: &Config) -> Option<Self> {
-        let (mut sum, mut squares, mut count) = (0.0, 0.0, 0.0);
+        let mut sum = 0.0;
+        let mut squares = 0.0;
+        let mut count = 0.0;
         for ReportedBroker { load, smoothed, .. } in &brokers {
             if load.age <= config.report_age_max {
                 sum += smoothed.usage;
@@ -95,7 +97,8 @@ impl<'a> Ranking<'a> {
 
     /// Records that load moves from one broker to the least loaded one. The average stays the same.
     pub(super) fn moved(&mut self, from: f64, to: f64, load: f64) {
-        let (from_after, to_after) = ((from - load).max(0.0), to + load);
+        let from_after = (from - load).max(0.0);
+        let to_after = to + load;
         self.squares -= from * from + to * to;
         self.squares += from_after * from_after + to_after * to_after;
         let average = self.statistics.average;

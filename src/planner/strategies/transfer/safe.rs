@@ -24,7 +24,8 @@ impl TransferShedder {
     /// Returns why a report is invalid.
     fn rejection_reason(&self, participant: &Participant<'_>) -> Option<StopReason> {
         let reported = participant.broker.load;
-        let (age, age_max) = (reported.age, self.config.report_age_max);
+        let age = reported.age;
+        let age_max = self.config.report_age_max;
         if age > age_max {
             return Some(StopReason::OldReport { age, age_max });
         }
@@ -68,7 +69,8 @@ impl TransferShedder {
             throughput: participant.traffic.bytes(),
         };
         let bottom = rebalancer.coldest()?;
-        let (top, bottom) = (extreme(source), extreme(bottom));
+        let top = extreme(source);
+        let bottom = extreme(bottom);
         let is_slight = (top.usage - bottom.usage) * 100.0 < DIFFERENCE_POINTS_MIN;
         let uneven = statistics(rebalancer).uneven(top, bottom, &self.config);
         uneven.filter(|why| *why != Uneven::Underloaded || !is_slight)

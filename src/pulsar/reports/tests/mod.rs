@@ -414,7 +414,8 @@ fn text_without_a_report_is_an_error() {
 #[test]
 fn too_many_bundles_are_an_error_with_their_number() {
     let names: Vec<_> = (0..=REPORT_BUNDLES_MAX).map(|i| format!("b{i}")).collect();
-    let (count, max) = (REPORT_BUNDLES_MAX + 1, REPORT_BUNDLES_MAX);
+    let count = REPORT_BUNDLES_MAX + 1;
+    let max = REPORT_BUNDLES_MAX;
     let refused = read_error(&with(|r| r["bundles"] = json!(names)));
     assert_eq!(refused, Error::TooManyBundles { count, max });
 }

@@ -48,7 +48,9 @@ mod tests {
             let range = KeyRange::new(lower as u32, upper as u32).unwrap();
             BundleId::new(format!("t/{namespace}").parse().unwrap(), range)
         };
-        let (mut rng, mut map, mut model) = (Rng::new(1), BTreeMap::new(), [[None; 20]; 2]);
+        let mut rng = Rng::new(1);
+        let mut map = BTreeMap::new();
+        let mut model = [[None; 20]; 2];
         for value in 0..200 {
             let namespace = rng.below(2) as usize;
             let lower = rng.below(20) as usize;

@@ -276,7 +276,8 @@ impl World {
                 .position(|other| *other == (broker, operation))
                 .unwrap(),
         };
-        let (ticket, process) = (Ticket(ticket as u64), &mut self.processes[broker]);
+        let ticket = Ticket(ticket as u64);
+        let process = &mut self.processes[broker];
         match operation {
             _ if process.state.is_none() => {}
             Operation::Undrain => {}

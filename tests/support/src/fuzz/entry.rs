@@ -17,7 +17,8 @@ pub fn check(data: &[u8]) {
 }
 
 fn check_sequence(mut bytes: Bytes<'_>) {
-    let (mut reader, mut writer) = (Dictionary::default(), Dictionary::default());
+    let mut reader = Dictionary::default();
+    let mut writer = Dictionary::default();
     while !bytes.is_empty() {
         let chunk = bytes.chunk();
         // A rejected payload leaves the dictionary unchanged, so it still matches the writer's.

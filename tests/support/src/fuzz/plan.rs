@@ -69,7 +69,8 @@ fn settings(bytes: &mut Bytes<'_>) -> Settings {
     let strategies = Vec::from_iter(Strategy::all().chain([Strategy::Count]));
     let strategy = bytes.pick(&strategies);
     let mut settings = strategy.settings(mode);
-    let (low, high) = (bytes.byte(), bytes.byte());
+    let low = bytes.byte();
+    let high = bytes.byte();
     let avg = match &mut settings {
         Settings::Avg(avg) => avg,
         Settings::Global(global) => {
@@ -178,7 +179,8 @@ fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, settin
     let moves = moves.map(|step| (&step.bundle, &step.from, step.load));
     let unloads = plan.unloads.iter();
     let unloads = unloads.map(|step| (&step.bundle, &step.from, step.load));
-    let (mut moved, mut sources) = (BTreeSet::new(), BTreeSet::new());
+    let mut moved = BTreeSet::new();
+    let mut sources = BTreeSet::new();
     for (bundle, from, traffic) in moves.chain(unloads) {
         assert!(moved.insert(bundle), "twice: {bundle}");
         sources.insert(from);

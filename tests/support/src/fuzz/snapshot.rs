@@ -77,7 +77,8 @@ fn check_damaged(bytes: &mut Bytes<'_>) {
         blocks[block][at] ^= flip;
     }
     let kind = bytes.below(6);
-    let (one, other) = (bytes.below(blocks.len()), bytes.below(blocks.len()));
+    let one = bytes.below(blocks.len());
+    let other = bytes.below(blocks.len());
     match kind {
         0 => drop(blocks.remove(one)),
         1 => blocks.swap(one, other),
@@ -100,7 +101,8 @@ fn table_with_every_state() -> Table {
         let broker = BrokerId::new(name).expect("the name is valid");
         Holder::new(broker, SessionToken::new(session))
     };
-    let (a, b) = (holder("a:1", 5), holder("b:1", 7));
+    let a = holder("a:1", 5);
+    let b = holder("b:1", 7);
     let namespace = Namespace::new("t/n").expect("the namespace is valid");
     let cuts = Cuts::even(KeyRange::FULL, 8).expect("the key space has eight parts");
     let split = |source| Record::Splitting {

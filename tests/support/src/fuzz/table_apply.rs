@@ -167,7 +167,8 @@ impl Readers {
 
 fn check_unchanged(before: &Table, after: &Table, what: &str) {
     assert_eq!(before.difference(after), [], "{what} changes a row");
-    let (before, after) = (before.facts(), after.facts());
+    let before = before.facts();
+    let after = after.facts();
     assert_eq!(before.namespaces, after.namespaces, "{what}");
     assert_eq!(before.floor, after.floor, "{what}");
     assert_eq!(before.rules_version, after.rules_version, "{what}");

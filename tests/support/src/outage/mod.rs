@@ -19,7 +19,8 @@ pub const SHORT_TTL: Duration = Duration::from_secs(4);
 
 /// With `serve_in_doubt` and data elsewhere, a stopped engine leaves no served key unserved.
 pub fn serve_through<E: Engine>(ttl: Duration, outage: Duration, stop: fn(&E), start: fn(&E)) {
-    let (engine, data) = (E::start_server(), Postgres::start());
+    let engine = E::start_server();
+    let data = Postgres::start();
     let addresses = [(); 3].map(|()| engine.address());
     let mut fixture = Fixture::start(engine, ttl, addresses, Writes::StoredIn(data.url()));
 

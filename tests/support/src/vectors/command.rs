@@ -32,11 +32,11 @@ pub fn run(
         files.push(argument.into());
     }
     if files.is_empty() {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("data");
-        match known_files(&folder) {
+        let directory = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("data");
+        match known_files(&directory) {
             Ok(found) => files = found,
             Err(error) => {
-                writeln!(errors, "{}: {error}", folder.display())?;
+                writeln!(errors, "{}: {error}", directory.display())?;
                 return Ok(2);
             }
         }

@@ -87,7 +87,9 @@ impl RecordedShed {
                 .map(|(b, list)| (b.clone(), set(list)))
                 .collect()
         };
-        let (placement, high, low) = (&self.placement, &self.hits_high, &self.hits_low);
+        let placement = &self.placement;
+        let high = &self.hits_high;
+        let low = &self.hits_low;
         let eq = PartialEq::eq;
         first("unload", &sets(&ours.unload), Some(&sets(&self.unload)), eq)
             .or_else(|| {
@@ -119,9 +121,11 @@ pub fn first<V: Debug>(
     let names: BTreeSet<_> = ours.keys().chain(recorded.keys()).collect();
     let words = |value: Option<&V>| value.map_or("none".to_owned(), |value| format!("{value:?}"));
     names.into_iter().find_map(|name| {
-        let (ours, recorded) = (ours.get(name), recorded.get(name));
+        let ours = ours.get(name);
+        let recorded = recorded.get(name);
         let agree = matches!((ours, recorded), (Some(a), Some(b)) if same(a, b));
-        let (ours, recorded) = (words(ours), words(recorded));
+        let ours = words(ours);
+        let recorded = words(recorded);
         (!agree).then(|| format!("{what} of {name} is {ours}, recorded {recorded}"))
     })
 }

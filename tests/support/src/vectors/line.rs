@@ -189,7 +189,8 @@ impl Line {
     /// Reads a line; there must be a decision for each round.
     pub(crate) fn parse(text: &str) -> Result<Self, InvalidLine> {
         let line: Self = serde_json::from_str(text)?;
-        let (rounds, decisions) = (line.rounds.len(), line.expected.len());
+        let rounds = line.rounds.len();
+        let decisions = line.expected.len();
         if rounds != decisions {
             return Err(format!("{rounds} rounds, {decisions} decisions").into());
         }

@@ -171,10 +171,10 @@ fn by_name(path: &Path) -> Option<Form> {
     FORMS.into_iter().find(|form| name.starts_with(form.prefix))
 }
 
-/// The files of recorded decisions in a folder whose names are known, in order.
-pub fn known_files(folder: &Path) -> Result<Vec<PathBuf>, IoError> {
+/// The files of recorded decisions in a directory whose names are known, in order.
+pub fn known_files(directory: &Path) -> Result<Vec<PathBuf>, IoError> {
     let mut files = Vec::new();
-    for entry in std::fs::read_dir(folder)? {
+    for entry in std::fs::read_dir(directory)? {
         let path = entry?.path();
         let is_lines = path.extension().is_some_and(|ext| ext == "jsonl");
         if is_lines && by_name(&path).is_some() || ownership::is_known(&path) {

@@ -285,7 +285,9 @@ pub fn judge_states(text: &str) -> Result<Summary, InvalidLine> {
                 .to_owned())
         };
         let name = |name: String| (name != "null").then_some(name);
-        let (state, dst, src) = (part("")?, part("dst=")?, part("src=")?);
+        let state = part("")?;
+        let dst = part("dst=")?;
+        let src = part("src=")?;
         let record = record(&state, (name(dst), name(src)), 1, false)?;
         cells.judge(form, record.is_well_formed(), *recorded);
     }

@@ -264,11 +264,13 @@ impl Decided {
             ));
         }
         if self.skipped != recorded.reason.as_deref() {
-            let (ours, theirs) = (self.skipped, &recorded.reason);
+            let ours = self.skipped;
+            let theirs = &recorded.reason;
             return Some(format!("reason is {ours:?}, recorded {theirs:?}"));
         }
         if recorded.hit_count.is_some_and(|count| count != self.hits) {
-            let (ours, theirs) = (self.hits, recorded.hit_count);
+            let ours = self.hits;
+            let theirs = recorded.hit_count;
             return Some(format!("hit_count is {ours}, recorded {theirs:?}"));
         }
         // Which marks were cleared before the scan stopped depends on the order. Those of brokers

@@ -59,7 +59,8 @@ fn subject(
 }
 
 fn replay(setting: &Setting) -> Vec<Case> {
-    let (bundles, changes) = (setting.count(100_000, 50), setting.count(1_000_000, 500));
+    let bundles = setting.count(100_000, 50);
+    let changes = setting.count(1_000_000, 500);
     let log = Log::generate(setting, bundles, changes);
     let mut subjects = vec![
         subject(BYTES, &log, Log::checksum),
@@ -198,7 +199,8 @@ pub(super) fn elect_leader(writer: &Arc<FileLog>) -> Epoch {
 }
 
 fn compaction(setting: &Setting) -> Vec<Case> {
-    let (bundles, changes) = (setting.count(100_000, 50), setting.count(10_000_000, 500));
+    let bundles = setting.count(100_000, 50);
+    let changes = setting.count(10_000_000, 500);
     let log = Log::generate(setting, bundles, changes);
     let compacting = Case {
         name: format!("{changes} changes of {bundles} bundles"),
@@ -213,7 +215,8 @@ fn compaction(setting: &Setting) -> Vec<Case> {
 
 /// Compacts a copy each time, as a compacted log cannot be compacted again.
 fn compaction_subject(log: &Rc<Log>, setting: &Setting) -> Subject {
-    let (log, setting) = (Rc::clone(log), setting.clone());
+    let log = Rc::clone(log);
+    let setting = setting.clone();
     Subject::new("snapshot, published and trimmed", move || {
         let copy = log.copy(&setting);
         let watch = Stopwatch::start();
@@ -229,7 +232,8 @@ const DURING_COMPACTION: &str = "while the log is compacted";
 fn append_latency_case(setting: &Setting, log: &Rc<Log>) -> Case {
     let appends = setting.count(5_000, 20);
     let subject = |name, compacts: bool| {
-        let (log, setting) = (Rc::clone(log), setting.clone());
+        let log = Rc::clone(log);
+        let setting = setting.clone();
         Subject::new(name, move || {
             let copy = log.copy(&setting);
             let writer = Arc::new(FileLog::open(copy.dir.path()).unwrap());

@@ -21,7 +21,9 @@ pub(super) fn replay_subjects(setting: &Setting, log: &Rc<Log>) -> Vec<Subject> 
     let peers = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);
     peers
         .map(|&(name, open)| {
-            let (setting, log, records) = (setting.clone(), Rc::clone(log), Rc::clone(&records));
+            let setting = setting.clone();
+            let log = Rc::clone(log);
+            let records = Rc::clone(&records);
             let written = OnceCell::new();
             Subject::new(name, move || {
                 let dir = written.get_or_init(|| {

@@ -105,6 +105,7 @@ pub(super) fn subject(
     work: &Work,
     run: impl Fn(&Setting, &Work) -> Vec<Figure> + 'static,
 ) -> Subject {
-    let (setting, work) = (setting.clone(), work.clone());
+    let setting = setting.clone();
+    let work = work.clone();
     Subject::new(name, move || run(&setting, &work))
 }

@@ -134,7 +134,9 @@ fn append(segments: &mut Vec<Segment>, next: Segment) {
     let Some(last) = last.filter(|last| last.lower >> CELL_BITS == next.upper >> CELL_BITS) else {
         return segments.push(next);
     };
-    let (lower, upper, bundles) = (last.lower, next.upper, last.bundles + 1);
+    let lower = last.lower;
+    let upper = next.upper;
+    let bundles = last.bundles + 1;
     if next.condition > last.condition {
         *last = next;
     }
@@ -150,7 +152,8 @@ mod tests {
     fn one_unserved_bundle_among_thousands_stays_visible() {
         let mut segments = Vec::new();
         for number in 0..10_000 {
-            let (lower, upper) = (number << 18, (number + 1) << 18);
+            let lower = number << 18;
+            let upper = (number + 1) << 18;
             let range = KeyRange::new(lower, upper).unwrap();
             let segment = Segment {
                 lower,

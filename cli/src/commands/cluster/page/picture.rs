@@ -106,7 +106,8 @@ fn segment(segment: &Segment, numbers: &Numbers<'_>) -> Markup {
     let width = (percent(segment.upper) - percent(segment.lower)).max(least);
     let left = percent(segment.lower).min(100.0 - width);
     let [x, middle, wide] = [left, left + width / 2.0, width].map(|at| format!("{at:.3}%"));
-    let (holder, next) = (segment.holder.as_ref(), segment.next.as_ref());
+    let holder = segment.holder.as_ref();
+    let next = segment.next.as_ref();
     html! {
         g class=(class(segment.condition)) {
             title { (describe(segment)) }

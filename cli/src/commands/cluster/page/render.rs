@@ -33,7 +33,8 @@ pub(super) fn page(seen: Result<&PageState, &String>) -> String {
 
 /// The part that changes.
 pub(super) fn state(PageState { overview, keys }: &PageState) -> Markup {
-    let (problems, hooks) = (&overview.problems, &overview.hooks);
+    let problems = &overview.problems;
+    let hooks = &overview.hooks;
     html! {
         header {
             h1 .bad[!problems.is_empty()] { (overview.verdict) }

@@ -156,7 +156,8 @@ fn extremes(moment: &Moment) -> Option<[f64; 3]> {
             .flatten()
             .map(|score| f64::from(score.points))
     };
-    let (low, high) = (points().reduce(f64::min)?, points().reduce(f64::max)?);
+    let low = points().reduce(f64::min)?;
+    let high = points().reduce(f64::max)?;
     let mean = points().sum::<f64>() / points().count() as f64;
     Some([low, mean, high].map(tenths))
 }

@@ -109,7 +109,8 @@ impl Compare {
         let (ideals, executed): (BTreeMap<_, _>, Vec<_>) = executed.unzip();
         bar.finish_and_clear();
         let ended = executed.iter().filter(|(_, (_, end))| *end == End::Whole);
-        let (ended, wanted) = (ended.count(), runs.len());
+        let ended = ended.count();
+        let wanted = runs.len();
         let comparable =
             Comparable::new(&variants, executed)?.aligned(loaded.scenario.rounds.interval);
         let output = Compared {

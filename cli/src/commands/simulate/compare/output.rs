@@ -151,7 +151,8 @@ impl Compared {
             plot.add(&variant.name, spreads, f64::max);
         }
         for event in &self.events {
-            let (text, round) = (&event.text, event.round);
+            let text = &event.text;
+            let round = event.round;
             let text = format!("{text} (round {round}, {})", time(event.at_s));
             plot.add_event(round.saturating_sub(1) as usize, text);
         }

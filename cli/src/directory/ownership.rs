@@ -17,12 +17,12 @@ pub(super) struct Ownership {
 }
 
 impl Ownership {
-    pub(super) fn of(folder: &Path) -> Result<Self, Error> {
-        let names = log_files(folder)?;
+    pub(super) fn of(directory: &Path) -> Result<Self, Error> {
+        let names = log_files(directory)?;
         let segment = names.iter().rfind(|name| name.ends_with(".log"));
         Ok(Self {
-            directory: fs::metadata(folder).map_err(Error::reading(folder))?,
-            segment: segment.and_then(|name| fs::metadata(folder.join(name)).ok()),
+            directory: fs::metadata(directory).map_err(Error::reading(directory))?,
+            segment: segment.and_then(|name| fs::metadata(directory.join(name)).ok()),
         })
     }
 

@@ -24,16 +24,16 @@ const LOCK: &str = "LOCK";
 const IGNORED: [&str; 3] = ["lost+found", LOCK, staging::NAME];
 
 /// Checks that a path is an empty directory, or does not exist.
-pub(crate) fn check_unused(folder: &Path) -> Result<(), Error> {
-    check_has_only(folder, &[])
+pub(crate) fn check_unused(directory: &Path) -> Result<(), Error> {
+    check_has_only(directory, &[])
 }
 
-fn check_has_only(folder: &Path, allowed: &[String]) -> Result<(), Error> {
-    crate::engine::require_directory(folder)?;
+fn check_has_only(directory: &Path, allowed: &[String]) -> Result<(), Error> {
+    crate::engine::require_directory(directory)?;
     let is_allowed = |name: &String| IGNORED.contains(&name.as_str()) || allowed.contains(name);
-    match names(folder) {
+    match names(directory) {
         Ok(names) if !names.iter().all(is_allowed) => Err(Error::FolderInUse {
-            path: folder.to_owned(),
+            path: directory.to_owned(),
         }),
         // If it cannot be listed, the attempt to write reports why.
         _ => Ok(()),
@@ -41,16 +41,16 @@ fn check_has_only(folder: &Path, allowed: &[String]) -> Result<(), Error> {
 }
 
 /// Checks before a long run that a new log can be written into a directory.
-pub(crate) fn check_writable(folder: &Path) -> Result<(), Error> {
-    check_unused(folder)?;
-    let existing = folder.ancestors().find(|above| above.exists());
+pub(crate) fn check_writable(directory: &Path) -> Result<(), Error> {
+    check_unused(directory)?;
+    let existing = directory.ancestors().find(|above| above.exists());
     let probe = tempfile::tempfile_in(existing.unwrap_or(Path::new(".")));
-    probe.map(drop).map_err(Error::writing(folder))
+    probe.map(drop).map_err(Error::writing(directory))
 }
 
 /// The path of a directory with an extension added, also for `.`.
-fn with_added_extension(folder: &Path, extension: &str) -> PathBuf {
-    let named = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
+fn with_added_extension(directory: &Path, extension: &str) -> PathBuf {
+    let named = std::path::absolute(directory).unwrap_or_else(|_| directory.to_owned());
     let mut name = named.components().as_path().as_os_str().to_owned();
     name.push(".");
     name.push(extension);
@@ -58,9 +58,9 @@ fn with_added_extension(folder: &Path, extension: &str) -> PathBuf {
 }
 
 /// The names in a directory, sorted.
-fn names(folder: &Path) -> io::Result<Vec<String>> {
+fn names(directory: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(directory)? {
         names.push(entry?.file_name().to_string_lossy().into_owned());
     }
     names.sort();
@@ -68,8 +68,8 @@ fn names(folder: &Path) -> io::Result<Vec<String>> {
 }
 
 /// The names of the files that belong to the log in a directory (docs/format.md), oldest first.
-pub(crate) fn log_files(folder: &Path) -> Result<Vec<String>, Error> {
-    let mut names = names(folder).map_err(Error::reading(folder))?;
+pub(crate) fn log_files(directory: &Path) -> Result<Vec<String>, Error> {
+    let mut names = names(directory).map_err(Error::reading(directory))?;
     names.retain(|name| is_log_file(name));
     Ok(names)
 }
@@ -91,9 +91,9 @@ fn is_log_file(name: &str) -> bool {
 }
 
 /// Removes a directory with its content, if it exists.
-fn remove_tree(folder: &Path) -> Result<(), Error> {
-    match fs::remove_dir_all(folder) {
+fn remove_tree(directory: &Path) -> Result<(), Error> {
+    match fs::remove_dir_all(directory) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.map_err(Error::writing(folder)),
+        removed => removed.map_err(Error::writing(directory)),
     }
 }
