@@ -1,4 +1,4 @@
-//! Replaces three processes of a write-back service by the Kubernetes recipe, under load and with
+//! Drains and replaces three processes of a write-back service in turn, under load and with
 //! default settings. Prints the lost writes, the pauses, and the waits and refusals of requests
 //! (docs/performance.md).
 //!
@@ -24,7 +24,7 @@ const BROKERS: [&str; 3] = ["broker-2", "broker-1", "broker-0"];
 const BUNDLES: u32 = 1_000;
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
-/// The recipe's `minReadySeconds`.
+/// The pause after each start.
 const MIN_READY: Duration = Duration::from_secs(30);
 
 /// How long the database is stopped, and after how many releases of a drain.
@@ -115,7 +115,7 @@ fn measure() -> Result<(), HookError> {
     Ok(())
 }
 
-/// Runs the recipe's `preStop` command. Returns whether it succeeded.
+/// Runs the `preStop` command of docs/shutdown.md. Returns whether it succeeded.
 fn drain(server: &Postgres, url: &str, name: &str, journal: &Path) -> bool {
     let restart_at = count(journal, "served") + RELEASES_BEFORE_RESTART;
     let command = ["deedbook", "cluster", url, "drain", name, "--within", "5m"];
