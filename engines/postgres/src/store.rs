@@ -24,7 +24,7 @@ use tokio::runtime::Handle;
 /// Start a [`broker`](Self::broker), which claims its bundles by itself, and write through
 /// [`begin`](Self::begin). If the cluster is on another engine, [`claim`](Self::claim) each bundle in
 /// `acquire` before reading it. To use another pool or language, call the SQL functions `claim` and
-/// `guard` directly (`docs/fencing.md`).
+/// `guard` directly (`docs/fencing-recipes.md`).
 ///
 /// # Examples
 ///
