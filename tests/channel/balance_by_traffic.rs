@@ -319,6 +319,12 @@ fn run_round(cluster: &TestCluster, leader: &Channel) {
 }
 
 fn run_round_after(time: Duration, cluster: &TestCluster, leader: &Channel) {
+    // A report may have started a split, which would time out when the clock jumps.
+    until(|| {
+        leader
+            .splitting()
+            .is_none_or(|splits| splits.under_way.is_empty())
+    });
     cluster.clock.advance(time);
     until(|| {
         leader.plan_balancing().wait().unwrap();
@@ -415,8 +421,10 @@ fn bundle_that_uses_too_much_cpu_is_split() {
     for (configure, percent) in [on_owner, on_leader].into_iter().zip([60.0, 40.0]) {
         let cluster = TestCluster::new();
         let a = start(configure(cluster.join("a")));
+        wait_until_leader(&a);
         here(&a, 0);
         let b = start(cluster.join("b"));
+        until(|| a.members().sessions().len() == 2);
         for cpu_percent in [[percent - 20.0; 4], [percent; 4]].concat() {
             assert_eq!(a.owned().len(), 1);
             a.report(report_with_costly_bundle(&a, cpu_percent).1);
