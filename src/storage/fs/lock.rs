@@ -1,11 +1,11 @@
 //! The lock that admits one writer to a directory.
 //!
 //! A writer locks the file `LOCK`, which every release respects. Start scripts delete such files as
-//! stale, and the next writer would lock a new one. So it also locks the directory itself, where
-//! the file system allows that. NFS and Windows do not.
+//! stale, and the next writer would lock a new one. So on Linux it also locks the directory itself,
+//! where the file system allows that.
 //!
-//! A writer's lock on the directory is a shared one. That tells it from the exclusive lock of
-//! `flock DIR program`, or of a program that locks its own data directory, which is no obstacle.
+//! The lock on the directory is an open file description lock (`F_OFD_SETLK`). It is independent of
+//! `flock`, which scripts and programs use on their data directories for purposes of their own.
 
 use super::os;
 use crate::clock::{BootClock, Clock};
@@ -45,8 +45,9 @@ impl FsLock {
             .map_err(|error| Error::of(&path, &error))?;
         let directory = Arc::new(directory);
         let lock = Self { file, directory };
-        let locked =
-            lock_exclusively(&lock.file, &path).and_then(|()| lock_directory(&lock.directory));
+        let locked = lock_exclusively(&lock.file, &path);
+        #[cfg(target_os = "linux")]
+        let locked = locked.and_then(|()| directory::lock(&lock.directory));
         match locked {
             Ok(()) => Ok(lock),
             Err(TryLockError::WouldBlock) => Err(Error::Locked {
@@ -67,7 +68,8 @@ impl Lock for FsLock {}
 impl Drop for FsLock {
     fn drop(&mut self) {
         // Closing is not enough: a child that is being spawned shares the files until it executes.
-        let _ = self.directory.unlock();
+        #[cfg(target_os = "linux")]
+        directory::unlock(&self.directory);
         let _ = self.file.unlock();
     }
 }
@@ -86,23 +88,6 @@ fn lock_exclusively(file: &fs::File, path: &Path) -> Result<(), TryLockError> {
     locked
 }
 
-/// Takes a shared lock on the directory if that is possible, and fails if there is another one.
-/// The lock file keeps two writers from doing this at the same time.
-fn lock_directory(directory: &fs::File) -> Result<(), TryLockError> {
-    match directory.try_lock() {
-        Ok(()) => {
-            let _ = directory.unlock();
-            let _ = directory.try_lock_shared();
-            Ok(())
-        }
-        Err(TryLockError::WouldBlock) if directory.try_lock_shared().is_ok() => {
-            Err(TryLockError::WouldBlock)
-        }
-        // The lock is not a writer's, or this file system cannot lock a directory.
-        Err(_) => Ok(()),
-    }
-}
-
 /// Whether a file is locked exclusively.
 fn probe(path: &Path) -> Result<bool, Error> {
     let probed = match fs::File::open(path) {
@@ -114,6 +99,41 @@ fn probe(path: &Path) -> Result<bool, Error> {
         Ok(()) => Ok(false),
         Err(TryLockError::WouldBlock) => Ok(true),
         Err(TryLockError::Error(error)) => Err(Error::of(path, &error)),
+    }
+}
+
+#[cfg(target_os = "linux")]
+mod directory {
+    use nix::fcntl::{FcntlArg, fcntl};
+    use nix::libc::{F_RDLCK, F_UNLCK, F_WRLCK, SEEK_SET, c_int, c_short, flock};
+    use std::fs::{File, TryLockError};
+
+    /// Fails if another writer has locked the directory. Succeeds if it cannot be locked at all.
+    ///
+    /// A directory cannot be opened for writing, which an exclusive lock needs. So each writer takes
+    /// a shared lock, and then looks for another one. Of two writers, at least the later finds it.
+    pub(super) fn lock(directory: &File) -> Result<(), TryLockError> {
+        let mut conflict = whole_file(F_WRLCK);
+        let checked = fcntl(directory, FcntlArg::F_OFD_SETLK(&whole_file(F_RDLCK)))
+            .and_then(|_| fcntl(directory, FcntlArg::F_OFD_GETLK(&mut conflict)));
+        if checked.is_ok() && c_int::from(conflict.l_type) == F_RDLCK {
+            return Err(TryLockError::WouldBlock);
+        }
+        Ok(())
+    }
+
+    pub(super) fn unlock(directory: &File) {
+        let _ = fcntl(directory, FcntlArg::F_OFD_SETLK(&whole_file(F_UNLCK)));
+    }
+
+    const fn whole_file(kind: c_int) -> flock {
+        flock {
+            l_type: kind as c_short,
+            l_whence: SEEK_SET as c_short,
+            l_start: 0,
+            l_len: 0,
+            l_pid: 0,
+        }
     }
 }
 
@@ -136,7 +156,7 @@ mod tests {
         FsLock::acquire(dir.path()).unwrap();
     }
 
-    #[cfg(unix)]
+    #[cfg(target_os = "linux")]
     #[test]
     fn lock_outlives_its_file() {
         let dir = tempfile::tempdir().unwrap();
@@ -148,14 +168,20 @@ mod tests {
         FsLock::acquire(dir.path()).unwrap();
     }
 
-    #[cfg(unix)]
+    #[cfg(target_os = "linux")]
     #[test]
     fn program_may_lock_the_directory_itself() {
-        let dir = tempfile::tempdir().unwrap();
-        let own_lock = fs::File::open(dir.path()).unwrap();
-        own_lock.try_lock().unwrap();
-        let _lock = FsLock::acquire(dir.path()).unwrap();
-        assert!(is_refused(dir.path()));
+        for flock in [fs::File::try_lock, fs::File::try_lock_shared] {
+            let dir = tempfile::tempdir().unwrap();
+            let own_lock = fs::File::open(dir.path()).unwrap();
+            flock(&own_lock).unwrap();
+            let _lock = FsLock::acquire(dir.path()).unwrap();
+            fs::remove_file(dir.path().join(LOCK)).unwrap();
+            assert!(is_refused(dir.path()));
+
+            own_lock.unlock().unwrap();
+            flock(&own_lock).expect("also while the log is open");
+        }
     }
 
     #[test]
@@ -169,7 +195,7 @@ mod tests {
         assert!(earlier_release.try_lock().is_err());
     }
 
-    /// Locking a descriptor with `O_PATH` fails with `EBADF`, as locking a directory does on NFS.
+    /// A descriptor with `O_PATH` refuses all locks, as a network file system may for a directory.
     #[cfg(target_os = "linux")]
     #[test]
     fn file_suffices_where_a_directory_cannot_be_locked() {
