@@ -143,8 +143,8 @@ impl AsyncWrite for ProbedStream {
 }
 
 impl Connection for ProbedStream {
-    // This omits the socket's addresses, which hyper-util would allocate anew for each response.
+    // Middleware outside the layer can read the peer's address from the response's `HttpInfo`.
     fn connected(&self) -> Connected {
-        Connected::new()
+        self.stream.connected()
     }
 }

@@ -6,6 +6,7 @@ use deedbook_tower::{Body, RoutingLayer};
 use http::{HeaderMap, Request, Response};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpInfo;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
-use tower::Layer;
+use tower::{Layer, ServiceExt};
 
 fn lines(headers: &HeaderMap) -> Vec<String> {
     let line = |(name, value): (_, &http::HeaderValue)| {
@@ -246,4 +247,15 @@ async fn early_response_does_not_reset_the_connection_of_a_peer() {
     );
     let responses = owner.exchange(&request).await;
     assert_eq!(responses.matches("403 Forbidden").count(), 2, "{responses}");
+}
+
+#[tokio::test]
+async fn outer_middleware_sees_which_peer_has_responded() {
+    let (owner, other) = pair().await;
+    owner.serve(echo()).await;
+    let request = other.request("/carts/ann").body(String::new()).unwrap();
+    let response = other.layer.layer(echo()).oneshot(request);
+    let response = in_time(response).await.unwrap();
+    let peer = response.extensions().get().map(HttpInfo::remote_addr);
+    assert_eq!(peer, Some(owner.address));
 }
