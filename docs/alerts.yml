@@ -155,8 +155,14 @@ groups:
           runbook_url: docs/troubleshooting.md#a-bundle-does-not-move
 
       # A crash fails requests only until the takeover. Bundles without an owner have their own alerts.
+      # `unreachable` has outlasted its retries, so it needs no threshold. The other failures also happen in a healthy
+      # cluster, so they must exceed both 1 % of the requests and 5 in two minutes.
       - alert: DeedbookForwardingFails
-        expr: sum without (outcome) (increase(deedbook_forwarded_requests_total{outcome!~"answered|no_owner"}[2m])) > 0
+        expr: |
+          sum without (outcome) (increase(deedbook_forwarded_requests_total{outcome="unreachable"}[2m])) > 0
+          or
+          sum without (outcome) (increase(deedbook_forwarded_requests_total{outcome!~"answered|no_owner"}[2m]))
+            > clamp_min(0.01 * sum without (outcome) (increase(deedbook_forwarded_requests_total[2m])), 5)
         for: 5m
         labels:
           severity: critical

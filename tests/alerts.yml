@@ -202,3 +202,30 @@ tests:
       - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="broken"}', values: 0 40 60x28 }
     promql_expr_test:
       - { expr: 'last_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: [] }
+
+  - name: occasional broken requests fire nothing, on a quiet broker or a busy one
+    interval: 1m
+    input_series:
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="answered"}', values: 0+5x30 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="broken"}', values: 0+1x30 }
+      - { series: 'deedbook_forwarded_requests_total{instance="b", outcome="answered"}', values: 0+9000x30 }
+      - { series: 'deedbook_forwarded_requests_total{instance="b", outcome="broken"}', values: 0+20x30 }
+    promql_expr_test:
+      - { expr: 'last_over_time(ALERTS{alertstate="firing"}[1h])', eval_time: 30m, exp_samples: [] }
+
+  - name: a steady share of failed requests fires
+    interval: 1m
+    input_series:
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="answered"}', values: 0+900x10 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="broken"}', values: 0+6x10 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="abandoned"}', values: 0+6x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 7m, exp_samples: [{ labels: '{alertname="DeedbookForwardingFails"}', value: 1 }] }
+
+  - name: an unreachable owner fires even if it gets few requests
+    interval: 1m
+    input_series:
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="answered"}', values: 0+9000x10 }
+      - { series: 'deedbook_forwarded_requests_total{instance="a", outcome="unreachable"}', values: 0+1x10 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 7m, exp_samples: [{ labels: '{alertname="DeedbookForwardingFails"}', value: 1 }] }
