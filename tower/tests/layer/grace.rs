@@ -3,7 +3,7 @@
 use crate::setup::*;
 use crate::shutdown::{begin, is_clean};
 use deedbook::protocol::Config;
-use deedbook::{Cluster, Cuts, KeyRange, Route, Served};
+use deedbook::{Cluster, Cuts, KeyRange, Served};
 use deedbook_test_support::TIMEOUT;
 use deedbook_tower::Shutdown;
 use futures_util::FutureExt;
@@ -22,16 +22,6 @@ async fn pair_with_grace(seconds: u64) -> (Broker, Broker) {
     let other = Broker::join_with(&cluster, "other", config).await;
     until(|| owner.channel.members().sessions().len() == 2).await;
     (owner, other)
-}
-
-async fn until_bundle_pauses(broker: &Broker) {
-    until(|| {
-        matches!(
-            broker.channel.route_key(&namespace(), 0),
-            Route::NotYet { .. }
-        )
-    })
-    .await;
 }
 
 /// Starts a shutdown, and waits until its server is told to stop.
@@ -68,7 +58,7 @@ async fn request_survives_a_handover_whatever_the_timeout() {
         let slow = other.post("");
         let (_, respond) = calls.next().await;
         let _transfer = owner.channel.transfer(&bundle(), &"other".parse().unwrap());
-        until_bundle_pauses(&other).await;
+        other.until_bundle_pauses().await;
         skip_seconds(100).await;
         let _ = respond.send(Response::new("done".into()));
         assert_eq!(slow.text().await, "done");
@@ -196,7 +186,7 @@ async fn request_that_waits_at_a_closing_broker_reaches_the_next_owner() {
     other.serve(echo()).await;
     let slow = owner.channel.served();
     let closed = owner.channel.close(TIMEOUT);
-    until_bundle_pauses(&owner).await;
+    owner.until_bundle_pauses().await;
     let request = owner.request("/carts/ann").body(String::new()).unwrap();
     let mut waiting = pin!(owner.layer.layer(echo()).oneshot(request));
     assert!(waiting.as_mut().now_or_never().is_none());

@@ -276,13 +276,7 @@ async fn errors_of_the_layer_have_a_grpc_code() {
     assert_eq!(status.code(), Code::InvalidArgument, "{status}");
     assert_eq!(status.message(), "x-user is missing");
 
-    shop.owner
-        .channel
-        .on(&bundle())
-        .suspend()
-        .result()
-        .await
-        .unwrap();
+    shop.owner.suspend_bundle().await;
     let status = shop.add(for_ann("jam")).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status}");
 }

@@ -176,13 +176,7 @@ async fn silent_owner_causes_504_if_it_gets_no_successor() {
     let (_owner, other, mut calls) = faulty_owner().await;
     let sent = other.post("a");
     let _unanswered = calls.next().await;
-    other
-        .channel
-        .on(&bundle())
-        .suspend()
-        .result()
-        .await
-        .unwrap();
+    other.suspend_bundle().await;
     skip_seconds(50).await;
     assert_eq!(sent.response().await.status(), 504);
 }

@@ -132,13 +132,7 @@ async fn unserved_topic_gets_503() {
     let (owner, other) = pair().await;
     owner.serve(echo()).await;
     other.serve(echo()).await;
-    other
-        .channel
-        .on(&bundle())
-        .suspend()
-        .result()
-        .await
-        .unwrap();
+    other.suspend_bundle().await;
     let response = other.post("").response().await;
     assert_eq!(response.status(), 503);
     assert!(response.headers().contains_key("retry-after"));

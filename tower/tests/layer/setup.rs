@@ -129,6 +129,16 @@ impl Broker {
         transfer.result().await.unwrap();
     }
 
+    pub(crate) async fn suspend_bundle(&self) {
+        self.channel.on(&bundle()).suspend().result().await.unwrap();
+        self.until_bundle_pauses().await;
+    }
+
+    pub(crate) async fn until_bundle_pauses(&self) {
+        let route = || self.channel.route_key(&namespace(), 0);
+        until(|| matches!(route(), Route::NotYet { .. })).await;
+    }
+
     /// The counts of forwarded requests, except for zeros.
     pub(crate) fn outcomes(&self) -> Vec<String> {
         let samples = self.channel.status().samples().into_iter();

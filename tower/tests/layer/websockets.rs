@@ -74,13 +74,7 @@ async fn connection_ends_if_a_lost_owner_gets_no_successor() {
     owner.serve(mirror()).await;
     other.serve(echo()).await;
     let mut socket = open(&other).await.unwrap();
-    other
-        .channel
-        .on(&bundle())
-        .suspend()
-        .result()
-        .await
-        .unwrap();
+    other.suspend_bundle().await;
     skip_seconds(50).await;
     assert!(!is_open(&mut socket).await);
 }
