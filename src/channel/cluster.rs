@@ -8,6 +8,7 @@ use crate::log::file::{FileLog, OpenError};
 use crate::log::{EventLog, MemberLog, MemoryLog};
 use crate::protocol::Config;
 use crate::registry::{LogRegistry, Registry};
+use std::any::Any;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +27,8 @@ pub(super) enum LogUse {
 pub struct Cluster {
     pub(super) log_use: LogUse,
     pub(super) log: Arc<dyn EventLog>,
+    /// The same log, if this process writes it to files. The leader keeps it from filling the disk.
+    pub(super) file_log: Option<FileLog>,
     pub(super) registry: Arc<dyn Registry>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) loads: Arc<dyn LoadStore>,
@@ -90,6 +93,7 @@ impl Cluster {
         let registry = Arc::new(LogRegistry::new(members, Arc::clone(&clock), ttl));
         Self {
             log_use: LogUse::Exclusive,
+            file_log: (&*log as &dyn Any).downcast_ref().cloned(),
             log,
             registry,
             loads: Arc::new(MemoryLoadStore::new(Arc::clone(&clock))),
@@ -104,6 +108,7 @@ impl Cluster {
     pub fn on(log: Arc<dyn EventLog>, registry: Arc<dyn Registry>, clock: Arc<dyn Clock>) -> Self {
         Self {
             log_use: LogUse::Shared,
+            file_log: None,
             log,
             registry,
             loads: Arc::new(MemoryLoadStore::new(Arc::clone(&clock))),

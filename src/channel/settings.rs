@@ -143,7 +143,7 @@ impl Settings {
         let driver = Arc::new(Driver::new(
             Arc::clone(&core),
             effects,
-            Compaction::new(Arc::clone(&log), self.policy),
+            Compaction::new(Arc::clone(&log), cluster.file_log.clone(), self.policy),
             Releases::new(&core, config, Arc::clone(&hooks) as _),
             Reporting {
                 health,

@@ -18,9 +18,6 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The space to reserve for one row of a snapshot. A row usually takes about 25 bytes.
-const ROW_BYTES: usize = 64;
-
 /// How many counters have the same timestamp.
 const COUNTERS_PER_SECOND: u64 = 1 << 20;
 
@@ -206,8 +203,8 @@ impl Writer {
     }
 
     fn update_reserve(&self) {
-        let bytes = ROW_BYTES * self.table.row_count() + self.name_bytes;
-        self.log.reserve_for_snapshot(bytes);
+        let rows = self.table.row_count() as u64;
+        self.log.reserve_for_snapshot(rows, self.name_bytes as u64);
     }
 
     fn apply(&mut self, position: Position, entry: &Entry) -> Result<StepVerdict, Error> {

@@ -1,9 +1,16 @@
 //! Whatever a program does on a full volume, the log keeps the space for its compaction.
 
-use crate::support::namespace;
+use crate::support::files::{append_now, entry, lead};
+use crate::support::{broker, namespace};
 use crate::workload::{builder, owned_bundles, transfer_all};
+use deedbook::clock::BootClock;
+use deedbook::log::EventLog;
+use deedbook::log::file::FileLog;
 use deedbook::storage::{MemoryStorage, Storage};
-use deedbook::{BundleId, Cuts, NextState, OwnershipLog};
+use deedbook::{BundleId, Channel, Cluster, Cuts, NextState, OwnershipLog};
+use deedbook_test_support::until;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Larger than the segments that are taken from the reserve, as the default is.
 const FIRST_BYTES: u64 = 8192;
@@ -74,4 +81,69 @@ fn volume_without_space_for_a_second_whole_segment_takes_writes_after_a_compacti
         log.compact().unwrap();
         transfer_all(&mut log, &bundles).unwrap();
     }
+}
+
+fn start_broker(storage: &MemoryStorage) -> (FileLog, Channel) {
+    let settings = builder(storage).first_segment_bytes(FIRST_BYTES);
+    let log = settings.clock(Arc::new(BootClock)).open().unwrap();
+    let ttl = Duration::from_secs(60);
+    let cluster = Cluster::embedded(Arc::new(log.clone()), Arc::new(BootClock), ttl);
+    let channel = Channel::join(cluster, broker("a")).start().unwrap();
+    channel.ready().wait().unwrap();
+    (log, channel)
+}
+
+/// Appends until an entry is refused, or the log has a snapshot.
+fn fill_with_appends(log: &FileLog) {
+    let session = log.end().get();
+    let has_ended = (0..9_000).any(|counter| {
+        append_now(log, &entry(session, counter)).is_err() || log.snapshot().unwrap().is_some()
+    });
+    assert!(has_ended);
+}
+
+/// Waits until the broker has written more than a segment from the reserve holds.
+fn wait_for_recovery(channel: &Channel) {
+    for index in 0..25 {
+        let name = namespace(&format!("t/{index:0200}"));
+        until("the log takes writes", || {
+            channel.ensure_namespace(&name, None).wait_result().is_ok()
+        });
+    }
+}
+
+#[test]
+fn broker_that_starts_on_a_full_volume_compacts_at_once() {
+    let (storage, mut log, bundles) = log_on_volume(8 * FIRST_BYTES);
+    fill(&mut log, &bundles);
+    drop(log);
+    let (_, channel) = start_broker(&storage);
+    wait_for_recovery(&channel);
+}
+
+#[test]
+fn broker_keeps_space_for_its_first_snapshot() {
+    let (storage, mut log, bundles) = log_on_volume(24 * FIRST_BYTES);
+    grow_table_in_a_large_segment(&storage, &mut log, &bundles);
+    drop(log);
+    let (log, channel) = start_broker(&storage);
+    until("the broker leads", || channel.status().rules_version >= 2);
+    fill_with_appends(&log);
+    wait_for_recovery(&channel);
+}
+
+#[test]
+fn appends_of_a_crash_loop_leave_space_for_a_compaction() {
+    let (storage, mut log, bundles) = log_on_volume(8 * FIRST_BYTES);
+    fill(&mut log, &bundles);
+    drop(log);
+    let settings = builder(&storage).first_segment_bytes(FIRST_BYTES);
+    for _ in 0..40 {
+        let log = settings.clone().without_threads().open().unwrap();
+        lead(&log).unwrap();
+        fill_with_appends(&log);
+    }
+    let mut log = OwnershipLog::with_builder(settings).unwrap();
+    log.compact().unwrap();
+    transfer_all(&mut log, &bundles).unwrap();
 }

@@ -6,6 +6,7 @@ use crate::clock::Tick;
 use crate::compactor::{self, Compactor, Counters, End, Policy, Report};
 use crate::ids::Epoch;
 use crate::log::EventLog;
+use crate::log::file::FileLog;
 use crate::pending::{self, Pending};
 use crate::state::Entry;
 use std::sync::Arc;
@@ -19,6 +20,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Compaction {
     log: Arc<dyn EventLog>,
+    /// The same log, if it is in files.
+    file_log: Option<FileLog>,
     policy: Policy,
     /// Its thread starts with the first compaction.
     compactor: Option<Compactor>,
@@ -46,9 +49,10 @@ pub(crate) struct LogState {
 }
 
 impl Compaction {
-    pub(crate) fn new(log: Arc<dyn EventLog>, policy: Policy) -> Self {
+    pub(crate) fn new(log: Arc<dyn EventLog>, file_log: Option<FileLog>, policy: Policy) -> Self {
         Self {
             log,
+            file_log,
             policy,
             compactor: None,
             running: None,
@@ -90,7 +94,17 @@ impl Compaction {
         };
         let retry_interval = RETRY_INTERVAL.max(self.policy.interval_min);
         let is_retry_due = self.has_failed && now.since(counters.last_attempt) >= retry_interval;
-        if self.running.is_none() && (is_retry_due || self.policy.due(&counters, now).is_some()) {
+        let mut due_by = now;
+        if let Some(log) = &self.file_log {
+            log.reserve_for_snapshot(state.rows, 0);
+            // A full log gets no more entries, so only time would make a compaction due. Skip that
+            // wait, unless the user has chosen a longer one to keep the history.
+            if log.needs_compaction() && !self.has_failed {
+                due_by = now.after(Policy::default().interval_max);
+            }
+        }
+        let is_due = is_retry_due || self.policy.due(&counters, due_by).is_some();
+        if self.running.is_none() && is_due {
             self.requested_at = state.records;
             self.extra_changes = 0;
             self.running = Some(self.request(epoch));

@@ -117,9 +117,14 @@ impl FileLog {
         self.shared.check_space()
     }
 
-    /// Makes new segments leave space on the volume for a snapshot of this size.
-    pub(crate) fn reserve_for_snapshot(&self, bytes: usize) {
-        self.shared.spare.reserve.set_expected_bytes(bytes as u64);
+    /// Makes new segments leave space on the volume for a snapshot of such a table.
+    pub(crate) fn reserve_for_snapshot(&self, rows: u64, name_bytes: u64) {
+        self.shared.spare.reserve.set_table_size(rows, name_bytes);
+    }
+
+    /// Whether appends were refused because only the space for a compaction is left.
+    pub(crate) fn needs_compaction(&self) -> bool {
+        self.shared.spare.reserve.is_reached()
     }
 
     /// The torn write that was truncated when the log was opened, if any.

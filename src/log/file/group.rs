@@ -63,6 +63,8 @@ pub(super) struct WriterState {
     pub(super) indeterminate_from: Option<(Position, Indeterminate)>,
     /// Set if the ids of the sessions below this one could not be read, with the error.
     pub(super) unreadable: Option<(SessionToken, ReadError)>,
+    /// Set while only membership records may use the rest of the segment.
+    pub(super) no_space: Option<AppendRefused>,
     /// The results so far of a batch that continues in the next group.
     pub(super) partial_batch: Vec<ResultRun>,
 }
@@ -311,7 +313,7 @@ fn pop_prefetching(
     queue.pop_front()
 }
 
-/// The result of a duplicate, fenced or undecidable submission; `None` if it is to be written.
+/// The result of a duplicate, refused or undecidable submission; `None` if it is to be written.
 #[inline(always)]
 fn result_without_write(submission: &Submission, state: &WriterState) -> Option<AppendResult> {
     if let Payload::Entry(entry) = &submission.payload
@@ -326,9 +328,13 @@ fn result_without_write(submission: &Submission, state: &WriterState) -> Option<
     if !submission.guard.holds(&state.members) {
         return Some(Err(AppendRefused::Fenced.into()));
     }
-    let (opened, error) = state.unreadable.as_ref()?;
-    is_from_earlier_open(submission, *opened)
-        .then(|| Err(Indeterminate::Unreadable(error.clone()).into()))
+    if let Some((opened, error)) = &state.unreadable
+        && is_from_earlier_open(submission, *opened)
+    {
+        return Some(Err(Indeterminate::Unreadable(error.clone()).into()));
+    }
+    let refusal = state.no_space.as_ref()?;
+    matches!(submission.payload, Payload::Entry(_)).then(|| Err(refusal.clone().into()))
 }
 
 /// Whether it is an entry of a session before `session`, which marks the opening of the log.

@@ -5,7 +5,10 @@
 
 use crate::storage::Storage;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+/// The space to reserve for one row of a snapshot. A row usually takes about 25 bytes.
+const ROW_BYTES: u64 = 64;
 
 /// Estimates what the next compaction needs, and compares that with the free space.
 #[derive(Debug)]
@@ -17,6 +20,8 @@ pub(super) struct Reserve {
     snapshot_bytes: AtomicU64,
     /// The size of the next snapshot according to the log's user, or 0.
     expected_bytes: AtomicU64,
+    /// Whether entries were refused to protect the reserve since the last trim.
+    is_reached: AtomicBool,
 }
 
 impl Reserve {
@@ -26,6 +31,7 @@ impl Reserve {
             margin,
             snapshot_bytes: AtomicU64::new(0),
             expected_bytes: AtomicU64::new(0),
+            is_reached: AtomicBool::new(false),
         }
     }
 
@@ -62,8 +68,25 @@ impl Reserve {
         self.snapshot_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn set_expected_bytes(&self, bytes: u64) {
+    pub(super) fn set_table_size(&self, rows: u64, name_bytes: u64) {
+        let bytes = ROW_BYTES * rows + name_bytes;
         self.expected_bytes.store(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_reached(&self) -> bool {
+        self.is_reached.load(Ordering::Relaxed)
+    }
+
+    /// Records that entries were refused for lack of space. If other programs have taken the
+    /// reserve too, a compaction would only fail.
+    pub(super) fn record_refusal(&self) {
+        let free = self.storage.free_bytes();
+        let is_left = (self.margin.zip(free)).is_some_and(|(margin, free)| free >= margin / 2);
+        self.is_reached.store(is_left, Ordering::Relaxed);
+    }
+
+    pub(super) fn record_trim(&self) {
+        self.is_reached.store(false, Ordering::Relaxed);
     }
 
     fn next_snapshot_bytes(&self) -> u64 {

@@ -393,6 +393,7 @@ impl Shared {
         if self.snapshots_kept.is_none() && !self.spare.reserve.allows(FRAME_BYTES_MAX as u64) {
             self.keep_newest(1, &mut snapshots, wanted)?;
         }
+        self.spare.reserve.record_trim();
         Ok(())
     }
 

@@ -209,7 +209,12 @@ impl Writer {
         let mut group = Group::begin(self.next, queue.len(), &mut self.state);
         let unreadable = self.load_earlier_ids(queue).err();
         self.state.unreadable = unreadable.map(|error| (self.config.opened, error));
-        if let Err(refusal) = self.fill_group(&mut group, queue, spare) {
+        self.state.no_space = self.check_space(spare).err();
+        let filled = self.fill_group(&mut group, queue, spare);
+        if self.state.no_space.is_some() || matches!(filled, Err(AppendRefused::Full { .. })) {
+            spare.reserve.record_refusal();
+        }
+        if let Err(refusal) = filled {
             group.refuse(queue.drain(..), &self.state, &refusal.into());
         } else if !group.is_empty() {
             match self.write_frame(now) {
@@ -317,6 +322,7 @@ impl Writer {
             }
             self.roll_segment(FrameBuilder::max_size_with(record_bytes), spare)?;
             group.start_segment(&mut self.state);
+            self.state.no_space = self.check_space(spare).err();
             let frame_capacity = self.frame_capacity();
             group.fill(queue, &mut self.state, &mut self.frame, frame_capacity);
         }
