@@ -183,6 +183,8 @@ impl Rows {
         let namespace_rows = self.namespaces.get(namespace).into_iter();
         namespace_rows
             .flat_map(move |namespace_rows| namespace_rows.ranges.values_after(after))
+            // Rows that were loaded or created together have consecutive slots.
+            .inspect(|slot| self.slots.prefetch_ahead(**slot))
             .filter_map(|slot| self.row(*slot))
     }
 

@@ -27,6 +27,9 @@ const _: () = assert!(
 /// How many slots a block has.
 const BLOCK_SLOTS: usize = 1024;
 
+/// How many slots a scan prefetches ahead. The CPU's own prefetcher stops at the end of each page.
+const SCAN_AHEAD: SlotId = 24;
+
 impl Slots {
     /// How many slots there are, including vacant ones.
     pub(super) fn len(&self) -> usize {
@@ -52,6 +55,12 @@ impl Slots {
         if let Some(block) = self.0.get(slot / BLOCK_SLOTS) {
             prefetch_index(block, slot % BLOCK_SLOTS);
         }
+    }
+
+    /// Prefetches for a scan in the order of slots, which has reached this one.
+    #[inline]
+    pub(super) fn prefetch_ahead(&self, slot: SlotId) {
+        self.prefetch(slot.saturating_add(SCAN_AHEAD));
     }
 
     /// The content of a slot, which may be vacant.
@@ -83,6 +92,7 @@ impl Slots {
     /// All rows, with their slots.
     pub(super) fn iter(&self) -> impl Iterator<Item = (SlotId, &BundleId, &Row)> {
         let slots = (0..).zip(self.0.iter().flatten());
+        let slots = slots.inspect(|(id, _)| self.prefetch_ahead(*id));
         slots.filter_map(|(id, slot)| slot.0.as_ref().map(|(bundle, row)| (id, bundle, row)))
     }
 }
