@@ -236,6 +236,8 @@ impl LastSegment {
     pub(super) fn repair(self, storage: &dyn Storage) -> Result<LogEnd, storage::Error> {
         let name = directory::segment_name(self.reader.first());
         let file = storage.open(&name, Access::Write)?;
+        // Reading the metadata after the write would make the next sync write new timestamps.
+        let size = file.size()?;
         let end = self.reader.offset();
         let bytes = usize::try_from(end - self.synced_to).unwrap_or(usize::MAX);
         let mut unsynced = vec![0; bytes];
@@ -247,7 +249,7 @@ impl LastSegment {
         file.sync()?;
         Ok(LogEnd {
             segment: ActiveSegment {
-                size: file.size()?,
+                size,
                 file,
                 first: self.reader.first(),
                 offset: end,
