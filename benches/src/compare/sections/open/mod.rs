@@ -2,7 +2,8 @@
 //! the peak memory of that process, and the disk space.
 //!
 //! Each store is opened for writing, with its files in the page cache. deedbook builds and validates
-//! its whole table, while the peers only scan their rows.
+//! its whole table, while the peers only scan their rows. Opening deedbook read-only shows how much
+//! of its time goes to the syncs that recover the log for writing.
 
 mod history;
 mod owners;
@@ -12,7 +13,7 @@ pub use process::open_store;
 
 use crate::compare::{Bound, Case, Goal, Section, Setting, Subject, Unit, stores};
 use history::History;
-use owners::{OURS, Owned, Owners};
+use owners::{OURS, Owned, Owners, READ_ONLY};
 use std::cell::LazyCell;
 use std::fs;
 use std::path::Path;
@@ -51,6 +52,7 @@ fn case(setting: &Setting, bundles: usize) -> Case {
     let mut subjects = vec![
         subject(OURS, OURS, setting, history(1)),
         subject(LONGER, OURS, setting, history(10)),
+        subject(READ_ONLY, READ_ONLY, setting, history(1)),
     ];
     subjects.extend(peers().map(|peer| subject(peer, peer, setting, history(1))));
     let independent = [TIME, MEMORY, DISK].map(|figure| at_most(figure, LONGER, OURS, 1.5));
@@ -83,13 +85,14 @@ fn subject(
 ) -> Subject {
     let setting = setting.clone();
     let scratch = setting.scratch();
-    let dir_name = format!("{store}-{}-{}", history.bundles.len(), history.transitions);
+    let writer = if store == READ_ONLY { OURS } else { store };
+    let dir_name = format!("{writer}-{}-{}", history.bundles.len(), history.transitions);
     let kept = setting.keep.clone();
     // A case that is not selected fills no store.
     let filled = LazyCell::new(move || {
         let dir = kept.as_deref().unwrap_or(scratch.path()).join(dir_name);
         if !dir.exists() {
-            fill(store, &history, &dir);
+            fill(writer, &history, &dir);
         }
         let owners = history
             .owners()

@@ -3,13 +3,17 @@
 use super::history::{History, Move};
 use crate::compare::stores::{self, KeyValue};
 use deedbook::ids::{BrokerId, BundleId};
+use deedbook::log::file::FileLog;
 use deedbook::ownership_log::Step;
 use deedbook::state::{Record, State};
+use deedbook::table::{Feed, FeedItem, Table};
 use deedbook::{Cuts, NextState, OwnershipLog};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::path::Path;
+use std::sync::Arc;
 
 pub(super) const OURS: &str = "deedbook";
+pub(super) const READ_ONLY: &str = "deedbook, read-only";
 
 /// How many steps deedbook appends at once. Larger batches no longer fit into the CPU cache.
 const BATCH_STEPS: usize = 2_000;
@@ -21,6 +25,7 @@ const VALUE_HEADER_BYTES: usize = 1 + 3 * size_of::<u64>();
 /// An open store.
 pub(super) enum Owners {
     Ours(Box<OwnershipLog>),
+    ReadOnly(Box<Table>),
     Peer(Box<dyn KeyValue>),
 }
 
@@ -37,6 +42,13 @@ impl Owners {
         if store == OURS {
             return Self::Ours(Box::new(OwnershipLog::open(dir).unwrap()));
         }
+        if store == READ_ONLY {
+            let log = Arc::new(FileLog::open_read_only(dir).unwrap());
+            let Some(FeedItem::Jump(table)) = Feed::gathered(log).poll().unwrap() else {
+                panic!("the first item is the whole table");
+            };
+            return Self::ReadOnly(table);
+        }
         let peer = stores::KEY_VALUE.iter().find(|(name, _)| *name == store);
         let (_, open) = peer.expect("the store is part of this build");
         Self::Peer(open(dir))
@@ -45,11 +57,8 @@ impl Owners {
     /// Visits all owned bundles in key order. A peer neither copies nor validates a row.
     pub(super) fn scan(&self, mut visit: impl FnMut(Owned<'_>)) {
         match self {
-            Self::Ours(log) => log.view().rows().for_each(|(bundle, row)| {
-                if let Record::Owned { owner } = &row.record {
-                    visit(Owned::new(bundle, &owner.broker));
-                }
-            }),
+            Self::Ours(log) => scan_table(log.view(), visit),
+            Self::ReadOnly(table) => scan_table(table, visit),
             Self::Peer(peer) => peer.scan(&mut |key, value| {
                 if value[0] == State::Owned as u8 {
                     let (namespace, range) = key.split_last_chunk().unwrap();
@@ -83,6 +92,7 @@ impl Owners {
                     assert!(verdicts.iter().all(Result::is_ok));
                 }
             }
+            Self::ReadOnly(_) => unreachable!("a writer fills the store"),
             Self::Peer(peer) => peer.put(&rows(history, moves)),
         }
     }
@@ -90,6 +100,7 @@ impl Owners {
     pub(super) fn compact(&mut self) {
         match self {
             Self::Ours(log) => _ = log.compact().unwrap(),
+            Self::ReadOnly(_) => unreachable!("a writer fills the store"),
             Self::Peer(peer) => peer.compact(),
         }
     }
@@ -108,6 +119,14 @@ impl<'a> Owned<'a> {
     pub(super) fn add_to(&self, checksum: u64) -> u64 {
         checksum.wrapping_add(BuildHasherDefault::<DefaultHasher>::new().hash_one(self))
     }
+}
+
+fn scan_table(table: &Table, mut visit: impl FnMut(Owned<'_>)) {
+    table.rows().for_each(|(bundle, row)| {
+        if let Record::Owned { owner } = &row.record {
+            visit(Owned::new(bundle, &owner.broker));
+        }
+    });
 }
 
 fn packed_range(bundle: &BundleId) -> u64 {
