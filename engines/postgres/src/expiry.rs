@@ -52,6 +52,11 @@ impl Observer {
         self.has_failed = true;
     }
 
+    /// Measures all leases from the next answer on.
+    pub(crate) fn restart(&mut self) {
+        self.first_seen.clear();
+    }
+
     /// Takes all leases of a call that lasted from its start to its answer. Returns the time that
     /// each has left.
     pub(crate) fn observe(

@@ -52,6 +52,7 @@ impl PostgresRegistry {
     pub(crate) fn list(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
         let sent_at = BootClock.now();
         let listing = self.fetch(lane, first);
+        self.note_if_read_only(&listing);
         let mut observer = self.observer.lock();
         let mut listing = listing.inspect_err(|_| observer.note_failure())?;
         let leases = Vec::from_iter(listing.leases.iter().copied().chain(listing.recovery));
@@ -65,6 +66,14 @@ impl PostgresRegistry {
         }
         listing.members = listing.members.with_next_expiry(Some(next_look));
         Ok(listing)
+    }
+
+    /// A read-only server refuses all heartbeats, but still lists the members. If that time counted,
+    /// the first broker to write again would end the others' sessions, and fence their cached writes.
+    fn note_if_read_only<T>(&self, result: &Result<T, Error>) {
+        if matches!(result, Err(error) if error.has_code(code::READ_ONLY)) {
+            self.observer.lock().restart();
+        }
     }
 
     fn fetch(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
@@ -121,7 +130,9 @@ impl PostgresRegistry {
 
     /// Calls a function that appends a membership record. None if it had nothing to change.
     fn change(&self, function: &str) -> Result<Option<Position>, Error> {
-        Ok(self.written(self.link().call(function)?.number(0)))
+        let row = self.link().call(function);
+        self.note_if_read_only(&row);
+        Ok(self.written(row?.number(0)))
     }
 
     fn written(&self, position: Option<u64>) -> Option<Position> {

@@ -59,6 +59,32 @@ fn crash_loses_no_acknowledged_append() {
 }
 
 #[test]
+fn time_on_a_read_only_server_does_not_count_against_a_lease() {
+    let ttl = Duration::from_secs(1);
+    let server = Postgres::start();
+    let connect = || server.connect(options().session_ttl(ttl)).registry();
+    let member = connect();
+    let newcomer = connect();
+    let session = member.register(&"a".parse().unwrap()).unwrap();
+
+    server.set("default_transaction_read_only", "on");
+    let began = BootClock.now();
+    until("heartbeats have been refused for several leases", || {
+        member.members().unwrap();
+        member.renew(session).unwrap_err();
+        newcomer.register(&"b".parse().unwrap()).unwrap_err();
+        BootClock.now().since(began) > 3 * ttl
+    });
+    server.set("default_transaction_read_only", "off");
+
+    assert!(member.members().unwrap().is_alive(session));
+    assert!(newcomer.members().unwrap().is_alive(session));
+    until("the session expires without heartbeats", || {
+        member.members().is_ok_and(|list| !list.is_alive(session))
+    });
+}
+
+#[test]
 fn read_only_or_full_server_is_reported_and_survived() {
     let server = Postgres::start();
     let brokers = Brokers::start(&server.url(), Duration::from_secs(3));
