@@ -245,22 +245,30 @@ impl Rows {
         Some(slot)
     }
 
-    /// Makes all rows available by their bundles and keys.
+    /// Makes all rows available by their bundles and keys. Returns how many namespaces this has
+    /// proved to cover each key once, which saves a second pass over their rows.
     ///
     /// # Errors
     ///
     /// The first bundle that has two rows.
-    pub(super) fn index_all(&mut self) -> Result<(), BundleId> {
+    pub(super) fn index_all(&mut self) -> Result<usize, BundleId> {
         let slots = &self.slots;
         self.by_bundle = HashTable::with_capacity(slots.len());
         // The rows of a snapshot form one sorted run for each namespace.
         let mut is_sorted = true;
         let mut run = Vec::new();
+        // The key up to which the run has neither a gap nor an overlap.
+        let mut covered = Some(0);
+        let mut whole_count = 0;
         let mut rows = slots.iter().peekable();
-        while let Some((slot, bundle, _)) = rows.next() {
+        while let Some((slot, bundle, row)) = rows.next() {
             self.by_bundle
                 .insert_unique(id_hash(bundle), slot, |slot| hash_of(slots, *slot));
-            run.push((bundle.range(), slot));
+            let range = bundle.range();
+            run.push((range, slot));
+            if row.record.state() != State::Deleted {
+                covered = (covered == Some(range.lower())).then_some(range.upper());
+            }
             let namespace = bundle.namespace();
             if rows
                 .peek()
@@ -271,14 +279,15 @@ impl Rows {
             if let Some(namespace_rows) = self.namespaces.get_mut(namespace) {
                 is_sorted &= namespace_rows.ranges.set_all(&run);
             }
+            whole_count += usize::from(covered.replace(0) == Some(u32::MAX));
             run.clear();
         }
         if is_sorted {
-            return Ok(());
+            return Ok(whole_count);
         }
         drop(rows);
         // Rows in any other order may repeat a bundle.
-        self.index_with_room(self.slots.len())
+        self.index_with_room(self.slots.len()).map(|()| 0)
     }
 
     fn index_with_room(&mut self, room: usize) -> Result<(), BundleId> {

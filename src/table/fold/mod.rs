@@ -13,7 +13,7 @@ use super::digest::Digest;
 use super::error::Error;
 use super::index::Indexes;
 use super::rows::Rows;
-use crate::ids::{BrokerId, BundleId, IdMap, Position, SessionToken};
+use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
 use crate::state::{
     Attempts, Change, Entry, Fact, Facts, OFFERS_SINCE, Offer, Phase, RULES_VERSION, Rejection,
     Resolved, Row, Signature, State, View, resolve_into,
@@ -142,17 +142,18 @@ impl Table {
             table.attempts.copy_crash_count(&bundle, &row);
             table.rows.push(bundle, row);
         }
-        for signal in table
-            .facts
-            .namespaces
-            .keys()
-            .filter(|name| name.is_signal())
-        {
+        let namespaces = table.facts.namespaces.keys();
+        let signals = Vec::from_iter(namespaces.filter(|name| name.is_signal()));
+        for signal in &signals {
             table.signal_rows.complete(signal);
         }
-        let found = table.rows.index_all();
-        found.map_err(|bundle| Error::Twice { bundle })?;
-        table.check_whole()?;
+        let indexed = table.rows.index_all();
+        let whole_count = indexed.map_err(|bundle| Error::Twice { bundle })?;
+        if whole_count + signals.len() == table.facts.namespaces.len() {
+            table.check_namespaces_whole(signals)?;
+        } else {
+            table.check_whole()?;
+        }
         Ok(table)
     }
 
@@ -457,7 +458,14 @@ impl Table {
     /// [`Error::NotWhole`] for the first namespace where they do not.
     #[doc(alias = "check_partition")]
     pub fn check_whole(&self) -> Result<(), Error> {
-        for namespace in self.facts.namespaces.keys() {
+        self.check_namespaces_whole(self.facts.namespaces.keys())
+    }
+
+    fn check_namespaces_whole<'a>(
+        &self,
+        namespaces: impl IntoIterator<Item = &'a Namespace>,
+    ) -> Result<(), Error> {
+        for namespace in namespaces {
             let not_whole = |key| Error::NotWhole {
                 namespace: namespace.clone(),
                 key,

@@ -1,7 +1,7 @@
 //! Tests of the fold with a split, a difference, and invalid snapshots.
 
 use super::*;
-use crate::ids::{Cuts, Holder, Namespace};
+use crate::ids::{Cuts, Holder};
 use crate::state::{Body, Change, Record, View};
 
 fn author() -> Holder {
@@ -145,6 +145,35 @@ fn snapshot_with_gap_or_stray_row_is_rejected() {
     assert!(matches!(stray, Err(Error::Stray { .. })), "{stray:?}");
     let twice = load(table.facts(), rows().chain(rows().take(1)).collect());
     assert!(matches!(twice, Err(Error::Twice { .. })), "{twice:?}");
+}
+
+#[test]
+fn snapshot_must_cover_each_key_once_in_any_order() {
+    let table = table_after_split();
+    // Each of the four rows is missing, deleted or free.
+    for choices in 0..3_u32.pow(4) {
+        let mut rows = Vec::new();
+        for (index, (bundle, row)) in (0..).zip(table.rows()) {
+            let record = match choices / 3_u32.pow(index) % 3 {
+                0 => continue,
+                1 => Record::Deleted,
+                _ => Record::Free,
+            };
+            rows.push((bundle.clone(), Row { record, ..*row }));
+        }
+        let is_whole = table.rows().all(|(bundle, _)| {
+            let key = bundle.range().lower();
+            let free = rows.iter().filter(|(_, row)| row.record == Record::Free);
+            free.filter(|(other, _)| other.range().contains(key))
+                .count()
+                == 1
+        });
+        for _ in 0..2 {
+            let loaded = Table::from_snapshot(table.next(), table.facts().clone(), rows.clone());
+            assert_eq!(loaded.is_ok(), is_whole, "{rows:?}");
+            rows.reverse();
+        }
+    }
 }
 
 #[test]
