@@ -10,7 +10,9 @@ pub use crate::channel::forwarding::{ForwardOutcome, Forwarding};
 pub use crate::channel::observe::failures::Failures;
 pub use crate::channel::observe::health::is_load_report_awaited;
 pub use crate::channel::observe::trace::{address_unusable, forward_failed};
-pub use crate::channel::scope::{attach_in_acquire, is_in_hook, is_in_release};
+pub use crate::channel::scope::{
+    attach_in_acquire, attach_while_served, is_in_hook, is_in_release,
+};
 pub use crate::channel::served::Ownership;
 pub use crate::planner::restrict::restrict_namespace;
 #[cfg(feature = "sim")]

@@ -44,9 +44,9 @@ struct State {
     /// By the number of their tickets, so the oldest is first.
     waiters: BTreeMap<u64, Waiter>,
     shares: BTreeMap<Priority, Share>,
-    /// The ownerships whose `release` has not joined the queue yet.
+    /// The ownerships that requests can hold, and whose `release` has not joined the queue yet.
     expected_flushes: BTreeSet<(Fence, BundleId)>,
-    /// The ticket number of the expected flush that joined last.
+    /// The ticket number of the expected flush that joined last, or 0. `None` until an ownership ends.
     last_flush: Option<u64>,
 }
 
@@ -79,7 +79,8 @@ pub(crate) struct Ticket {
     number: u64,
 }
 
-/// Lives as long as an ownership, which may end without a flush.
+/// Lives until an ownership has ended and no request holds it. Its flush may come much later, as
+/// under `hooks_max`, or have no guard.
 pub(crate) struct ExpectedFlush {
     queue: Arc<Queue>,
     guard: (Fence, BundleId),
@@ -327,7 +328,10 @@ impl Drop for Ticket {
 
 impl Drop for ExpectedFlush {
     fn drop(&mut self) {
-        self.queue.state.lock().expected_flushes.remove(&self.guard);
+        let mut state = self.queue.state.lock();
+        state.expected_flushes.remove(&self.guard);
+        // None of the waiting requests holds this ownership.
+        state.last_flush.get_or_insert(0);
     }
 }
 

@@ -13,7 +13,7 @@ use crate::supply::Purpose;
 use crate::transaction::Transaction;
 use crate::{guard, recovery, schema, sql};
 use deedbook::channel::{Builder, Spawn};
-use deedbook::internal::{Ownership, attach_in_acquire, claim_before_acquire};
+use deedbook::internal::{Ownership, attach_in_acquire, attach_while_served, claim_before_acquire};
 use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Fence, HookError, Served};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -177,9 +177,9 @@ impl FencedStore {
         claimed?;
         self.ownerships
             .note_claim(bundle, fence, self.claims.server());
-        attach_in_acquire((bundle, fence), || {
-            let flush = self.pool.queue.expect_flush((fence, bundle.clone()));
-            (self.ownerships.hold(bundle, fence), flush)
+        attach_in_acquire((bundle, fence), || self.ownerships.hold(bundle, fence));
+        attach_while_served((bundle, fence), || {
+            self.pool.queue.expect_flush((fence, bundle.clone()))
         });
         Ok(())
     }

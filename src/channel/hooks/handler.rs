@@ -141,7 +141,7 @@ fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
         Hook::Acquire { bundle, fence } => CurrentHook::Acquire {
             bundle: bundle.clone(),
             fence: *fence,
-            attachments: Vec::new(),
+            attachments: Default::default(),
         },
         Hook::Release { .. } => CurrentHook::Release,
         Hook::Split { .. } => CurrentHook::OtherHook,

@@ -11,6 +11,15 @@ use std::mem;
 /// A value of a store that is dropped together with an ownership.
 pub(crate) type Attachment = Box<dyn Send + Sync>;
 
+/// The attachments of one ownership, by how long they live.
+#[derive(Default)]
+pub(crate) struct Attachments {
+    /// Until the last `Served` is dropped, including that of `release`.
+    pub(crate) for_ownership: Vec<Attachment>,
+    /// Until the ownership has ended and no request holds it.
+    pub(crate) for_requests: Vec<Attachment>,
+}
+
 /// The hook that a thread is running.
 #[derive(Default)]
 pub(crate) enum CurrentHook {
@@ -20,7 +29,7 @@ pub(crate) enum CurrentHook {
     Acquire {
         bundle: BundleId,
         fence: Fence,
-        attachments: Vec<Attachment>,
+        attachments: Attachments,
     },
     Release,
     OtherHook,
@@ -75,6 +84,19 @@ pub fn attach_in_acquire<A: Send + Sync + 'static>(
     ownership: (&BundleId, Fence),
     create: impl FnOnce() -> A,
 ) {
+    with_attachments(ownership, |all| all.for_ownership.push(Box::new(create())));
+}
+
+/// Like [`attach_in_acquire`], but drops the result once the ownership has ended and no request
+/// holds it, which may be long before its `release`.
+pub fn attach_while_served<A: Send + Sync + 'static>(
+    ownership: (&BundleId, Fence),
+    create: impl FnOnce() -> A,
+) {
+    with_attachments(ownership, |all| all.for_requests.push(Box::new(create())));
+}
+
+fn with_attachments(ownership: (&BundleId, Fence), add: impl FnOnce(&mut Attachments)) {
     CURRENT.with(|current| {
         if let CurrentHook::Acquire {
             bundle,
@@ -83,17 +105,17 @@ pub fn attach_in_acquire<A: Send + Sync + 'static>(
         } = &mut *current.borrow_mut()
             && (&*bundle, *fence) == ownership
         {
-            attachments.push(Box::new(create()));
+            add(attachments);
         }
     });
 }
 
 /// Takes the attachments for the bundle that the current hook is opening. It accepts no more.
-pub(crate) fn take_attachments() -> Vec<Attachment> {
+pub(crate) fn take_attachments() -> Attachments {
     CURRENT.with(|current| {
         let mut current = current.borrow_mut();
         let CurrentHook::Acquire { attachments, .. } = &mut *current else {
-            return Vec::new();
+            return Attachments::default();
         };
         let attachments = mem::take(attachments);
         *current = CurrentHook::OtherHook;

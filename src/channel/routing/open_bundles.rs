@@ -3,6 +3,7 @@
 use super::counters::TrafficCounters;
 use super::served::{BrokerLink, Handle, Opened, RejectFence, Served};
 use crate::channel::hooks::handler::{Completion, EndObserver, OwnershipHandler};
+use crate::channel::hooks::scope::take_attachments;
 use crate::ids::{BrokerId, BundleId, BundleRef, Fence, KeyRange, Namespace, SharedIdMap};
 use crate::protocol::Origin;
 use crate::sync::Mutex;
@@ -97,13 +98,15 @@ impl<T: Send + 'static + Sync> Default for OpenBundles<T> {
 impl<T> OpenBundles<T> {
     /// Adds a bundle that was opened, in place of an earlier ownership.
     pub(crate) fn open(&self, bundle: BundleId, fence: Fence, value: T) {
+        let attachments = take_attachments();
         let opened = Arc::new(Opened::new(
             bundle.clone(),
             fence,
             value,
             Arc::clone(&self.broker),
+            attachments.for_ownership,
         ));
-        let served = Served::new(Arc::clone(&opened));
+        let served = Served::with_attachments(Arc::clone(&opened), attachments.for_requests);
         let entry = OpenBundle {
             handle: Arc::downgrade(&served.0),
             kept: Mutex::new(Kept {

@@ -1,7 +1,7 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
 use super::counters::{TrafficCounter, TrafficCounters};
-use crate::channel::hooks::scope::{Attachment, take_attachments};
+use crate::channel::hooks::scope::Attachment;
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
@@ -41,6 +41,8 @@ pub(crate) struct Handle<T> {
     pub(crate) opened: Arc<Opened<T>>,
     /// Called when the last clone is dropped.
     pub(crate) on_idle: OnceLock<Box<dyn Fn() + Send + Sync>>,
+    /// Values that a store keeps alive until then.
+    _attachments: Box<[Attachment]>,
 }
 
 /// One ownership of a bundle.
@@ -91,8 +93,15 @@ pub(crate) struct BrokerLink {
 
 impl<T> Served<T> {
     pub(crate) fn new(opened: Arc<Opened<T>>) -> Self {
-        let on_idle = OnceLock::new();
-        Self(Arc::new(Handle { opened, on_idle }))
+        Self::with_attachments(opened, Vec::new())
+    }
+
+    pub(crate) fn with_attachments(opened: Arc<Opened<T>>, attachments: Vec<Attachment>) -> Self {
+        Self(Arc::new(Handle {
+            opened,
+            on_idle: OnceLock::new(),
+            _attachments: attachments.into_boxed_slice(),
+        }))
     }
 
     /// The bundle.
@@ -219,10 +228,15 @@ impl<T> Ownership<'_, T> {
 }
 
 impl<T> Opened<T> {
-    pub(crate) fn new(bundle: BundleId, fence: Fence, value: T, broker: Arc<BrokerLink>) -> Self {
+    pub(crate) fn new(
+        bundle: BundleId,
+        fence: Fence,
+        value: T,
+        broker: Arc<BrokerLink>,
+        attachments: Vec<Attachment>,
+    ) -> Self {
         let counters = broker.traffic.get();
         let traffic = counters.map(|counters| counters.add(bundle.clone(), fence));
-        let attachments = take_attachments();
         let waiters = (!attachments.is_empty()).then(|| {
             Box::new(Waiters {
                 attachments,

@@ -95,6 +95,12 @@ impl Service {
     }
 
     fn start_with(url: &str, options: Options, flush: Flush, request_grace: Duration) -> Self {
+        let mut config = Config::default();
+        config.request_grace = request_grace;
+        Self::start_with_config(url, options, flush, config)
+    }
+
+    fn start_with_config(url: &str, options: Options, flush: Flush, config: Config) -> Self {
         let runtime = Runtime::new().unwrap();
         let store = runtime.block_on(FencedStore::connect(url, options));
         let recorder = Recorder {
@@ -103,8 +109,6 @@ impl Service {
             waiting: Arc::default(),
             order: Arc::default(),
         };
-        let mut config = Config::default();
-        config.request_grace = request_grace;
         let builder = Channel::join(Cluster::memory(), "a".parse().unwrap()).config(config);
         let builder = builder.async_handler(recorder.clone(), runtime.handle().clone());
         let channel = builder.start().unwrap();
@@ -222,6 +226,43 @@ fn requests_lose_their_share_once_no_bundle_is_served() {
         service.request("flush", &leaving);
         drop(busy);
         service.assert_order(&expected);
+    }
+}
+
+#[test]
+fn bundle_whose_release_has_not_called_begin_keeps_no_share_for_requests() {
+    for flush in [Flush::Begin, Flush::Connection] {
+        let server = Postgres::start();
+        let mut config = Config::default();
+        config.request_grace = Duration::ZERO;
+        config.hooks_max = 1;
+        let options = options().connections(3);
+        let service = Service::start_with_config(&server.url(), options, flush, config);
+        let flushing = service.serve("shop/flushing");
+        service.serve("shop/queued");
+        let held_back = service.serve("shop/held-back").lost();
+        let _running_request = service.occupy_pool();
+        service.delete("shop/flushing");
+        service.assert_order(&["release"]);
+
+        let Service {
+            recorder, runtime, ..
+        } = &service;
+        let begin_flush = || runtime.block_on(recorder.store.begin(&flushing)).unwrap();
+        let _running_flush = begin_flush();
+        let busy = begin_flush();
+        recorder.queue(|| service.delete("shop/queued"));
+        service.delete("shop/held-back");
+        runtime.block_on(held_back).unwrap();
+        // Once it answers a later command, the broker has dropped its own `Served`.
+        let later = "shop/later".parse().unwrap();
+        let ensured = service.channel.ensure_namespace(&later, None);
+        ensured.wait_result().unwrap();
+
+        recorder.queue(|| runtime.spawn(recorder.clone().call("request", None)));
+        drop(busy);
+        let next = eventually("a call runs", || recorder.order.lock().get(1).copied());
+        assert_eq!(next, "release", "{flush:?}");
     }
 }
 
