@@ -27,8 +27,7 @@ pub(crate) enum Priority {
 ///
 /// A priority whose oldest caller has waited for the timeout is overloaded, and yields to releases.
 /// Its answers are late either way, whereas a flush that misses the deadline of `close` loses writes.
-/// Requests that come after the flushes of all ownerships belong to no served bundle. They yield too,
-/// except for one place.
+/// Once no bundle is served, requests that cannot belong to one yield too, except for one place.
 pub(crate) struct Queue {
     size: usize,
     /// Guards who waits and who is admitted. Never held during a call.
@@ -199,7 +198,7 @@ impl State {
             && self.follows_all_flushes(share)
     }
 
-    /// Whether all of its waiters came when no bundle was served any more.
+    /// Whether no bundle is served, and no waiter can be a request that has outlasted its grace.
     fn follows_all_flushes(&self, share: &Share) -> bool {
         let mut oldest = share.oldest(true).into_iter().chain(share.oldest(false));
         self.expected_flushes.is_empty()

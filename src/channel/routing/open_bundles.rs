@@ -8,6 +8,7 @@ use crate::ids::{BrokerId, BundleId, BundleRef, Fence, KeyRange, Namespace, Shar
 use crate::protocol::Origin;
 use crate::sync::Mutex;
 use std::hash::BuildHasherDefault;
+use std::mem;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
@@ -31,6 +32,8 @@ struct Kept<T> {
     opened: Option<Arc<Opened<T>>>,
     /// Set while the bundle accepts requests.
     served: Option<Served<T>>,
+    /// Whether a hook has waited for the requests in flight. A later one does not wait again.
+    has_waited: bool,
 }
 
 /// The driver's operations on open bundles, with the value type erased.
@@ -71,12 +74,21 @@ impl<T> OpenBundle<T> {
         self.kept.lock().opened.clone()
     }
 
+    /// Ends the ownership, and leaves its handle to the requests in flight.
+    fn stop(&self) {
+        let served = self.kept.lock().served.take();
+        if let Some(Served(handle)) = served {
+            handle.opened.end();
+        }
+    }
+
     /// Takes the references out, so that they are dropped outside the lock.
     fn take(&self) -> Kept<T> {
         let mut kept = self.kept.lock();
         Kept {
             opened: kept.opened.take(),
             served: kept.served.take(),
+            has_waited: mem::replace(&mut kept.has_waited, true),
         }
     }
 }
@@ -112,6 +124,7 @@ impl<T> OpenBundles<T> {
             kept: Mutex::new(Kept {
                 opened: Some(opened),
                 served: Some(served),
+                has_waited: false,
             }),
         };
         let before = self.map.pin().insert(bundle, entry).map(OpenBundle::take);
@@ -189,15 +202,16 @@ impl<T: Send + Sync> Ownerships for OpenBundles<T> {
     }
 
     fn end(&self, bundle: &BundleId, on_idle: &dyn Fn() -> Box<dyn Fn() + Send + Sync>) -> bool {
-        let served = self
-            .map
-            .pin()
-            .get(bundle)
-            .and_then(|open| open.kept.lock().served.take());
-        let Some(Served(handle)) = served else {
+        let handle = self.map.pin().get(bundle).and_then(|open| {
+            open.stop();
+            let has_waited = mem::replace(&mut open.kept.lock().has_waited, true);
+            open.handle.upgrade().filter(|_| !has_waited)
+        });
+        let Some(handle) = handle else {
+            // A failed upgrade alone does not order the last request's writes before the hook.
+            std::sync::atomic::fence(Ordering::Acquire);
             return true;
         };
-        handle.opened.end();
         let shared = Arc::try_unwrap(handle).err();
         shared
             .map(|shared| _ = shared.on_idle.set(on_idle()))
@@ -205,8 +219,8 @@ impl<T: Send + Sync> Ownerships for OpenBundles<T> {
     }
 
     fn stop(&self, bundle: &BundleId) {
-        if let Some(opened) = self.map.pin().get(bundle).and_then(OpenBundle::opened) {
-            opened.end();
+        if let Some(open) = self.map.pin().get(bundle) {
+            open.stop();
         }
     }
 
