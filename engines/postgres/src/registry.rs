@@ -119,6 +119,7 @@ impl PostgresRegistry {
              where pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))"
         );
         let ended = self.link().one(Lane::Write, expire);
+        self.note_if_read_only(&ended);
         database.failures.record_attempt(EXPIRE, &ended);
         // A role without write access leaves this to the brokers.
         let Ok(row) = ended else {
