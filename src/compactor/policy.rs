@@ -25,6 +25,8 @@ pub struct Policy {
     /// Compact after this interval if there is any entry after the snapshot. Default 1 hour.
     pub interval_max: Duration,
     /// The minimum time between two attempts, including failed ones. Default 10 seconds.
+    ///
+    /// If a log in files has filled its volume, both intervals are shortened by an hour.
     pub interval_min: Duration,
 }
 

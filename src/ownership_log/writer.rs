@@ -11,7 +11,7 @@ use crate::ids::{Epoch, Holder, Position, SessionToken};
 use crate::log::file::{FileLog, FileLogBuilder};
 use crate::log::{AppendError, EventLog, Indeterminate, Member, MemberLog, Payload};
 use crate::pending::Abandoned;
-use crate::state::{Body, Entry};
+use crate::state::Entry;
 use crate::sync::Mutex;
 use crate::table::{self, Feed, Replay, RowChange, Table};
 use std::fmt;
@@ -28,8 +28,6 @@ pub(super) struct Writer {
     table: Table,
     /// The counter of the last entry that was written. All authors share it.
     counter: u64,
-    /// The total length of the namespaces' names, which a snapshot holds beside its rows.
-    name_bytes: usize,
     pub(super) schedule: Schedule,
     /// Never locked. The mutex makes the writer `Sync`, although listeners need not be.
     listeners: Mutex<Vec<Listener>>,
@@ -41,7 +39,6 @@ impl Writer {
         let mut schedule = Schedule::new(log.now());
         let table = read_table(&log, &mut schedule)?;
         let writer = Self {
-            name_bytes: table.namespaces().map(|name| name.as_str().len()).sum(),
             table,
             log,
             counter: 0,
@@ -203,14 +200,11 @@ impl Writer {
     }
 
     fn update_reserve(&self) {
-        let rows = self.table.row_count() as u64;
-        self.log.reserve_for_snapshot(rows, self.name_bytes as u64);
+        self.log
+            .reserve_for_snapshot(self.table.snapshot_bytes_estimate());
     }
 
     fn apply(&mut self, position: Position, entry: &Entry) -> Result<StepVerdict, Error> {
-        if let Body::CreateNamespace { namespace, .. } = &entry.body {
-            self.name_bytes += namespace.as_str().len();
-        }
         let applied = self.table.apply(position, entry)?;
         let applied = applied.expect("the table has not reached this position");
         match (applied.outcome, entry.changes().first()) {

@@ -31,6 +31,8 @@ pub(super) struct Rows {
     namespaces: IdMap<Namespace, NamespaceRows>,
     /// How many namespaces are being deleted.
     ending_count: usize,
+    /// The total length of the namespaces' names.
+    pub(super) name_bytes: usize,
 }
 
 /// The slots in which rows probably are, by the numbers that the log gives to their bundles. Any
@@ -195,11 +197,16 @@ impl Rows {
         match (phase, self.namespaces.get_mut(namespace)) {
             (Some(phase), Some(namespace_rows)) => namespace_rows.phase = phase,
             (Some(phase), None) => {
+                self.name_bytes += namespace.as_str().len();
                 let ranges = RangeList::default();
                 self.namespaces
                     .insert(namespace.clone(), NamespaceRows { phase, ranges });
             }
-            (None, _) => _ = self.namespaces.remove(namespace),
+            (None, Some(_)) => {
+                self.name_bytes -= namespace.as_str().len();
+                self.namespaces.remove(namespace);
+            }
+            (None, None) => {}
         }
     }
 

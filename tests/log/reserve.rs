@@ -133,6 +133,22 @@ fn broker_keeps_space_for_its_first_snapshot() {
 }
 
 #[test]
+fn broker_keeps_space_for_the_names_in_its_snapshot() {
+    let (storage, log, _) = log_on_volume(16 * FIRST_BYTES);
+    drop(log);
+    let (log, channel) = start_broker(&storage);
+    until("the broker leads", || channel.status().rules_version >= 2);
+    let has_snapshot = || log.snapshot().unwrap().is_some();
+    for index in 0..1_000 {
+        let name = namespace(&format!("t/{index:0200}"));
+        if channel.ensure_namespace(&name, None).wait_result().is_err() || has_snapshot() {
+            break;
+        }
+    }
+    until("the leader compacts the full log", has_snapshot);
+}
+
+#[test]
 fn appends_of_a_crash_loop_leave_space_for_a_compaction() {
     let (storage, mut log, bundles) = log_on_volume(8 * FIRST_BYTES);
     fill(&mut log, &bundles);

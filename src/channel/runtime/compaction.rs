@@ -46,6 +46,8 @@ pub(crate) struct LogState {
     pub(crate) records: u64,
     /// Rows in the table.
     pub(crate) rows: u64,
+    /// The space that a snapshot of the table may need.
+    pub(crate) snapshot_bytes: u64,
 }
 
 impl Compaction {
@@ -96,7 +98,7 @@ impl Compaction {
         let is_retry_due = self.has_failed && now.since(counters.last_attempt) >= retry_interval;
         let mut due_by = now;
         if let Some(log) = &self.file_log {
-            log.reserve_for_snapshot(state.rows, 0);
+            log.reserve_for_snapshot(state.snapshot_bytes);
             // A full log gets no more entries, so only time would make a compaction due. Skip that
             // wait, unless the user has chosen a longer one to keep the history.
             if log.needs_compaction() && !self.has_failed {

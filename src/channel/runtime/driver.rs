@@ -371,6 +371,7 @@ impl Stepper {
             epoch: protocol.epoch(),
             records: core.progress.records(),
             rows: u64::try_from(table.row_count()).unwrap_or(u64::MAX),
+            snapshot_bytes: table.snapshot_bytes_estimate(),
         };
         let wake = protocol.next_wake();
         self.reporting.health.watch(now, &protocol);

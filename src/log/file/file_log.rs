@@ -117,9 +117,9 @@ impl FileLog {
         self.shared.check_space()
     }
 
-    /// Makes new segments leave space on the volume for a snapshot of such a table.
-    pub(crate) fn reserve_for_snapshot(&self, rows: u64, name_bytes: u64) {
-        self.shared.spare.reserve.set_table_size(rows, name_bytes);
+    /// Makes new segments leave space on the volume for a snapshot of this size.
+    pub(crate) fn reserve_for_snapshot(&self, bytes: u64) {
+        self.shared.spare.reserve.set_expected_bytes(bytes);
     }
 
     /// Whether appends were refused because only the space for a compaction is left.

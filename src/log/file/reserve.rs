@@ -7,9 +7,6 @@ use crate::storage::Storage;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The space to reserve for one row of a snapshot. A row usually takes about 25 bytes.
-const ROW_BYTES: u64 = 64;
-
 /// Estimates what the next compaction needs, and compares that with the free space.
 #[derive(Debug)]
 pub(super) struct Reserve {
@@ -68,8 +65,7 @@ impl Reserve {
         self.snapshot_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    pub(super) fn set_table_size(&self, rows: u64, name_bytes: u64) {
-        let bytes = ROW_BYTES * rows + name_bytes;
+    pub(super) fn set_expected_bytes(&self, bytes: u64) {
         self.expected_bytes.store(bytes, Ordering::Relaxed);
     }
 

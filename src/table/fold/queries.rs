@@ -148,6 +148,13 @@ impl Table {
         self.rows.count()
     }
 
+    /// The space to reserve for a snapshot of this table.
+    pub(crate) fn snapshot_bytes_estimate(&self) -> u64 {
+        /// A row usually takes about 25 bytes.
+        const ROW_BYTES: u64 = 64;
+        ROW_BYTES * self.row_count() as u64 + self.rows.name_bytes as u64
+    }
+
     /// The bundles that a session holds because it owns, releases or splits them. In no particular
     /// order.
     pub fn held_by(&self, holder: &Holder) -> impl Iterator<Item = (&BundleId, &Row)> {
