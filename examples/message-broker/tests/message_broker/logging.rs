@@ -189,7 +189,11 @@ fn log_explains_incidents_with_1000_bundles_in_few_lines() {
     // An outage.
     server.stop();
     a.logs(&["WARN", "cannot", "refused"]);
-    a.logs(&["not ready: the lease"]);
+    // A leader that has something to write notices the outage before its lease ends.
+    until("the log says why the broker is not ready", || {
+        let log = a.log();
+        log.contains("not ready: the lease") || log.contains("not ready: this broker cannot use")
+    });
     a.logs(&["omitted", "deedbook.registry.failed"]);
     server.run();
     a.logs(&["reachable again"]);
