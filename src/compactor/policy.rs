@@ -26,7 +26,8 @@ pub struct Policy {
     pub interval_max: Duration,
     /// The minimum time between two attempts, including failed ones. Default 10 seconds.
     ///
-    /// If a log in files has filled its volume, both intervals are shortened by an hour.
+    /// If a log in files has filled its volume, the leader applies the policy as if another hour had
+    /// passed. With the defaults, it then compacts at once.
     pub interval_min: Duration,
 }
 

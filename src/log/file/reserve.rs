@@ -77,6 +77,7 @@ impl Reserve {
     /// reserve too, a compaction would only fail.
     pub(super) fn record_refusal(&self) {
         let free = self.storage.free_bytes();
+        // Segments for membership records come out of the margin, so not all of it need be left.
         let is_left = (self.margin.zip(free)).is_some_and(|(margin, free)| free >= margin / 2);
         self.is_reached.store(is_left, Ordering::Relaxed);
     }

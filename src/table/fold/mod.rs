@@ -149,6 +149,7 @@ impl Table {
         }
         let indexed = table.rows.index_all();
         let whole_count = indexed.map_err(|bundle| Error::Twice { bundle })?;
+        // Signals are not indexed. Unsorted or invalid rows need the full check, which names the key.
         if whole_count + signals.len() == table.facts.namespaces.len() {
             table.check_namespaces_whole(signals)?;
         } else {
