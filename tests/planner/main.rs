@@ -10,6 +10,7 @@ mod documented_examples;
 mod explanations;
 mod global_planner;
 mod known_faults;
+mod new_tenants;
 mod noisy_load;
 mod payback;
 mod placement_constraints;

@@ -12,6 +12,9 @@ const IDLE: usize = AVERAGE / 10;
 
 /// Chooses the broker with the fewest bundles; among those, the one with the fewest of the
 /// bundle's namespace; among those, by hash. A bundle counts where it was last placed or seen.
+///
+/// By traffic, brokers are almost never exactly tied. So for a new bundle, the namespace decides
+/// among all that are [about as empty](is_about_as_empty).
 #[derive(Debug, Default)]
 pub(crate) struct Emptiest {
     locations: IdMap<BundleId, BrokerId>,
@@ -52,6 +55,13 @@ impl Emptiest {
         let measured = self.measured.as_ref();
         let cost = measured.and_then(|measured| measured.costs.get(broker).copied());
         Some(self.totals.get(broker)?.saturating_mul(cost.unwrap_or(100)))
+    }
+
+    /// Whether bundles are weighed, and this one has neither a weight nor a broker.
+    fn is_new(&self, bundle: &BundleId) -> bool {
+        let measured = self.measured.as_ref();
+        measured.is_some_and(|measured| !measured.weights.contains_key(bundle))
+            && !self.locations.contains_key(bundle)
     }
 
     fn locate(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
@@ -148,6 +158,14 @@ fn subtract<K: Eq + std::hash::Hash>(counts: &mut IdMap<K, usize>, key: &K, amou
     }
 }
 
+/// Whether a load is less than a tenth above the lowest one.
+///
+/// Among hundreds of bundles, a few percent are worth all bundles of a new tenant. Their load is only
+/// a guess, so spreading them matters more than closing such a gap.
+pub(crate) fn is_about_as_empty(load: f64, lowest: f64) -> bool {
+    load <= lowest || (load - lowest) * 10.0 < lowest
+}
+
 /// Keeps the brokers with the lowest count.
 fn keep_least(brokers: &mut Vec<BrokerId>, count: impl Fn(&BrokerId) -> Option<usize>) {
     let least = brokers.iter().map(&count).min();
@@ -157,13 +175,21 @@ fn keep_least(brokers: &mut Vec<BrokerId>, count: impl Fn(&BrokerId) -> Option<u
 impl Placement for Emptiest {
     fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
         candidates.first()?;
+        let is_new = self.is_new(bundle);
         self.locate(bundle, None);
-        let mut best = candidates.to_vec();
-        keep_least(&mut best, |broker| self.fullness(broker));
-        keep_least(&mut best, |broker| {
+        let of_namespace = |broker: &BrokerId| {
             let key = (broker.clone(), bundle.namespace().clone());
             self.by_namespace.get(&key).copied()
-        });
+        };
+        let mut best = candidates.to_vec();
+        if is_new {
+            let load = |broker: &BrokerId| self.fullness(broker).unwrap_or(0) as f64;
+            let lowest = candidates.iter().map(load).fold(f64::INFINITY, f64::min);
+            best.retain(|broker| is_about_as_empty(load(broker), lowest));
+            keep_least(&mut best, of_namespace);
+        }
+        keep_least(&mut best, |broker| self.fullness(broker));
+        keep_least(&mut best, of_namespace);
         let chosen = AtRandom::default().place(bundle, &best);
         self.locate(bundle, chosen.as_ref());
         chosen

@@ -20,7 +20,7 @@ mod unloads;
 pub use at_random::AtRandom;
 pub use by_plan::ByPlan;
 pub use constrained::Constrained;
-pub(crate) use emptiest::Emptiest;
+pub(crate) use emptiest::{Emptiest, is_about_as_empty};
 pub use kind::PlacementKind;
 pub use least_loaded::LeastLoaded;
 pub use least_long_term::LeastLongTermMessageRate;

@@ -4,6 +4,7 @@ use super::config::Config;
 use super::places::{Places, selects};
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
 use crate::planner::engine::model::{Dimension, Report};
+use crate::planner::placement::is_about_as_empty;
 use crate::planner::{ClusterLoad, DenyReason, Placement, Plan, Profile, Profiles};
 use std::collections::BTreeMap;
 
@@ -156,7 +157,14 @@ impl ByPlaces {
         let candidates = allowed.as_deref().unwrap_or(all);
         match &mut self.inner {
             Some(inner) => inner.place(bundle, candidates),
-            None => self.coldest(candidates, bundle, places),
+            None => {
+                let coldest = self.coldest(candidates, bundle, places)?;
+                if !self.is_new(bundle) {
+                    return Some(coldest);
+                }
+                let spread = self.spread(candidates, &coldest, bundle, places);
+                self.coldest(&spread, bundle, places)
+            }
         }
     }
 
@@ -222,6 +230,50 @@ impl ByPlaces {
         unknown
             .or_else(coldest)
             .map(|(_, broker)| (*broker).clone())
+    }
+
+    /// Whether a bundle is in no recent report, and has no broker.
+    fn is_new(&self, bundle: &BundleId) -> bool {
+        let locations = self.locations.as_ref();
+        !self.bundles.contains_key(bundle) && locations.is_none_or(|all| !all.contains_key(bundle))
+    }
+
+    /// Of the candidates that are about as good as the coldest one, returns those with the fewest
+    /// bundles of the namespace.
+    fn spread(
+        &self,
+        candidates: &[BrokerId],
+        coldest: &BrokerId,
+        bundle: &BundleId,
+        places: Option<&Places>,
+    ) -> Vec<BrokerId> {
+        let amounts = self.expected(bundle);
+        let is_preferred =
+            |broker| places.is_some_and(|places| selects(&places.prefer, self.profile(broker)));
+        let (lowest, fewest) = self.rank(coldest, amounts, None);
+        let is_close = |broker| {
+            let (points, bundles) = self.rank(broker, amounts, None);
+            if lowest.is_normal() {
+                let limit = self.config.limit_points;
+                is_about_as_empty(points, lowest) && (points <= limit || lowest > limit)
+            } else {
+                // Without any load or without a report, only the number of bundles says something.
+                points == lowest && is_about_as_empty(bundles as f64, fewest as f64)
+            }
+        };
+        let close = candidates.iter().filter(|broker| {
+            *broker == coldest || is_close(broker) && is_preferred(broker) == is_preferred(coldest)
+        });
+        let of_namespace = |broker: &BrokerId| {
+            let known = self.brokers.get(broker);
+            let count = known.and_then(|known| known.counts.get(bundle.namespace()));
+            count.copied().unwrap_or(0)
+        };
+        let least = close.clone().map(of_namespace).min();
+        close
+            .filter(|broker| Some(of_namespace(broker)) == least)
+            .cloned()
+            .collect()
     }
 
     /// Counts a bundle for another broker, or for none.
