@@ -8,10 +8,10 @@
 use super::Ownership;
 use super::local::Stage;
 use super::pace::{MOVES_MIN, Slot};
-use crate::ids::{BrokerId, BundleId, Holder, Position};
+use crate::ids::{BrokerId, BundleId, Fence, Holder, Position};
 use crate::protocol::appends::lane::Purpose;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Record, Row, Scope};
+use crate::state::{Record, Row, Scope, State};
 use crate::table::Destination;
 use std::time::Duration;
 
@@ -25,6 +25,8 @@ pub(super) struct Move {
     slot: Slot,
     /// The version of the row before the move.
     version: Position,
+    /// The fencing token of the old owner.
+    fence: Fence,
     /// The next owner, if it is a broker.
     destination: Option<BrokerId>,
     /// Whether the entry of a command is in flight for it. `Appends` only knows that of steps.
@@ -80,7 +82,7 @@ impl Ownership<'_> {
         let source = &row.record.holder()?.broker;
         if !self.is_moving(bundle, row) {
             // An earlier move has failed, and the bundle has returned within one step.
-            self.end_move(bundle);
+            self.end_move(bundle, Some(row));
             let limit_min = || {
                 if destination == Some(&view.me) {
                     share_of_destination(view, source)
@@ -92,6 +94,7 @@ impl Ownership<'_> {
             self.bundles.local.pending_or_default(bundle).moving = Some(Move {
                 slot: self.preparations.pace.start(view.now, source, limit_min),
                 version: row.version,
+                fence: row.fence,
                 destination: destination.cloned(),
                 has_command: false,
                 probes: None,
@@ -128,7 +131,7 @@ impl Ownership<'_> {
         if let Some(moving) = work.and_then(|work| work.moving.as_ref())
             && !row.is_some_and(|row| self.is_in_flight(bundle, row, moving))
         {
-            self.end_move(bundle);
+            self.end_move(bundle, row);
         }
     }
 
@@ -161,7 +164,7 @@ impl Ownership<'_> {
         }
     }
 
-    fn end_move(&mut self, bundle: &BundleId) {
+    fn end_move(&mut self, bundle: &BundleId, row: Option<&Row>) {
         let work = self.bundles.local.pending_mut(bundle);
         let Some(ended) = work.and_then(|work| work.moving.take()) else {
             return;
@@ -170,9 +173,12 @@ impl Ownership<'_> {
             let probes = &mut self.preparations.drain_probes;
             probes.end(self.bundles, bundle, &ended.slot.source, probed);
         }
+        let pace = &mut self.preparations.pace;
+        if row.is_some_and(|row| row.record.state() == State::Owned && row.fence == ended.fence) {
+            return pace.cancel(self.view.now, ended.slot);
+        }
         // One entry starts the release, and one ends it. A new owner confirms with a third.
         let entries = if ended.destination.is_some() { 3 } else { 2 };
-        let pace = &mut self.preparations.pace;
         pace.end(self.view.now, ended.slot, entries);
     }
 }

@@ -138,6 +138,20 @@ impl Pace {
         if let Some(source) = self.sources.get_mut(&slot.source) {
             source.end(now, &slot, in_log);
         }
+        self.free(slot);
+    }
+
+    /// Ends a move whose bundle never paused, because another change came first. It is not measured,
+    /// or the hooks would seem instant.
+    pub(super) fn cancel(&mut self, now: Tick, slot: Slot) {
+        if let Some(source) = self.sources.get_mut(&slot.source) {
+            source.round.size -= usize::from(slot.number < source.round.end);
+            source.free_slot(now);
+        }
+        self.free(slot);
+    }
+
+    fn free(&mut self, slot: Slot) {
         if self.freed.last() != Some(&slot.source) {
             self.freed.push(slot.source);
         }
@@ -183,19 +197,24 @@ impl Source {
     }
 
     fn end(&mut self, now: Tick, slot: &Slot, in_log: Duration) {
-        self.moving -= 1;
-        self.progress_at = now;
         if slot.number < self.round.end {
             self.round.add(now.since(slot.since), in_log);
         }
+        self.free_slot(now);
+    }
+
+    fn free_slot(&mut self, now: Tick) {
+        self.moving -= 1;
+        self.progress_at = now;
         if self.round.ended == self.round.size {
+            if self.round.size > 0 {
+                self.adjust_limit();
+            }
             self.begin_round();
         }
     }
 
-    /// Adjusts the limit. The next round consists of the moves in flight, and of those that fill the
-    /// new limit.
-    fn begin_round(&mut self) {
+    fn adjust_limit(&mut self) {
         let hook_time = self.round.hook_time();
         self.baseline = self.baseline.min(hook_time);
         // Changes share entries, so a slow log calls for more moves at once, and not for fewer.
@@ -205,7 +224,10 @@ impl Source {
         let factor = GROWTH_MAX.min(acceptable / hook_time);
         let scaled = (self.limit as f64 * factor).round() as usize;
         self.limit = scaled.clamp(self.limit_min, MOVES_MAX);
+    }
 
+    /// A round consists of the moves in flight, and of those that fill the limit.
+    fn begin_round(&mut self) {
         let free = self.limit.saturating_sub(self.moving);
         self.round = Round {
             end: self.started + free,
@@ -259,6 +281,16 @@ mod tests {
             pace.end(at(900), slot, 3);
         }
         pace.sources.get(&owner).unwrap().limit
+    }
+
+    #[test]
+    fn cancelled_moves_leave_the_limit_as_it_is() {
+        let owner = BrokerId::new("owner").unwrap();
+        let mut pace = Pace::default();
+        for slot in [(); MOVES_MIN].map(|()| pace.start(Tick::ZERO, &owner, || MOVES_MIN)) {
+            pace.cancel(Tick::ZERO, slot);
+        }
+        assert_eq!(pace.sources.get(&owner).unwrap().limit, MOVES_MIN);
     }
 
     #[test]
