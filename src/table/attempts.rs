@@ -239,6 +239,10 @@ impl AttemptFold {
 
     pub(super) fn on_namespace_ended(&mut self, position: Position, namespace: &Namespace) {
         let scope = Scope::of(namespace);
+        let mut records = self.attempts.brokers.values();
+        if !records.any(|record| record.streaks.contains_key(&scope)) {
+            return;
+        }
         self.retain_brokers(position, |_, record| {
             record.streaks.remove(&scope);
             *record != BrokerAttempts::default()
@@ -342,7 +346,10 @@ impl AttemptFold {
 
         // The destination asks for the release, so its `prepare` has succeeded.
         if offered_to == Some(Destination::Broker(author))
-            && self.attempts.brokers.contains_key(author)
+            && self
+                .attempts
+                .streaks(author, bundle.namespace())
+                .any(|streak| streak.kind.is_in_prepare())
         {
             let scopes = Scope::covering(bundle.namespace());
             self.update_broker(author, cause.position, |record| {
@@ -373,7 +380,19 @@ impl AttemptFold {
         }
         self.forget(attempt.bundle);
 
-        if !self.attempts.brokers.contains_key(attempt.broker) {
+        // Streaks in other namespaces can remain for long. Readers must not be sent to compare them
+        // after every success.
+        let is_affected = self
+            .attempts
+            .brokers
+            .get(attempt.broker)
+            .is_some_and(|record| {
+                let mut streaks = self
+                    .attempts
+                    .streaks(attempt.broker, attempt.bundle.namespace());
+                record.is_slow != was_slow || streaks.next().is_some()
+            });
+        if !is_affected {
             return;
         }
         self.update_broker(attempt.broker, attempt.ended, |record| {

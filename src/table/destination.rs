@@ -5,6 +5,7 @@
 
 use crate::ids::BrokerId;
 use std::fmt;
+use std::sync::LazyLock;
 
 const PREFIX: &str = "deedbook-signals:";
 
@@ -54,15 +55,16 @@ impl<'a> Destination<'a> {
     /// The name under which it is stored.
     #[must_use]
     pub fn name(self) -> BrokerId {
-        let name = match self {
-            Self::Broker(broker) => return broker.clone(),
-            Self::Probe => format!("{PREFIX}probe"),
-            Self::Opening => format!("{PREFIX}opening"),
-            Self::Unassigned { crashes: 0 } => format!("{PREFIX}unassigned"),
-            Self::Unassigned { crashes } => format!("{PREFIX}unassigned-{crashes}"),
-            Self::Suspended => format!("{PREFIX}suspended"),
-        };
-        BrokerId::new(name).expect("reserved names are valid")
+        // A full stop needs this name for every bundle.
+        static UNASSIGNED: LazyLock<BrokerId> = LazyLock::new(|| reserved("unassigned"));
+        match self {
+            Self::Broker(broker) => broker.clone(),
+            Self::Probe => reserved("probe"),
+            Self::Opening => reserved("opening"),
+            Self::Unassigned { crashes: 0 } => UNASSIGNED.clone(),
+            Self::Unassigned { crashes } => reserved(&format!("unassigned-{crashes}")),
+            Self::Suspended => reserved("suspended"),
+        }
     }
 
     /// Whether it is an offer that the owner withdraws once it serves the bundle.
@@ -79,6 +81,10 @@ impl<'a> Destination<'a> {
             _ => None,
         }
     }
+}
+
+fn reserved(name: &str) -> BrokerId {
+    BrokerId::new(format!("{PREFIX}{name}")).expect("reserved names are valid")
 }
 
 impl fmt::Display for Destination<'_> {

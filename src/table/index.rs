@@ -79,6 +79,10 @@ impl<K: Eq + Hash + Clone> SlotSets<K> {
         self.sets.get(key).map_or(&[], Vec::as_slice)
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = &K> {
+        self.sets.keys()
+    }
+
     /// Moves a slot from the set of one key to that of another.
     fn move_slot<'k>(
         &mut self,

@@ -19,6 +19,7 @@ mod hung_split;
 mod idle_reads;
 mod jobs;
 mod lagging;
+mod last_resort;
 mod loads;
 mod log_in_files;
 mod lost_writes;

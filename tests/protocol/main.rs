@@ -30,6 +30,7 @@ mod version_1 {
     mod destinations;
     mod drain;
     mod expired_lease;
+    mod full_stop;
     mod interventions;
     mod is_mine;
     mod leader;
@@ -62,6 +63,7 @@ mod destinations;
 mod drain;
 mod expired_lease;
 mod failing_hooks;
+mod full_stop;
 mod held_hooks;
 mod hook_limits;
 mod hook_order;

@@ -35,7 +35,10 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::session::view::BrokerView;
-use crate::state::{Body, Change, Entry, Record, Rejection, Resolved, Row, View, resolve_changes};
+use crate::state::{
+    Body, CHANGES_MAX, Change, Entry, Record, Rejection, Resolved, Row, View, resolve_changes,
+};
+use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -65,6 +68,8 @@ pub(crate) struct Appends {
     notices: IdMap<BundleId, ()>,
     /// The namespaces whose end is in flight, and the signals whose change is.
     namespaces: IdMap<Namespace, ()>,
+    /// The bundles for which an [excuse](Self::excuse) is in flight: one each.
+    excuses: IdMap<BundleId, ()>,
     raises_rules: bool,
     has_marker: bool,
     /// Where namespaces ended while entries about namespaces waited or were in flight.
@@ -159,6 +164,12 @@ impl Appends {
             .any(|entry| entry.position.is_some())
     }
 
+    /// Whether a whole entry of offers and commands waits to be sent.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        let [_, _, beginning, _] = &self.lanes.0;
+        beginning.waiting.len() >= CHANGES_MAX
+    }
+
     /// How many changes of the leader are in flight.
     pub(crate) fn override_count(&self) -> usize {
         self.overridden.len()
@@ -233,6 +244,35 @@ impl Appends {
             let purpose = Purpose::Notice(notice.bundle.clone());
             self.push(Kind::Single, Content::Change(notice), None, purpose);
         }
+    }
+
+    /// Records that a broker is not to blame for an assignment that it never read, because it had
+    /// closed.
+    ///
+    /// Only the assignee can write the notice `declined`. Any other broker has the same effect by
+    /// asking it to give the bundle up, as an operator does.
+    ///
+    /// Returns whether a reassignment has to wait for that request, which it could overtake.
+    pub(crate) fn excuse(&mut self, view: &BrokerView, bundle: &BundleId, row: &Row) -> bool {
+        if view.table.attempts().current(bundle).is_some() {
+            return false;
+        }
+        if self.excuses.insert(bundle.clone(), ()).is_some() {
+            return true;
+        }
+        let destination = Destination::UNASSIGNED.name();
+        let request = Change {
+            bundle: bundle.clone(),
+            expected: row.version,
+            next: Some(Record::Assigning { destination }),
+        };
+        let purpose = Purpose::Excuse(bundle.clone());
+        self.push(Kind::Leader, Content::Change(request), None, purpose);
+        true
+    }
+
+    pub(crate) fn has_excuses(&self) -> bool {
+        !self.excuses.is_empty()
     }
 
     /// Appends a change of the leader.
@@ -449,6 +489,7 @@ impl Appends {
                 Purpose::Notice(bundle) => _ = self.notices.remove(bundle),
                 Purpose::Override { bundle, .. } => _ = self.overridden.remove(bundle),
                 Purpose::End(name) | Purpose::Signal(name) => _ = self.namespaces.remove(name),
+                Purpose::Excuse(bundle) => _ = self.excuses.remove(bundle),
                 Purpose::Rules => self.raises_rules = false,
                 Purpose::Marker => self.has_marker = false,
                 Purpose::Operation(_) | Purpose::LeaderStarted => {}

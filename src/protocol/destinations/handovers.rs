@@ -24,7 +24,7 @@ pub struct Handovers {
     pub(crate) windows: Windows,
     /// The members that take bundles.
     members: IdMap<BrokerId, Member>,
-    /// The bundles that have a record of attempts, or go to a broker that has one.
+    /// The bundles with failed or pending attempts, and those that go to a broker with failures.
     watched: IdMap<BundleId, Watched>,
     /// Whether a slow `acquire` is unusual in this cluster.
     has_quick_broker: bool,
@@ -182,7 +182,7 @@ impl Handovers {
                 self.members.entry(broker.clone()).or_default().session = session;
                 self.offers.add_broker(broker);
             }
-            for (bundle, offer) in table.offers() {
+            for (bundle, offer) in table.unsorted_offers() {
                 if let (None, Some(to)) = (self.offers.get(bundle), offer.destination()) {
                     let offer = OpenOffer::new(to, Row::version_of(table.get(bundle)), false, None);
                     self.offers.open(now, &self.config, bundle, offer);
@@ -270,12 +270,12 @@ impl Handovers {
             .brokers()
             .flat_map(|broker| table.destined_to(broker));
         let mut bundles = Vec::from_iter(arriving.map(|(bundle, _)| bundle.clone()));
-        bundles.extend(
-            self.watched
-                .keys()
-                .chain(table.attempts().bundles.keys())
-                .cloned(),
-        );
+        bundles.extend(self.watched.keys().cloned());
+        for (bundle, record) in &table.attempts().bundles {
+            if needs_watching(record) && !self.watched.contains_key(bundle) {
+                bundles.push(bundle.clone());
+            }
+        }
         for bundle in &bundles {
             self.watch(now, bundle, table);
         }
@@ -300,7 +300,7 @@ impl Handovers {
         let probed = table
             .get(bundle)
             .and_then(|row| self.probed_member(row, record));
-        if record.is_none() && probed.is_none() {
+        if !record.is_some_and(needs_watching) && probed.is_none() {
             return;
         }
         let watched = Watched {
@@ -400,4 +400,10 @@ impl Handovers {
             stall: None,
         })
     }
+}
+
+/// Other records only list the brokers that did not take a bundle. Any bundle may have one after a
+/// full stop.
+const fn needs_watching(record: &BundleAttempts) -> bool {
+    record.failures > 0 || record.is_pending()
 }

@@ -287,7 +287,7 @@ impl Destinations {
                     .is_some_and(|attempts| session() >= Some(SessionToken::at(attempts.began))),
                 rank,
                 is_unstable: avoids_crash_loops && self.unstable.contains(broker),
-                // Brokers that close together refuse each other's bundles. That says nothing
+                // Brokers that close together decline each other's bundles. That says nothing
                 // about the sessions that start afterwards.
                 refusal_order: order.filter(|_| session() <= Some(last_change)),
             };

@@ -6,7 +6,7 @@
 
 use super::Destinations;
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Position, SessionToken};
+use crate::ids::{BundleId, Position, SessionToken};
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Change, Row};
 use crate::table::{Destination, Notice};
@@ -87,9 +87,8 @@ impl Restarts {
         self.arrivals.insert(own, arrival);
     }
 
-    /// When a broker appeared, if that was recently and after the bundle had lost its owner.
-    fn arrival_after(&self, view: &BrokerView, broker: &BrokerId, row: &Row) -> Option<Tick> {
-        let session = view.members.list()?.session_of(broker)?;
+    /// When a session appeared, if that was recently and after the bundle had lost its owner.
+    fn arrival_after(&self, session: SessionToken, row: &Row) -> Option<Tick> {
         let arrival = self.arrivals.get(&session)?;
         let holder = row.record.holder();
         let has_met_holder = holder.is_some_and(|holder| arrival.peers.contains(&holder.session));
@@ -114,16 +113,18 @@ impl Destinations {
         }
 
         let mut arrivals = Vec::new();
-        for broker in view.members.destinations() {
+        let list = view.members.list()?;
+        for (session, member) in list.sessions().iter().filter(|(_, it)| !it.draining) {
+            let broker = &member.broker;
             if view.serves(broker, bundle) && self.objecting_rule(bundle, broker).is_none() {
                 // One broker that was there before makes this an ordinary takeover.
-                arrivals.push(self.restarts.arrival_after(view, broker, row)?);
+                arrivals.push(self.restarts.arrival_after(*session, row)?);
             }
         }
         // The leader may have started just ahead of the brokers of this namespace. They can reclaim
         // their bundles only while the rows still name them.
         if arrivals.is_empty() {
-            arrivals.extend(self.restarts.arrival_after(view, &view.me, row));
+            arrivals.extend(self.restarts.arrival_after(list.session_of(&view.me)?, row));
         }
 
         let quiet_at = after_intervals(view, *arrivals.iter().max()?, WAIT_INTERVALS);

@@ -6,7 +6,7 @@
 //! change came first, the leader reads what won and decides again.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Holder, Namespace};
+use crate::ids::{BrokerId, BundleId, Holder, IdMap, Namespace};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::Purpose;
 use crate::protocol::destinations::{Destinations, Rank};
@@ -19,6 +19,7 @@ use crate::protocol::requests::waiting_lookups::WaitingLookups;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Body, Change, Phase, Record, Row, State, View};
 use crate::table::Destination;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The minimum time between two scans of the tombstones.
@@ -51,22 +52,24 @@ impl<'a> Cleanup<'a> {
             self.leadership.next_round = view.now.after(view.config.monitor_interval);
             self.output.set(self.leadership.next_round, Timer::Cleanup);
             self.leadership.watch_all_namespaces(view);
+            self.leadership.backlog.invalidate();
         }
         if !self.leadership.is_active || !view.is_ready() {
             return;
         }
         self.update_restart();
+        let deleting = std::mem::take(&mut self.leadership.deleting_namespaces);
+        let early = self.prepare_backlog(&deleting);
         // Changes beyond the limit are left to the round that runs when one of these completes.
         let in_flight = self.appends.override_count();
         let room = view.config.overrides_max.saturating_sub(in_flight);
-        let mut overrides = self.orphans(room);
-        overrides.extend(self.stuck(room.saturating_sub(overrides.len())));
+        let mut overrides = self.check_backlog(room, &early);
         overrides.extend(self.expired_tombstones(room.saturating_sub(overrides.len())));
         self.leadership.has_more = overrides.len() >= room;
         for change in overrides {
             self.append(change);
         }
-        for namespace in std::mem::take(&mut self.leadership.deleting_namespaces) {
+        for namespace in deleting {
             if view.table.namespace(&namespace) == Some(Phase::BeingDeleted) {
                 self.end_namespace(namespace);
             }
@@ -92,52 +95,94 @@ impl<'a> Cleanup<'a> {
         self.appends.append_override(change, self.leadership.epoch);
     }
 
-    /// Bundles whose holder has been dead for long enough, at most `room` of them. Those of system
-    /// namespaces come last.
-    fn orphans(&mut self, room: usize) -> Vec<Override<'a>> {
+    /// Completes the backlog for this round. Returns the bundles to try ahead of their backoff.
+    fn prepare_backlog(&mut self, deleting: &BTreeSet<Namespace>) -> BTreeSet<&'a BundleId> {
         let view = self.view;
-        let mut due = Vec::new();
-        for (holder, since) in &self.leadership.dead_since.clone() {
-            let delay = view.takeover_delay(holder);
-            // A late owner may have writes to flush whatever the state of the bundle.
-            let awaited_until = view
-                .awaits_late_owner_until(holder, *since)
-                .unwrap_or_default();
-            let has_only_system_bundles = !view.holds_ordinary(holder);
-            for (bundle, row) in view.table.held_by(holder) {
-                if due.len() == room {
-                    break;
-                }
-                if view.config.is_system(bundle)
-                    && !has_only_system_bundles
-                    && !self.is_urgent(bundle, row)
-                {
-                    continue;
-                }
-                // A bundle that was leaving anyway does not wait for its broker to come back.
-                let may_return = row.record.state() == State::Owned;
-                let grace = if may_return {
-                    view.config.reclaim_grace
-                } else {
-                    Duration::ZERO
-                };
-                let wait = delay.saturating_add(grace);
-                let due_at = since.after(wait).max(awaited_until);
-                if view.now < due_at {
-                    self.output.set(due_at, Timer::Cleanup);
-                } else if !self.appends.overrides(bundle) && !self.awaits_restart(bundle, row) {
-                    due.push((bundle, row));
-                }
+        if !self.leadership.backlog.is_valid() {
+            self.leadership.rebuild_backlog(view);
+        }
+        // A deletion ends the waits of its bundles without changing their rows.
+        for namespace in deleting {
+            for (bundle, row) in view.table.stored().rows_in(namespace, None) {
+                self.leadership.update_backlog(view, bundle, Some(row));
             }
         }
+        let early = self.early_retries();
+        for bundle in &early {
+            self.leadership.backlog.add(bundle);
+        }
+        self.leadership.backlog.begin_round(view.now);
+        early
+    }
+
+    /// Checks bundles until `room` of them need a change, and schedules the end of the next wait.
+    fn check_backlog(&mut self, room: usize, early: &BTreeSet<&BundleId>) -> Vec<Override<'a>> {
+        let view = self.view;
+        let mut orphans = Vec::new();
+        let mut stuck = Vec::new();
+        let mut changed = IdMap::default();
+        while changed.len() < room
+            && let Some(bundle) = self.leadership.backlog.pop()
+        {
+            let Some((bundle, row)) = view.table.get_key_value(&bundle) else {
+                continue;
+            };
+            if self.appends.overrides(bundle) || changed.contains_key(bundle) {
+                continue;
+            }
+            if self.is_due_orphan(bundle, row) {
+                orphans.push((bundle, row));
+            } else if let next @ Some(_) = self.if_stuck(bundle, row, early.contains(bundle)) {
+                stuck.push(Override { bundle, row, next });
+            } else {
+                continue;
+            }
+            changed.insert(bundle, ());
+        }
+        if let Some(due) = self.leadership.backlog.next_due() {
+            self.leadership.schedule_round(view, self.output, due);
+        }
+
         // Entries whose bundles are in order cost less to build and to apply.
-        due.sort_by_key(|(bundle, _)| *bundle);
-        let due = due.into_iter();
-        due.map(|(bundle, row)| {
+        orphans.sort_by_key(|(bundle, _)| *bundle);
+        let orphans = orphans.into_iter().map(|(bundle, row)| {
             let next = Some(self.without_holder(bundle, row));
             Override { bundle, row, next }
-        })
-        .collect()
+        });
+        orphans.chain(stuck).collect()
+    }
+
+    /// Whether the bundle's holder has been dead for long enough. Bundles of system namespaces come
+    /// last. An orphan that has to wait returns to the backlog.
+    fn is_due_orphan(&mut self, bundle: &BundleId, row: &Row) -> bool {
+        let view = self.view;
+        let Some(holder) = row.record.holder() else {
+            return false;
+        };
+        let Some(&since) = self.leadership.dead_since.get(holder) else {
+            return false;
+        };
+        if view.config.is_system(bundle)
+            && view.holds_ordinary(holder)
+            && !self.is_urgent(bundle, row)
+        {
+            self.leadership.backlog.add(bundle);
+            return false;
+        }
+        // A bundle that was leaving anyway does not wait for its broker to come back.
+        let grace = match row.record.state() {
+            State::Owned => view.config.reclaim_grace,
+            _ => Duration::ZERO,
+        };
+        let wait = view.takeover_delay(holder).saturating_add(grace);
+        // A late owner may have writes to flush whatever the state of the bundle.
+        let awaited_until = view.awaits_late_owner_until(holder, since);
+        let due = since.after(wait).max(awaited_until.unwrap_or_default());
+        if view.now < due {
+            self.leadership.backlog.delay(bundle, due);
+            return false;
+        }
+        !self.awaits_restart(bundle, row)
     }
 
     /// The next record of a bundle whose holder is dead.
@@ -192,42 +237,19 @@ impl<'a> Cleanup<'a> {
         Some(Holder::new(broker, session))
     }
 
-    /// Assignments that are not confirmed or cannot be, and splits without a holder: at most
-    /// `room`.
-    fn stuck(&mut self, room: usize) -> Vec<Override<'a>> {
-        if room == 0 {
-            return Vec::new();
-        }
-        let in_flight = self.view.table.in_flight();
-        let without_holder: Vec<_> = in_flight
-            .filter(|(bundle, row)| {
-                row.record.holder().is_none() && !self.appends.overrides(bundle)
-            })
-            .collect();
-        let mut overrides = Vec::new();
-        let early = self.early_retries();
-        for (bundle, row) in without_holder {
-            if overrides.len() == room {
-                break;
+    /// The next record of an assignment that is not confirmed or cannot be, or of a split without a
+    /// holder.
+    fn if_stuck(&mut self, bundle: &BundleId, row: &Row, is_early: bool) -> Option<Record> {
+        match &row.record {
+            Record::Assigning { destination } => {
+                self.replacement_for(bundle, row, destination, is_early)
             }
-            let next = match &row.record {
-                Record::Assigning { destination } => {
-                    self.replacement_for(bundle, row, destination, early.contains(bundle))
-                }
-                Record::Splitting { cuts, .. } => {
-                    let source = self.new_source(bundle, None);
-                    source.map(|source| Record::Splitting {
-                        source: Some(source),
-                        cuts: cuts.clone(),
-                    })
-                }
-                _ => None,
-            };
-            if next.is_some() {
-                overrides.push(Override { bundle, row, next });
-            }
+            Record::Splitting { source: None, cuts } => Some(Record::Splitting {
+                source: Some(self.new_source(bundle, None)?),
+                cuts: cuts.clone(),
+            }),
+            _ => None,
         }
-        overrides
     }
 
     /// What replaces an assignment to `destination`; none if the assignment remains.
@@ -254,6 +276,11 @@ impl<'a> Cleanup<'a> {
             {
                 return None;
             }
+            // The listed brokers may be closing too, and no leader would be left to correct the
+            // assignment. The next list starts a round.
+            Destination::UNASSIGNED if view.leaving.is_closing() && !view.members.is_current() => {
+                return None;
+            }
             Destination::Unassigned { crashes } if is_live && !is_early => {
                 self.crash_backoff(bundle, crashes)
             }
@@ -261,20 +288,29 @@ impl<'a> Cleanup<'a> {
             Destination::Broker(_)
                 if !view.members.is_current() && !view.members.is_newer_than(row.version) =>
             {
-                self.output
-                    .set(view.now.after(config.retry_interval), Timer::Cleanup);
+                let again = view.now.after(config.retry_interval);
+                self.leadership.backlog.delay(bundle, again);
                 return None;
             }
             _ => Duration::ZERO,
         };
-        if !self.leadership.is_older(view, self.output, row, wait) {
+        let due = self.leadership.seen_since(row)?.after(wait);
+        if view.now < due {
+            self.leadership.backlog.delay(bundle, due);
             return None;
         }
         let next = match Destination::from_name(destination) {
             _ if !is_live => None,
             Destination::Suspended => return None,
+            Destination::Broker(_) if view.members.has_closed(destination) => {
+                if self.appends.excuse(view, bundle, row) {
+                    return None;
+                }
+                view.after_departure(bundle, self.choose(bundle, None))
+            }
             Destination::Broker(_)
                 if !is_alive
+                    && !view.is_excused(bundle)
                     && view.may_have_begun(bundle)
                     && self.leadership.may_have_reached(destination, row) =>
             {

@@ -1,5 +1,6 @@
 //! What this broker knows as the elected leader.
 
+mod backlog;
 pub(super) mod cleanup;
 pub(super) mod election;
 mod quarantine;
@@ -14,8 +15,8 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
 use crate::table::{Destination, RowChange};
+use backlog::Backlog;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 /// An election that this broker won, and what it has seen since.
 #[derive(Debug)]
@@ -39,9 +40,12 @@ pub(crate) struct Leadership {
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
     /// Those of them whose process may still serve, because their lease has not run out.
     unproven: BTreeSet<Holder>,
+    pub(crate) backlog: Backlog,
+    /// The bundles that have killed several brokers. Some may have been served since the last round.
+    quarantined: BTreeSet<BundleId>,
     /// The bundles for which a client of another broker waits during a restart.
     pub(crate) requested: BTreeSet<BundleId>,
-    /// Whether the last round left bundles for brokers that may come back.
+    /// Whether the backlog may have bundles that wait for brokers that may come back.
     pub(crate) awaits_restart: bool,
     /// Whether the last round had no room for all that is due.
     pub(crate) has_more: bool,
@@ -75,6 +79,8 @@ impl Leadership {
             members: Vec::new(),
             departed: IdMap::default(),
             ended: None,
+            backlog: Backlog::default(),
+            quarantined: BTreeSet::new(),
             requested: BTreeSet::new(),
             awaits_restart: false,
             has_more: false,
@@ -109,7 +115,45 @@ impl Leadership {
         if let Some(row) = change.after.as_ref().filter(ages) {
             self.watch_age(view, output, row);
         }
-        self.watch_ending(view, output, &change.bundle);
+        let bundle = &change.bundle;
+        self.watch_ending(view, output, bundle);
+        // An invalid backlog is rebuilt from the table anyway.
+        if self.backlog.is_valid() {
+            self.update_backlog(view, bundle, change.after.as_ref());
+        }
+    }
+
+    /// Makes the next round check a bundle if it is wanted and has no live holder.
+    fn update_backlog(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
+        let lacks_holder = row.is_some_and(|row| match row.record.holder() {
+            Some(holder) => self.dead_since.contains_key(holder),
+            None => row.record.state().is_in_flight(),
+        });
+        if lacks_holder {
+            self.backlog.add(bundle);
+        } else {
+            self.backlog.remove(bundle);
+        }
+        if view.table.crashes(bundle) > 1 {
+            self.quarantined.insert(bundle.clone());
+        }
+    }
+
+    /// Lists all wanted bundles that have no live holder, the orphans first.
+    fn rebuild_backlog(&mut self, view: &BrokerView) {
+        let table = &view.table;
+        let orphans = self.dead_since.keys().flat_map(|dead| table.held_by(dead));
+        let unheld = table
+            .in_flight()
+            .filter(|(_, row)| row.record.holder().is_none());
+        self.backlog
+            .rebuild(orphans.chain(unheld).map(|(bundle, _)| bundle.clone()));
+        let attempts = table.attempts().bundles.iter();
+        self.quarantined = attempts
+            .filter(|(_, attempts)| attempts.crashes > 1)
+            .map(|(bundle, _)| bundle.clone())
+            .collect();
+        self.awaits_restart = false;
     }
 
     /// Records when this leader first sees a row that is in flight or deleted.
@@ -164,6 +208,7 @@ impl Leadership {
         list: &Members,
         read_to: Position,
     ) {
+        self.backlog.invalidate();
         self.watch_departures(view, list);
         self.dead_since
             .retain(|holder, _| !list.is_alive(holder.session));
@@ -219,25 +264,6 @@ impl Leadership {
         }
         self.departed
             .retain(|broker, _| view.table.destined_to(broker).next().is_some());
-    }
-
-    /// Whether this leader has seen the row for `limit`. If not, schedules a round for when it will
-    /// have.
-    pub(crate) fn is_older(
-        &mut self,
-        view: &BrokerView,
-        output: &mut Output,
-        row: &Row,
-        limit: Duration,
-    ) -> bool {
-        let Some(since) = self.seen_since(row) else {
-            return false;
-        };
-        let is_older = view.now.since(since) >= limit;
-        if !is_older {
-            self.schedule_round(view, output, since.after(limit));
-        }
-        is_older
     }
 
     /// Schedules a round for the end of a wait. An earlier round will do, as it schedules the next.

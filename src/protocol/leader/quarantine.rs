@@ -27,11 +27,10 @@ impl<'a> Cleanup<'a> {
         let table = &self.view.table;
         let mut waiting = Vec::new();
         let mut in_flight = 0;
-        for (bundle, attempts) in &table.attempts().bundles {
-            // After a single crash there is no backoff to shorten.
-            let Some(row) = table.get(bundle).filter(|_| attempts.crashes > 1) else {
-                continue;
-            };
+        // After a single crash there is no backoff to shorten.
+        let quarantined = &mut self.leadership.quarantined;
+        quarantined.retain(|bundle| table.crashes(bundle) > 1);
+        for (bundle, row) in quarantined.iter().filter_map(|it| table.get_key_value(it)) {
             match &row.record {
                 Record::Assigning { destination }
                     if Destination::from_name(destination).broker().is_none() =>
@@ -84,9 +83,12 @@ impl<'a> Cleanup<'a> {
             at_risk if at_risk < waiting.len() => longest,
             _ => return None,
         };
-        self.leadership
-            .is_older(view, self.output, newest, pause)
-            .then_some(oldest)
+        let due = self.leadership.seen_since(newest)?.after(pause);
+        if view.now < due {
+            self.leadership.schedule_round(view, self.output, due);
+            return None;
+        }
+        Some(oldest)
     }
 }
 

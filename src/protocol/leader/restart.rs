@@ -8,7 +8,6 @@ use crate::state::Row;
 impl Cleanup<'_> {
     /// Begins a round. Forgets the requests of a restart that is over.
     pub(super) fn update_restart(&mut self) {
-        self.leadership.awaits_restart = false;
         if !self.destinations.restarts.has_arrivals() {
             self.leadership.requested.clear();
         }
@@ -21,7 +20,7 @@ impl Cleanup<'_> {
             return false;
         };
         self.leadership.awaits_restart = true;
-        self.leadership.schedule_round(self.view, self.output, end);
+        self.leadership.backlog.delay(bundle, end);
         true
     }
 

@@ -59,19 +59,39 @@ impl Machine {
         if !view.leaving.is_closing() || view.leaving.is_closed() || !self.bundles.is_idle() {
             return;
         }
-        // Commands that were accepted before `close` still take effect, at their pace.
-        if self.bundles.has_queued_commands() {
-            return;
-        }
-
         let is_empty = view.holder().is_none_or(|session| {
             let mut assigned = view.table.destined_to(&view.me);
             view.table.held_by(session).next().is_none()
                 && !assigned.any(|(_, row)| row.record.state() == State::Assigning)
         });
         // A rolling restart relies on the bundles being served before `close` completes.
-        if is_empty && (view.holder().is_none() || self.outgoing.has_arrived(view)) {
+        if !is_empty || view.holder().is_some() && !self.outgoing.has_arrived(view) {
+            return;
+        }
+        // Commands that were accepted before `close` still take effect, at their pace.
+        if self.bundles.has_queued_commands() {
+            return;
+        }
+        if view.is_ready() && !std::mem::replace(&mut self.has_excused, true) {
+            self.excuse_closed_brokers();
+        }
+        if !self.appends.has_excuses() {
             self.close();
+        }
+    }
+
+    /// Excuses the assignments that came too late for their destination. The next leader may start
+    /// long after the registry has forgotten those sessions, and would count them as crashes.
+    fn excuse_closed_brokers(&mut self) {
+        let view = &self.view;
+        for broker in view.members.closed() {
+            for (bundle, row) in view.table.destined_to(broker) {
+                // A later assignment may be for a new process of that name.
+                let is_known = view.members.is_current() || view.members.is_newer_than(row.version);
+                if is_known && row.record.state() == State::Assigning {
+                    self.appends.excuse(view, bundle, row);
+                }
+            }
         }
     }
 

@@ -8,7 +8,6 @@ use super::Machine;
 use crate::ids::{Position, SessionToken};
 use crate::state::Change;
 use crate::table::Notice;
-use std::time::Duration;
 
 impl Machine {
     /// Reports the exits for which the leader may be waiting. Each member list repeats that until the
@@ -38,6 +37,6 @@ impl Machine {
 
     pub(super) fn on_exit_reported(&mut self, session: SessionToken) {
         self.view.outage.gone.insert(session);
-        self.schedule_cleanup(Duration::ZERO);
+        self.schedule_full_cleanup();
     }
 }

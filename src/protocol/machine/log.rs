@@ -75,6 +75,9 @@ impl Machine {
             .tracker
             .watch(view.now, bundle, &view.table);
         self.bundles.on_attempts_changed(view, bundle);
+        if let Some(leadership) = &mut self.leadership {
+            leadership.backlog.add(bundle);
+        }
 
         let notice = change.next.as_ref().and_then(Notice::from_record);
         if let Some((Notice::Unreleased, owner)) = notice {
@@ -281,7 +284,7 @@ impl Machine {
         }
         self.follow_undrain_signal();
         self.on_rules();
-        self.schedule_cleanup(Duration::ZERO);
+        self.schedule_full_cleanup();
     }
 
     /// Notices change no row, so the difference between two tables does not show them.
@@ -384,15 +387,25 @@ impl Machine {
             }
             // The next member list retries it.
             Purpose::Signal(_) => {}
+            Purpose::Excuse(bundle) => {
+                if let Some(leadership) = &mut self.leadership {
+                    leadership.backlog.add(&bundle);
+                }
+                // If it had no effect, an immediate retry would fail the same way.
+                let has_failed = !self.view.is_excused(&bundle);
+                self.schedule_cleanup(self.view.config.retry_interval * u32::from(has_failed));
+            }
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}
             Purpose::Marker => {
                 self.check_drain_after_marker();
                 self.touch_own();
             }
             Purpose::LeaderStarted => self.on_leader_started(resolution),
-            Purpose::Override { removes, .. } => {
+            Purpose::Override { bundle, removes } => {
                 if matches!(resolution, Resolution::Accepted { .. }) {
                     self.output.counters.count_override(removes);
+                } else if let Some(leadership) = &mut self.leadership {
+                    leadership.backlog.add(&bundle);
                 }
             }
             Purpose::Rules => self.on_override(resolution),

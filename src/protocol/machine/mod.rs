@@ -74,6 +74,8 @@ pub(crate) struct Machine {
     leadership: Option<Leadership>,
     /// The bundles that it hands over while it closes.
     outgoing: OutgoingBundles,
+    /// Whether it has excused the brokers that closed before it.
+    has_excused: bool,
     /// How many health checks in a row have failed.
     failed_checks: u32,
     output: Output,
@@ -102,6 +104,7 @@ impl Machine {
             deferred: DeferredAssignments::default(),
             leadership: None,
             outgoing: OutgoingBundles::default(),
+            has_excused: false,
             failed_checks: 0,
             output: Output::default(),
         };
@@ -244,11 +247,18 @@ impl Machine {
             .check_served(view, &self.bundles, &mut self.appends, output, bundle);
     }
 
-    /// The next bundle whose hook or move has waited for a slot that is free now.
+    /// The next bundle whose hook, move or offer has waited for a slot that is free now.
     fn next_waiting(&mut self) -> Option<BundleId> {
         let next = self.bundles.runs.next_waiting(&self.view);
         next.or_else(|| self.preparations.next_waiting(&self.view))
             .or_else(|| self.preparations.pace.next_waiting())
+            .or_else(|| {
+                let offers = &mut self.bundles.awaiting_log;
+                if offers.is_empty() || self.appends.is_backlogged() {
+                    return None;
+                }
+                offers.pop()
+            })
     }
 
     /// Passes the changed rows to all parts. `entry` is `None` after a jump to a snapshot.
@@ -302,10 +312,20 @@ impl Machine {
         self.touch_offers();
     }
 
-    /// Marks all bundles that are offered or prepared.
+    /// Marks the bundles that this broker offers, is offered or prepares, and the requests about
+    /// other offers.
     fn touch_offers(&mut self) {
-        for (bundle, _) in self.view.table.offers() {
-            self.bundles.touch(bundle);
+        let view = &self.view;
+        for (bundle, offer) in view.table.unsorted_offers() {
+            if self
+                .bundles
+                .is_involved(view, bundle, view.table.get(bundle), Some(offer))
+            {
+                self.bundles.touch(bundle);
+            } else {
+                self.lookups.touch(bundle);
+                self.operations.touch_waiting(&self.bundles, bundle);
+            }
         }
         self.bundles.touch_prepared();
     }
@@ -407,11 +427,13 @@ impl Machine {
                 self.membership().list_members_now();
             }
             if may_end_wait
-                && self
-                    .leadership
-                    .as_ref()
-                    .is_some_and(|leader| leader.awaits_restart)
+                && let Some(leadership) = &mut self.leadership
+                && leadership.awaits_restart
             {
+                let looked_up = self.lookups.bundle_of(ticket);
+                if let Some(bundle) = looked_up.or(self.operations.bundle_of(ticket)) {
+                    leadership.backlog.add(bundle);
+                }
                 self.schedule_cleanup(Duration::ZERO);
             }
         }
@@ -422,6 +444,14 @@ impl Machine {
         if self.leadership.is_some() {
             self.output.set(self.view.now.after(wait), Timer::Cleanup);
         }
+    }
+
+    /// Schedules a cleanup round that checks all bundles again, if this broker leads.
+    fn schedule_full_cleanup(&mut self) {
+        if let Some(leadership) = &mut self.leadership {
+            leadership.backlog.invalidate();
+        }
+        self.schedule_cleanup(Duration::ZERO);
     }
 
     fn cleanup(&mut self) {

@@ -7,7 +7,7 @@ use crate::protocol::io::event::Command;
 use crate::protocol::io::hook::{Hook, HookEnd, HookId};
 use crate::protocol::io::output::Output;
 use crate::protocol::io::timers::Timer;
-use crate::protocol::io::touched::Touched;
+use crate::protocol::io::touched::{Touched, WaitList};
 use crate::protocol::ownership::hook_runs::HookRuns;
 use crate::protocol::ownership::local::{LocalBundles, QueuedCommand, Stage};
 use crate::protocol::ownership::losses::Losses;
@@ -30,6 +30,8 @@ pub(crate) struct Bundles {
     pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last attempt to hand each bundle over.
     pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
+    /// The bundles whose offer waits until the log has taken earlier ones.
+    pub(crate) awaiting_log: WaitList,
     pub(crate) losses: Losses,
     /// When a `release` last started or ended.
     pub(crate) release_activity_at: Tick,

@@ -1,21 +1,18 @@
-//! Declines bundles that this broker's constraints do not admit. No hook is called for them.
+//! Declines bundles because this broker leaves, or because its constraints do not admit them. No
+//! hook is called for them, and no failure is counted.
 
 use super::{Ownership, assigning};
 use crate::ids::BundleId;
-use crate::state::{AttemptState, Row};
-use crate::table::{Destination, Notice};
+use crate::protocol::signals;
+use crate::state::Row;
+use crate::table::Notice;
 
 impl Ownership<'_> {
     /// Passes an assignment on to a broker that may have the bundle.
     pub(super) fn decline_assignment(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
-        if self.appends.has_step(bundle, row) {
+        if !self.announce_decline(bundle, row) {
             return;
-        }
-        // Without the notice, the other brokers would count a failed attempt.
-        if view.table.attempts().current(bundle) != Some(AttemptState::Excused) {
-            let notice = Notice::Declined.to_change(bundle, &view.me, row.chosen_at());
-            return self.appends.append_notice(notice);
         }
         // An outdated list could send the bundle back to an owner that has just died.
         if !view.members.is_current() || self.must_delay(bundle) {
@@ -25,11 +22,24 @@ impl Ownership<'_> {
         self.pass_on(bundle, row, next);
     }
 
+    /// Writes the notice without which other brokers would count a failed attempt. Returns whether
+    /// the log has it, so that the assignment can be passed on.
+    pub(super) fn announce_decline(&mut self, bundle: &BundleId, row: &Row) -> bool {
+        if self.appends.has_step(bundle, row) {
+            return false;
+        }
+        let is_announced = self.view.is_excused(bundle);
+        if !is_announced {
+            self.notify(Notice::Declined, bundle, row);
+        }
+        is_announced
+    }
+
     /// Ends an offer, so that the owner keeps the bundle.
     pub(super) fn decline_offer(&mut self, bundle: &BundleId, row: &Row) {
-        // Withdrawing the offer would count as a failed `prepare`, and an operator's mistake must
-        // not close this broker's windows. So a probe replaces it, which the owner then ends.
-        self.append_step(bundle, row, assigning(Some(Destination::Probe.name())));
+        // Withdrawing the offer would count as a failed `prepare`, and close this broker's
+        // windows. So a probe replaces it, which the owner then ends.
+        self.append_step(bundle, row, assigning(Some(signals::probe().clone())));
     }
 
     /// A bundle that no broker accepts keeps coming back. Without a delay, it would fill the log.

@@ -31,7 +31,7 @@ impl Ownership<'_> {
         let is_served = self.bundles.serves(bundle, row.fence);
         let may_keep = self.may_keep(bundle);
         let prepares = is_served && view.has_offers() && !view.leaving.skips_prepares();
-        let offered = view.table.destination(bundle).and_then(Destination::broker);
+        let offered = Destination::from_row(&view.table, bundle, row).and_then(Destination::broker);
         if let Some(offered) = offered.filter(|_| prepares) {
             return self.redirect(bundle, row, offered);
         }
@@ -39,6 +39,11 @@ impl Ownership<'_> {
         let is_unannounced = may_keep && view.is_last_resort() && !view.is_standby(&view.me);
         if is_served && (is_unannounced || (prepares || may_keep) && !self.may_retry(bundle)) {
             return;
+        }
+        // A destination is chosen only when the log can take the offer. If all were chosen at once,
+        // all offers would have to be written and withdrawn when the other brokers close too.
+        if prepares && self.appends.is_backlogged() {
+            return self.bundles.awaiting_log.push(bundle);
         }
         // Without an offer, the pause begins here.
         if is_served && !prepares && !self.may_move(bundle, row) {

@@ -271,7 +271,10 @@ impl Ownership<'_> {
             return self.append_step(bundle, row, Record::Free);
         }
         if view.leaving.refuses_bundles() && !self.is_last_resort(bundle) {
-            if view.leaving.hands_over() {
+            // An unhealthy broker does count as failing.
+            if view.leaving.hands_over()
+                && (view.leaving.is_unhealthy() || self.announce_decline(bundle, row))
+            {
                 let next = self.next_to_try(bundle, Some(&view.me));
                 self.pass_on(bundle, row, next);
             }
@@ -294,6 +297,7 @@ impl Ownership<'_> {
             // An earlier process was assigned the bundle, and may have died opening it.
             Addressee::Earlier
                 if !view.session.began_before(row.version)
+                    && !view.is_excused(bundle)
                     && (view.may_have_begun(bundle) || is_only_author()) =>
             {
                 self.pass_on(bundle, row, view.after_crash(bundle));
@@ -373,13 +377,15 @@ impl Ownership<'_> {
     }
 
     /// Whether this broker takes an assignment although it is drained: the bundle has failed
-    /// elsewhere, or no other broker is likely to open it.
+    /// elsewhere, has come back after this broker declined it, or no other broker is likely to open it.
     fn is_last_resort(&self, bundle: &BundleId) -> bool {
         let better = || {
             self.destinations
                 .check_any(self.view, bundle, None, Rank::CannotPrepare)
         };
-        self.may_keep(bundle) && (self.has_failed(bundle) || better().is_err())
+        let attempts = self.view.table.attempts().of(bundle);
+        let has_declined = attempts.is_some_and(|attempts| attempts.tried.contains(&self.view.me));
+        self.may_keep(bundle) && (self.has_failed(bundle) || has_declined || better().is_err())
     }
 
     /// Whether this broker has confirmed a failing bundle as its last resort, but not opened it.

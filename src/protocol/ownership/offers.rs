@@ -41,6 +41,9 @@ impl Ownership<'_> {
 
     /// The destination prepares, and then asks the owner to release the bundle.
     fn take_offer(&mut self, bundle: &BundleId, row: &Row, from: &Holder) {
+        if self.view.leaving.was_asked_to_leave() && self.view.is_live(bundle.namespace()) {
+            return self.decline_offer(bundle, row);
+        }
         if !self.may_take(bundle) || self.view.leaving.stops_serving() {
             return self.cancel_change(bundle, row);
         }

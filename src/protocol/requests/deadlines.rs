@@ -69,13 +69,16 @@ struct WatchedMove {
     source: BrokerId,
     /// The version of the row at the last check.
     version: Position,
+    progress: Progress,
+    /// Where the table last had the row. A closing broker checks all its bundles many times.
+    row_slot: u32,
     /// The first check that found the hook of that version among the [`RUNNING_HOOKS`].
     running_since: Option<Tick>,
     /// Whether it was asked to start from that version.
     is_urged: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Progress {
     Waiting,
     Paused,
@@ -139,13 +142,13 @@ impl Deadlines {
         let late = waiting.saturating_sub(batch.waiting_max(view.now));
         let moves = batch.moves.iter_mut();
         for watched in moves
-            .filter(|watched| watched.progress(view) == Progress::Waiting)
+            .filter(|watched| watched.progress == Progress::Waiting)
             .take(late)
         {
-            if let Some(row) = view
-                .table
-                .get(&watched.bundle)
-                .filter(|_| !watched.is_urged)
+            if !watched.is_urged
+                && let Some(row) = view
+                    .table
+                    .get_with_hint(&watched.bundle, &mut watched.row_slot)
             {
                 watched.is_urged = urge(&watched.bundle, row);
             }
@@ -201,6 +204,8 @@ impl Batch {
             bundle,
             source: source.clone(),
             version: Position::ZERO,
+            progress: Progress::Ended,
+            row_slot: 0,
             running_since: None,
             is_urged: false,
         });
@@ -212,13 +217,20 @@ impl Batch {
         let mut paused = Vec::new();
         let mut waiting = 0;
         self.moves.retain_mut(|watched| {
-            let version = Row::version_of(view.table.get(&watched.bundle));
+            let row = view
+                .table
+                .get_with_hint(&watched.bundle, &mut watched.row_slot);
+            let version = Row::version_of(row);
+            // Only a change of its row starts a move.
+            if version != watched.version || watched.progress != Progress::Waiting {
+                watched.progress = watched.progress_in(view, row);
+            }
             if version != watched.version {
                 watched.version = version;
                 watched.running_since = None;
                 watched.is_urged = false;
             }
-            match watched.progress(view) {
+            match watched.progress {
                 Progress::Waiting => waiting += 1,
                 Progress::Paused => paused.push((version, waiting + paused.len())),
                 Progress::Ended => return false,
@@ -226,7 +238,9 @@ impl Batch {
             true
         });
 
-        paused.sort_unstable();
+        if paused.len() > RUNNING_HOOKS {
+            paused.select_nth_unstable(RUNNING_HOOKS);
+        }
         for (_, index) in paused.into_iter().take(RUNNING_HOOKS) {
             if let Some(watched) = self.moves.get_mut(index) {
                 let since = *watched.running_since.get_or_insert(view.now);
@@ -240,8 +254,8 @@ impl Batch {
 }
 
 impl WatchedMove {
-    fn progress(&self, view: &BrokerView) -> Progress {
-        let Some(row) = view.table.get(&self.bundle) else {
+    fn progress_in(&self, view: &BrokerView, row: Option<&Row>) -> Progress {
+        let Some(row) = row else {
             return Progress::Ended;
         };
         let holder = row.record.holder().map(|holder| &holder.broker);

@@ -4,7 +4,7 @@
 //! The member list shows which session is drained. So every broker knows it, whichever leads, and
 //! only the drained broker has to act.
 
-use crate::ids::{BrokerId, Holder, SessionToken};
+use crate::ids::{BrokerId, BundleId, Holder, SessionToken};
 use crate::protocol::appends::Appends;
 use crate::protocol::appends::lane::OperationId;
 use crate::protocol::destinations::{Destinations, Rank};
@@ -13,7 +13,7 @@ use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
 use crate::protocol::requests::goal::Subject;
 use crate::protocol::requests::operations::Operations;
-use crate::protocol::requests::outgoing::bundles_at;
+use crate::protocol::requests::outgoing::{bundles_at, unsorted_bundles_at};
 use crate::protocol::session::view::BrokerView;
 use crate::protocol::signals::SessionSignal;
 use crate::table::Table;
@@ -70,11 +70,18 @@ pub(crate) fn check_destinations(
     view: &BrokerView,
     broker: &BrokerId,
 ) -> Result<(), Refused> {
-    let left = bundles_at(view, broker);
-    let mut left = left.iter().filter(|bundle| view.needs_owner(bundle));
-    left.try_for_each(|bundle| {
-        destinations.check_any(view, bundle, Some(broker), Rank::CannotAcquire)
-    })
+    // A leaving broker repeats this for its health reports, so its bundles are not sorted.
+    let mut first: Option<(&BundleId, Refused)> = None;
+    for bundle in unsorted_bundles_at(view, broker) {
+        if first.as_ref().is_none_or(|(first, _)| bundle < *first)
+            && let Err(refused) =
+                destinations.check_any(view, bundle, Some(broker), Rank::CannotAcquire)
+            && view.needs_owner(bundle)
+        {
+            first = Some((bundle, refused));
+        }
+    }
+    first.map_or(Ok(()), |(_, refused)| Err(refused))
 }
 
 /// Marks the sessions that are being drained and are not marked yet. Only the member list confirms

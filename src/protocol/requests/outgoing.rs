@@ -62,11 +62,19 @@ fn has_no_successor(view: &BrokerView, destination: &BrokerId) -> bool {
 
 /// The bundles that a broker holds or is assigned, in order.
 pub(crate) fn bundles_at(view: &BrokerView, broker: &BrokerId) -> Vec<BundleId> {
-    let held = view.table.holders().filter(|held| held.broker == *broker);
-    let held = held.flat_map(|holder| view.table.held_by(holder));
-    let left = held.chain(view.table.destined_to(broker));
-    let mut left: Vec<BundleId> = left.map(|(bundle, _)| bundle.clone()).collect();
-    left.sort_unstable();
-    left.dedup();
-    left
+    let mut bundles = Vec::from_iter(unsorted_bundles_at(view, broker).cloned());
+    bundles.sort_unstable();
+    bundles.dedup();
+    bundles
+}
+
+/// Like [`bundles_at`], in no particular order. A bundle may come twice.
+pub(super) fn unsorted_bundles_at<'a>(
+    view: &'a BrokerView,
+    broker: &'a BrokerId,
+) -> impl Iterator<Item = &'a BundleId> {
+    let sessions = view.table.holders().filter(|held| held.broker == *broker);
+    let held = sessions.flat_map(|holder| view.table.held_by(holder));
+    held.chain(view.table.destined_to(broker))
+        .map(|(bundle, _)| bundle)
 }

@@ -75,6 +75,10 @@ impl WaitingLookups {
         self.waiting.contains_key(&ticket)
     }
 
+    pub(crate) fn bundle_of(&self, ticket: Ticket) -> Option<&BundleId> {
+        self.waiting.get(&ticket).map(|(_, bundle)| bundle)
+    }
+
     /// How many wait.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()

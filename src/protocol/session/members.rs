@@ -1,8 +1,8 @@
 //! The members as the registry lists them, and the lists that are in flight.
 
 use crate::clock::Tick;
-use crate::ids::{BrokerId, Position};
-use crate::log::Members;
+use crate::ids::{BrokerId, Holder, Position};
+use crate::log::{Members, SessionEnd};
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
 use crate::protocol::signals::apply_undrains;
@@ -20,6 +20,8 @@ pub(crate) struct MemberList {
     list: Option<Members>,
     /// Those of them that may get bundles, by name.
     destinations: Vec<BrokerId>,
+    /// The former members that have closed and not returned, while the registry lists their end.
+    closed: Vec<Holder>,
     /// The newest request that was answered.
     answered: u64,
     /// How far the table had read when that request was sent.
@@ -63,6 +65,15 @@ impl MemberList {
 
     pub(crate) fn destinations(&self) -> &[BrokerId] {
         &self.destinations
+    }
+
+    /// The brokers that have recently left by closing their session.
+    pub(crate) fn closed(&self) -> impl Iterator<Item = &BrokerId> {
+        self.closed.iter().map(|holder| &holder.broker)
+    }
+
+    pub(crate) fn has_closed(&self, broker: &BrokerId) -> bool {
+        self.closed().any(|closed| closed == broker)
     }
 
     /// Whether the list was requested after the entry at `position` was read. Then it has every
@@ -166,6 +177,7 @@ impl MemberList {
         let mut after = list.sessions().iter();
         let has_arrival = after.any(|(session, info)| !info.draining && is_new(session));
         self.answered_at = read_to;
+        self.update_closed(&list);
         self.set(list);
         Some(ListUpdate {
             read_to,
@@ -173,6 +185,16 @@ impl MemberList {
             changed,
             has_arrival,
         })
+    }
+
+    fn update_closed(&mut self, next: &Members) {
+        let before = self.list.iter().flat_map(Members::sessions);
+        let ended = before.filter(|(session, _)| !next.is_alive(**session));
+        self.closed
+            .extend(ended.map(|(session, info)| Holder::new(info.broker.clone(), *session)));
+        self.closed.retain(|holder| {
+            next.end_of(holder) == SessionEnd::Closed && next.session_of(&holder.broker).is_none()
+        });
     }
 
     fn set(&mut self, list: Members) {

@@ -293,6 +293,11 @@ impl BrokerView {
         attempts.is_none_or(|attempts| attempts.crashes == 0 || attempts.is_pending())
     }
 
+    /// Whether the log shows that a bundle's assignee is not to blame for giving it up.
+    pub(crate) fn is_excused(&self, bundle: &BundleId) -> bool {
+        self.table.attempts().current(bundle) == Some(AttemptState::Excused)
+    }
+
     /// Whether the log shows that the owner of a bundle is still opening it.
     pub(crate) fn is_opening(&self, bundle: &BundleId) -> bool {
         let offered = self.table.offer(bundle).and_then(Offer::destination);

@@ -373,6 +373,26 @@ impl Table {
         }
     }
 
+    /// Like [`offers`](Self::offers), in no particular order.
+    pub(crate) fn unsorted_offers(&self) -> impl Iterator<Item = (&BundleId, &Offer)> {
+        let offers = self.offers.iter();
+        offers.filter(|(bundle, _)| !bundle.namespace().is_signal())
+    }
+
+    /// The bundles that are released for a broker or assigned to one, in no particular order. It does
+    /// not visit those that are suspended or wait for the leader.
+    pub(crate) fn destined_to_brokers(&self) -> impl Iterator<Item = (&BundleId, &Row)> {
+        let names = self.indexes().by_destination.keys();
+        names
+            .filter_map(|name| super::Destination::from_name(name).broker())
+            .flat_map(|broker| self.destined_to(broker))
+    }
+
+    /// Like [`get`](Self::get), with the table's own copy of the name.
+    pub(crate) fn get_key_value(&self, bundle: &BundleId) -> Option<(&BundleId, &Row)> {
+        self.rows.row(self.rows.slot(bundle)?)
+    }
+
     /// Like [`get`](Self::get), for a caller that asks for the same bundle repeatedly. `slot` is where
     /// the row was last time. It may have any value, and is corrected if it is wrong.
     #[inline]

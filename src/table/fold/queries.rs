@@ -182,7 +182,7 @@ impl Table {
     }
 
     /// Returns the indexes. They are built on first use, so that a replay need not maintain them.
-    fn indexes(&self) -> &Indexes {
+    pub(super) fn indexes(&self) -> &Indexes {
         self.indexes.get_or_init(|| {
             let mut indexes = Indexes::default();
             for (slot, row) in self.rows.in_slots() {

@@ -95,18 +95,34 @@ impl Windows {
     }
 
     fn copy_streaks(&mut self, now: Tick, table: &Table) {
-        let mut brokers: IdMap<_, BTreeMap<_, _>> = IdMap::default();
-        for (broker, record) in &table.attempts().brokers {
-            for (scope, &streak) in &record.streaks {
-                let window = match self.streak(broker, scope) {
-                    Some(known) if known.streak.last == streak.last => known.window,
-                    _ => Window::after_failures(now, self.retry_interval, streak.closings),
+        let records = &table.attempts().brokers;
+        self.brokers
+            .retain(|broker, _| records.get(broker).is_some_and(|it| !it.streaks.is_empty()));
+        for (broker, record) in records.iter().filter(|(_, it)| !it.streaks.is_empty()) {
+            let copies = self.brokers.entry(broker.clone()).or_default();
+            let start_window =
+                |streak: &Streak| Window::after_failures(now, self.retry_interval, streak.closings);
+            // Both maps are sorted and nearly equal, so they are merged in one pass.
+            let mut streaks = record.streaks.iter().peekable();
+            let mut added = Vec::new();
+            copies.retain(|scope, copy| {
+                while let Some(new) = streaks.next_if(|(other, _)| *other < scope) {
+                    added.push(new);
+                }
+                let Some((_, streak)) = streaks.next_if(|(other, _)| *other == scope) else {
+                    return false;
                 };
-                let streaks = brokers.entry(broker.clone()).or_default();
-                streaks.insert(scope.clone(), TimedStreak { streak, window });
+                if copy.streak.last != streak.last {
+                    copy.window = start_window(streak);
+                }
+                copy.streak = *streak;
+                true
+            });
+            for (scope, &streak) in added.into_iter().chain(streaks) {
+                let window = start_window(&streak);
+                copies.insert(scope.clone(), TimedStreak { streak, window });
             }
         }
-        self.brokers = brokers;
         self.version = table.broker_attempts_version();
     }
 }

@@ -135,6 +135,10 @@ impl Operations {
         self.by_ticket.contains_key(&ticket)
     }
 
+    pub(crate) fn bundle_of(&self, ticket: Ticket) -> Option<&BundleId> {
+        self.subject(*self.by_ticket.get(&ticket)?)?.bundle()
+    }
+
     /// Whether exactly one request waits, and it is about this bundle.
     pub(crate) fn waits_only_for(&self, bundle: &BundleId) -> bool {
         self.waiting() == 1

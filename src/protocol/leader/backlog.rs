@@ -1,0 +1,79 @@
+//! The bundles that the leader has yet to check.
+//!
+//! Any entry or lookup can start a cleanup round, while most of the table may be waiting for a
+//! broker. So a round checks a bundle only if its row has changed, a client has asked for it, or its
+//! wait has ended. Events that can affect any bundle, such as a member list,
+//! [invalidate](Backlog::invalidate) the backlog, and the next round rebuilds it from the table.
+
+use crate::clock::Tick;
+use crate::ids::{BundleId, IdMap};
+use std::collections::{BTreeMap, VecDeque};
+
+/// A work queue. It may list a bundle twice, or one that needs nothing any more.
+#[derive(Debug, Default)]
+pub(crate) struct Backlog {
+    is_valid: bool,
+    /// The bundles for the next round. Most assignments are confirmed before it, and leave again.
+    added: IdMap<BundleId, ()>,
+    /// The bundles for the current round, or those for which the last one had no room.
+    ready: VecDeque<BundleId>,
+    delayed: BTreeMap<Tick, Vec<BundleId>>,
+}
+
+impl Backlog {
+    pub(super) const fn is_valid(&self) -> bool {
+        self.is_valid
+    }
+
+    /// When the first wait ends.
+    pub(super) fn next_due(&self) -> Option<Tick> {
+        self.delayed.keys().next().copied()
+    }
+
+    /// Makes the next round check all bundles that have no live holder.
+    pub(crate) fn invalidate(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(super) fn rebuild(&mut self, bundles: impl Iterator<Item = BundleId>) {
+        self.is_valid = true;
+        self.ready = bundles.collect();
+    }
+
+    /// Makes the next round check a bundle.
+    pub(crate) fn add(&mut self, bundle: &BundleId) {
+        if self.is_valid {
+            self.added.insert(bundle.clone(), ());
+        }
+    }
+
+    /// Undoes [`add`](Self::add).
+    pub(super) fn remove(&mut self, bundle: &BundleId) {
+        if !self.added.is_empty() {
+            self.added.remove(bundle);
+        }
+    }
+
+    /// Makes the first round from `due` on check a bundle.
+    pub(super) fn delay(&mut self, bundle: &BundleId, due: Tick) {
+        self.delayed.entry(due).or_default().push(bundle.clone());
+    }
+
+    pub(super) fn begin_round(&mut self, now: Tick) {
+        // These go first, because a client may be waiting. The order of the map is random.
+        let mut added = Vec::from_iter(std::mem::take(&mut self.added).into_keys());
+        added.sort_unstable();
+        for bundle in added.into_iter().rev() {
+            self.ready.push_front(bundle);
+        }
+        while let Some(first) = self.delayed.first_entry()
+            && *first.key() <= now
+        {
+            self.ready.extend(first.remove());
+        }
+    }
+
+    pub(super) fn pop(&mut self) -> Option<BundleId> {
+        self.ready.pop_front()
+    }
+}
