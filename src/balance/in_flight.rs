@@ -28,8 +28,8 @@ pub(super) fn in_table(
     avoided: &BTreeMap<BrokerId, Avoided>,
     retried: &BTreeSet<BundleId>,
 ) -> BTreeMap<BundleId, InFlight> {
-    let offered = table.offers().map(|(bundle, _)| bundle);
-    let changing = offered.chain(table.in_flight().map(|(bundle, _)| bundle));
+    let offered = table.unsorted_offers().map(|(bundle, _)| bundle);
+    let changing = offered.chain(table.destined_to_brokers().map(|(bundle, _)| bundle));
     changing
         .filter(|bundle| !retried.contains(*bundle))
         .filter_map(|bundle| Some((bundle, table.destination(bundle)?.broker()?)))

@@ -31,6 +31,7 @@ mod load_store;
 mod merger;
 pub(crate) mod placement;
 mod recent_moves;
+mod recent_reports;
 #[doc(hidden)]
 pub mod remote_loads;
 mod round;
@@ -51,6 +52,7 @@ pub use load_store::{LoadStore, MemoryLoadStore, Reported};
 pub use merger::{MergeConfig, MergeStep};
 pub(crate) use placement::placement_for;
 pub use recent_moves::{Departure, RecentMoves};
+pub(crate) use recent_reports::RecentReports;
 pub use round::{LoadView, Round};
 pub use splitter::{SplitOrder, SplitReport, Splitter, find_cuts};
 pub use transfer::{MoveReport, Transfer};

@@ -102,7 +102,7 @@ pub(crate) use hooks::tasks::inline_handler;
 pub(crate) use hooks::{claim_first, scope};
 #[cfg(feature = "sim")]
 pub(crate) use jobs::{keeper::Keeper, task::Host};
-pub use load::balancing::Balancing;
+pub use load::balancing_state::Balancing;
 pub use load::splitting::Splitting;
 pub use observe::follower::Follower;
 pub use observe::health::{BalancerMemory, Health};

@@ -7,6 +7,7 @@ mod moves;
 mod planning;
 mod queue;
 mod rollout;
+mod routes;
 mod slots;
 
 pub(super) use planning::{Planner, Proposal};
@@ -239,10 +240,11 @@ impl Balancer {
 
         // A probe is not worth the withdrawal of another offer.
         let is_avoided = |to: &BrokerId| self.context.avoided.contains_key(to);
-        let waiting = queue
-            .iter()
-            .filter(|transfer| !transfer.to.iter().any(is_avoided));
-        due.extend(self.moves.withdraw_stalled(waiting, &self.config));
+        let is_worthwhile = |transfer: &Transfer| !transfer.to.iter().any(is_avoided);
+        due.extend(
+            self.moves
+                .withdraw_stalled(queue, is_worthwhile, &self.config),
+        );
         due
     }
 

@@ -1,5 +1,6 @@
 //! The moves in flight: starts them while slots are free, and withdraws those that have stalled.
 
+use super::routes::Routes;
 use super::slots::Slots;
 use crate::balance::cluster_view::Failures;
 use crate::balance::in_flight::{self, InFlight};
@@ -8,7 +9,7 @@ use crate::balance::{Config, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::table::Table;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The balancer's own requests, and the moves that the table shows.
 #[derive(Debug, Default)]
@@ -98,19 +99,16 @@ impl Moves {
     pub(super) fn start(
         &mut self,
         now: Tick,
-        queue: &mut VecDeque<Transfer>,
+        queue: &mut Routes,
         limits: &Config,
         mut admit: impl FnMut(&Transfer) -> bool,
     ) -> Vec<Transfer> {
         let mut slots = self.slots();
         let mut started = Vec::new();
-        let mut waiting = VecDeque::new();
         while !slots.is_full(limits)
-            && let Some(transfer) = queue.pop_front()
+            && let Some(transfer) = queue.pop(|transfer| slots.is_free(transfer, limits))
         {
-            if !slots.is_free(&transfer, limits) {
-                waiting.push_back(transfer);
-            } else if admit(&transfer) {
+            if admit(&transfer) {
                 slots.take(transfer.ends());
                 self.follow(&transfer);
                 started.push(transfer.clone());
@@ -119,8 +117,6 @@ impl Moves {
                     .insert(bundle, Requested { transfer, at: now });
             }
         }
-        waiting.append(queue);
-        *queue = waiting;
         started
     }
 
@@ -182,12 +178,13 @@ impl Moves {
         slots
     }
 
-    /// Withdraws one stalled offer for each `queued` move that only such offers block, the
+    /// Withdraws one stalled offer for each queued move that only such offers block, the
     /// newest first. Their destinations may only be slow, so each keeps its oldest offer unless
     /// nothing else can move.
-    pub(super) fn withdraw_stalled<'a>(
+    pub(super) fn withdraw_stalled(
         &mut self,
-        queued: impl Iterator<Item = &'a Transfer> + Clone,
+        queue: &Routes,
+        is_worthwhile: impl Fn(&Transfer) -> bool,
         limits: &Config,
     ) -> Vec<Transfer> {
         if !self.withdrawing.is_empty() {
@@ -207,6 +204,12 @@ impl Moves {
                 });
             }
         }
+        if stalled.is_empty() {
+            return Vec::new();
+        }
+        // No route can use more withdrawals than there are offers.
+        let queued = queue.first_of_each(stalled.len());
+        let queued = queued.filter(|transfer| is_worthwhile(transfer));
         stalled.sort_unstable();
         let mut seen = BTreeSet::new();
         let (oldest, spare) = stalled.into_iter().partition(|offer| seen.insert(offer.to));

@@ -1,16 +1,16 @@
 //! The planned moves that have not been requested yet.
 
+use super::routes::Routes;
 use crate::balance::{Transfer, owned};
 use crate::ids::BrokerId;
 use crate::planner::{Avoided, Budget, Constraints, Plan};
 use crate::table::Table;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The rest of the last plan.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// In the order in which they start.
-    pub(super) transfers: VecDeque<Transfer>,
+    pub(super) transfers: Routes,
     /// Whether the next plan adds to the queue instead of replacing it.
     pub(super) is_kept: bool,
     /// The brokers that the last round could move bundles to.
@@ -29,18 +29,17 @@ impl Queue {
             })
         });
         // The new moves go first, because they respond to the current load.
-        let kept = std::mem::take(&mut self.transfers).into_iter();
+        let kept = self.transfers.iter();
         let kept = kept.filter(|transfer| self.is_kept && transfer.is_current(table));
         let mut seen = BTreeSet::new();
-        let all = still_there.chain(kept);
+        let all = still_there.chain(kept.cloned());
         let all = all.filter(|transfer| seen.insert(transfer.bundle.clone()));
         let paid = all.filter(|transfer| budget.spend(&transfer.from, transfer.to.as_ref()));
         // Each destination gets its first move early, so one that hangs cannot take all slots.
         let mut started = BTreeSet::new();
-        let (mut first, mut rest): (VecDeque<_>, _) =
+        let (first, rest): (Vec<_>, _) =
             paid.partition(|transfer| started.insert(transfer.to.clone()));
-        first.append(&mut rest);
-        self.transfers = first;
+        self.transfers = first.into_iter().chain(rest).collect();
     }
 
     /// Drops the moves to avoided brokers, except one probe where that is due.
@@ -49,12 +48,14 @@ impl Queue {
             return;
         }
         let mut probed = BTreeSet::new();
-        self.transfers.retain(|transfer| {
+        self.transfers.truncate_each(|transfer| {
             let found = transfer
                 .to
                 .as_ref()
                 .and_then(|to| avoided.get_key_value(to));
-            found.is_none_or(|(to, avoided)| avoided.is_probe_due() && probed.insert(to))
+            found.map_or(usize::MAX, |(to, avoided)| {
+                usize::from(avoided.is_probe_due() && probed.insert(to))
+            })
         });
     }
 

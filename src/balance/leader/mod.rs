@@ -16,6 +16,7 @@ use super::config::{Config, Schedule, Switch};
 use super::load_store::Reported;
 use super::merger::{MergeConfig, MergeStep, Merger};
 use super::recent_moves::RecentMoves;
+use super::recent_reports::RecentReports;
 use super::round::{LoadView, Round};
 use super::splitter::{SplitReport, Splitter};
 use super::transfer::{MoveReport, Transfer};
@@ -26,7 +27,7 @@ use crate::planner::{Constraints, Findings, Mode, Plan, Profiles, Shedder, Strat
 use crate::protocol::signals::is_balancing_off;
 use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How long balancing by count waits after a change of members, so that brokers that start together
@@ -94,10 +95,10 @@ pub struct LeaderBalancer {
     epoch: Option<Epoch>,
     next: Tick,
     last: Option<Round>,
-    reports: VecDeque<MoveReport>,
+    pub(crate) reports: RecentReports<MoveReport>,
     /// The number of ended moves, by outcome.
     moves: BTreeMap<&'static str, u64>,
-    split_reports: VecDeque<SplitReport>,
+    pub(crate) split_reports: RecentReports<SplitReport>,
 }
 
 /// The brokers that were eligible for bundles at the last poll.
@@ -136,9 +137,9 @@ impl LeaderBalancer {
             epoch: None,
             next: Tick::ZERO,
             last: None,
-            reports: VecDeque::new(),
+            reports: RecentReports::default(),
             moves: BTreeMap::new(),
-            split_reports: VecDeque::new(),
+            split_reports: RecentReports::default(),
         }
     }
 
@@ -397,10 +398,10 @@ impl LeaderBalancer {
     pub fn on_answer(&mut self, now: Tick, bundle: &BundleId, answer: Answer) {
         let splitter = self.splitter.as_mut();
         if let Some(report) = splitter.and_then(|one| one.on_answer(bundle, answer.clone())) {
-            keep(&mut self.split_reports, report, self.schedule.reports_kept);
+            self.split_reports.push(report, self.schedule.reports_kept);
         } else if let Some(report) = self.balancer.on_answer(now, bundle, answer) {
             *self.moves.entry(report.answer.outcome()).or_default() += 1;
-            keep(&mut self.reports, report, self.schedule.reports_kept);
+            self.reports.push(report, self.schedule.reports_kept);
         }
     }
 
@@ -441,13 +442,5 @@ impl LeaderBalancer {
     #[must_use]
     pub fn planned(&self) -> usize {
         self.balancer.planned()
-    }
-}
-
-/// Adds a report, and drops the oldest one if there are too many.
-fn keep<T>(reports: &mut VecDeque<T>, report: T, most: usize) {
-    reports.push_back(report);
-    while reports.len() > most {
-        reports.pop_front();
     }
 }

@@ -44,11 +44,11 @@ impl LeaderBalancer {
 
     /// Removes the reports of the moves that have ended.
     pub(crate) fn take_reports(&mut self) -> Vec<MoveReport> {
-        self.reports.drain(..).collect()
+        self.reports.take_all()
     }
 
     /// Removes the reports of the splits that have ended.
     pub(crate) fn take_split_reports(&mut self) -> Vec<SplitReport> {
-        self.split_reports.drain(..).collect()
+        self.split_reports.take_all()
     }
 }

@@ -6,7 +6,7 @@ use crate::channel::commands::results::{CommandResult, LookUpError, LookUpResult
 use crate::channel::handle::Channel;
 use crate::channel::hooks::handler::describe_panic;
 use crate::channel::load::balancers::Balancers;
-use crate::channel::load::balancing::Balancing;
+use crate::channel::load::balancing_state::Balancing;
 use crate::channel::load::splitting::{LocalSplitter, Splitting};
 use crate::channel::observe::failures::Source;
 use crate::channel::observe::subscription::{Subscription, SubscriptionConfig};

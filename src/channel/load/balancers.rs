@@ -1,6 +1,7 @@
 //! A broker's two instances of the balancing loop: one for the cluster, and one for its jobs.
 
-use super::balancing::{BalancerHandle, Balancing, Role};
+use super::balancing::{BalancerHandle, Role};
+use super::balancing_state::Balancing;
 use crate::balance::{LeaderBalancer, LoadStore, Switch};
 use crate::channel::runtime::core::Core;
 use crate::sync::thread::JoinHandle;

@@ -1,10 +1,11 @@
 //! A balancer's thread, which plans and starts moves.
 
+use super::balancing_state::{Balancing, PublishedState};
 use super::imbalance::ImbalanceCheck;
 use super::report_check::ReportCheck;
 use crate::balance::{
-    BalanceCommand, LeaderBalancer, LoadStore, MergeStep, MoveReport, RecentMoves, Reported, Round,
-    RoundInput, SplitReport, Switch, Transfer,
+    BalanceCommand, LeaderBalancer, LoadStore, MergeStep, RecentMoves, Reported, Round, RoundInput,
+    Switch,
 };
 use crate::channel::hooks::handler::describe_panic;
 use crate::channel::observe::failures::Source;
@@ -17,7 +18,7 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, Position};
 use crate::log::Members;
 use crate::pending::Completer;
-use crate::planner::{Findings, Plan, Profiles};
+use crate::planner::{Plan, Profiles};
 use crate::protocol::{Answer, Ask, Protocol};
 use crate::state::Entry;
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,7 +26,6 @@ use crate::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use crate::sync::thread::JoinHandle;
 use crate::sync::{self, Mutex};
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -44,51 +44,6 @@ const PLAN_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
 /// How often the wait for a plan checks whether the broker has ended.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-
-/// The state of a broker's balancer.
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub struct Balancing {
-    /// Whether it is on.
-    pub switch: Switch,
-    /// Whether the last round failed, because the strategy panicked or did not return in time. The
-    /// next round starts with a new copy of the strategy.
-    pub failed: bool,
-    /// Why it failed.
-    pub failure: Option<String>,
-    /// The last plan, with the reason for each decision.
-    pub last: Option<Round>,
-    /// The strategy's findings in that round: named scores, and spare capacity for failures.
-    pub findings: Option<Findings>,
-    /// The moves in flight.
-    #[doc(alias = "in_flight")]
-    pub under_way: Vec<Transfer>,
-    /// How many planned moves have not started.
-    pub planned: usize,
-    /// The reports of the most recent moves, oldest first.
-    pub reports: Vec<MoveReport>,
-    /// The reports of the most recent splits, oldest first.
-    pub split_reports: Vec<SplitReport>,
-    /// How many moves have ended, by outcome.
-    pub moves: BTreeMap<&'static str, u64>,
-}
-
-impl Balancing {
-    fn capture(balancer: &LeaderBalancer, failure: Option<String>) -> Self {
-        Self {
-            switch: balancer.switched(),
-            failed: failure.is_some(),
-            failure,
-            last: balancer.last().cloned(),
-            findings: balancer.findings().cloned(),
-            under_way: balancer.under_way().cloned().collect(),
-            planned: balancer.planned(),
-            reports: balancer.reports().cloned().collect(),
-            split_reports: balancer.split_reports().cloned().collect(),
-            moves: balancer.moves().clone(),
-        }
-    }
-}
 
 /// What a thread balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,8 +88,8 @@ pub(crate) struct BalancerHandle {
     /// Whether the broker has ended.
     is_stopped: AtomicBool,
     /// Guards the snapshot that [`state`](BalancerHandle::state) returns. It is written under the
-    /// `balancer` lock after each change, so it never regresses. Held to copy a pointer.
-    published: Mutex<Arc<Balancing>>,
+    /// `balancer` lock after each change, so it never regresses. Held to update or copy it.
+    published: Mutex<PublishedState>,
 }
 
 impl BalancerHandle {
@@ -146,7 +101,7 @@ impl BalancerHandle {
         loads: &Arc<dyn LoadStore>,
     ) -> io::Result<(Arc<Self>, JoinHandle<()>)> {
         let (messages, received) = mpsc::channel();
-        let published = Balancing::capture(&balancer, None);
+        let published = PublishedState::of(&balancer);
         let handle = Arc::new(Self {
             role,
             recent: Mutex::new(RecentMoves::new(balancer.cool_down())),
@@ -157,7 +112,7 @@ impl BalancerHandle {
             report_check: Mutex::default(),
             members_seen: AtomicU64::new(0),
             is_stopped: AtomicBool::new(false),
-            published: Mutex::new(Arc::new(published)),
+            published: Mutex::new(published),
         });
         let name = match role {
             Role::Cluster => "deedbook-balance",
@@ -227,20 +182,24 @@ impl BalancerHandle {
 
     /// Returns the last published state, without waiting for a round in progress.
     pub(crate) fn state(&self) -> Balancing {
-        let published = Arc::clone(&self.published.lock());
-        Balancing::clone(&published)
+        let published = self.published.lock().clone();
+        published.into_balancing()
     }
 
     /// Changes the balancer, and publishes its new state.
     fn change(&self, change: impl FnOnce(&mut LeaderBalancer)) {
         let mut balancer = self.balancer.lock();
         change(&mut balancer);
-        self.publish_state(&balancer);
+        self.publish_state(&balancer, false);
     }
 
-    fn publish_state(&self, balancer: &LeaderBalancer) {
-        let now = Balancing::capture(balancer, self.failure.lock().clone());
-        *self.published.lock() = Arc::new(now);
+    fn publish_state(&self, balancer: &LeaderBalancer, has_new_round: bool) {
+        let failure = self.failure.lock().clone();
+        let mut published = self.published.lock();
+        if has_new_round {
+            published.update_round(balancer);
+        }
+        published.update(balancer, failure);
     }
 
     /// Plans a round if one is due. Returns the moves and splits to start, or why the strategy
@@ -291,7 +250,7 @@ impl BalancerHandle {
         self.report_blockage(core, &balancer);
         let due = balancer.due();
         let merges = balancer.due_merges();
-        self.publish_state(&balancer);
+        self.publish_state(&balancer, planned.is_some());
         drop(balancer);
         for step in merges {
             // The next round reads the outcome from the table.

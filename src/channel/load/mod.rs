@@ -2,6 +2,7 @@
 
 pub(super) mod balancers;
 pub(super) mod balancing;
+pub(super) mod balancing_state;
 #[cfg(target_os = "linux")]
 mod cgroup;
 mod cpu;

@@ -2,7 +2,7 @@
 
 use crate::channel::handle::Channel;
 use crate::channel::hooks::failed_hooks::FailedHook;
-use crate::channel::load::balancing::Balancing;
+use crate::channel::load::balancing_state::Balancing;
 use crate::channel::load::splitting::Splitting;
 use crate::channel::observe::unassignable::Unassignable;
 use crate::ids::{BrokerId, BundleId, Epoch, Position, SessionToken};
