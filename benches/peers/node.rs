@@ -1,11 +1,11 @@
 //! A broker that speaks the line protocol of `run`. Arguments: ADDRESS NAME BUNDLES.
 #![expect(clippy::disallowed_methods, reason = "a benchmark runs in real time")]
 
+mod connect;
+
+use connect::connect;
 use deedbook::state::{Row, State};
-use deedbook::{
-    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, OwnershipHandler,
-};
-use deedbook_postgres::PostgresCluster;
+use deedbook::{BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, OwnershipHandler};
 use std::error::Error;
 use std::io::{self, BufWriter, Write};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -62,16 +62,6 @@ impl OwnershipHandler for Acquisitions {
 
 fn now_micros() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_micros() as u64
-}
-
-fn connect(address: &str) -> Result<Cluster, Box<dyn Error>> {
-    Ok(match address.parse::<deedbook_etcd::Address>() {
-        Ok(address) => address.connect(Default::default())?.into(),
-        Err(_) => {
-            let connecting = PostgresCluster::connect(address, Default::default());
-            connecting.wait_result()?.into()
-        }
-    })
 }
 
 /// A bundle that the broker has begun to serve. The times are in microseconds.

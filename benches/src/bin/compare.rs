@@ -66,7 +66,11 @@ fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, St
             "--dir" => dir = Some(value()?),
             "--only" => only = Some(value()?),
             "--keep" => keep = Some(value()?.into()),
-            // The section `open` starts this program again for each measurement.
+            // The sections `growth` and `open` start this program again for each measurement.
+            "--events" => {
+                compare::run_events(&value()?);
+                return Ok(None);
+            }
             "--open" => {
                 compare::open_store(&value()?, value()?.as_ref());
                 return Ok(None);

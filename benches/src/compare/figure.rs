@@ -40,6 +40,23 @@ pub struct Goal {
 }
 
 impl Goal {
+    /// The goal that a figure of one subject is at most `ratio` times that of another.
+    #[must_use]
+    pub const fn at_most(
+        figure: &'static str,
+        of: &'static str,
+        to: &'static str,
+        ratio: f64,
+    ) -> Self {
+        let bound = Bound::AtMost(ratio);
+        Self {
+            figure,
+            of,
+            to,
+            bound,
+        }
+    }
+
     /// Says which ratio it is.
     #[must_use]
     pub fn name(&self) -> String {

@@ -21,6 +21,7 @@ pub use figure::{Bound, Figure, Goal, Unit};
 pub use report::{json, print};
 pub use results::{CaseResult, Ratio, Series, Spread};
 pub use section::{ROUNDS, Section, Setting};
+pub use sections::growth::events::run_events;
 pub use sections::open::open_store;
 pub use timing::{Latencies, Stopwatch};
 

@@ -3,7 +3,7 @@
 mod channel;
 mod compacting;
 mod fold;
-mod growth;
+pub(super) mod growth;
 pub(super) mod log;
 pub(super) mod open;
 mod ownership;

@@ -11,7 +11,7 @@ mod process;
 
 pub use process::open_store;
 
-use crate::compare::{Bound, Case, Goal, Section, Setting, Subject, Unit, stores};
+use crate::compare::{Case, Goal, Section, Setting, Subject, Unit, stores};
 use history::History;
 use owners::{OURS, Owned, Owners, READ_ONLY};
 use std::cell::LazyCell;
@@ -42,7 +42,7 @@ fn cases(setting: &Setting) -> Vec<Case> {
     // For a small table, a ratio would only compare the sizes of empty files.
     large
         .goals
-        .extend(peers().map(|peer| at_most(DISK, OURS, peer, 2.0)));
+        .extend(peers().map(|peer| Goal::at_most(DISK, OURS, peer, 2.0)));
     vec![small, large]
 }
 
@@ -55,8 +55,8 @@ fn case(setting: &Setting, bundles: usize) -> Case {
         subject(READ_ONLY, READ_ONLY, setting, history(1)),
     ];
     subjects.extend(peers().map(|peer| subject(peer, peer, setting, history(1))));
-    let independent = [TIME, MEMORY, DISK].map(|figure| at_most(figure, LONGER, OURS, 1.5));
-    let fastest = peers().map(|peer| at_most(TIME, OURS, peer, 1.0));
+    let independent = [TIME, MEMORY, DISK].map(|figure| Goal::at_most(figure, LONGER, OURS, 1.5));
+    let fastest = peers().map(|peer| Goal::at_most(TIME, OURS, peer, 1.0));
     Case {
         name: format!("{transitions} transitions of {bundles} bundles"),
         subjects,
@@ -66,15 +66,6 @@ fn case(setting: &Setting, bundles: usize) -> Case {
 
 fn peers() -> impl Iterator<Item = &'static str> {
     stores::KEY_VALUE.iter().map(|(name, _)| *name)
-}
-
-fn at_most(figure: &'static str, of: &'static str, to: &'static str, ratio: f64) -> Goal {
-    Goal {
-        figure,
-        of,
-        to,
-        bound: Bound::AtMost(ratio),
-    }
 }
 
 fn subject(

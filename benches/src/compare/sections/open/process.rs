@@ -1,6 +1,7 @@
 //! Opens a store in a new process, whose heap and caches hold nothing from filling it.
 
 use super::owners::Owners;
+use crate::compare::sections::growth::lifecycle::peak_memory;
 use crate::compare::{Setting, Stopwatch};
 use std::hint::black_box;
 use std::path::Path;
@@ -24,21 +25,11 @@ pub fn open_store(store: &str, dir: &Path) {
     let owners = Owners::open(store, dir);
     owners.scan(|owned| _ = black_box(owned));
     let nanoseconds = watch.elapsed().as_nanos() as f64;
-    let memory = peak_resident_bytes();
+    let memory = peak_memory().map(|bytes| bytes as f64);
 
     // Hashing is slower than some scans, so it has a pass of its own.
     let mut checksum = 0;
     owners.scan(|owned| checksum = owned.add_to(checksum));
     let measurement: Measurement = (nanoseconds, memory, checksum);
     println!("{}", serde_json::to_string(&measurement).unwrap());
-}
-
-/// Only Linux reports it. Unlike a counting allocator, it includes the memory of C libraries.
-fn peak_resident_bytes() -> Option<f64> {
-    let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let peak = status
-        .lines()
-        .find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let kibibytes: f64 = peak.split_whitespace().next()?.parse().ok()?;
-    Some(kibibytes * 1024.0)
 }

@@ -1,5 +1,8 @@
 //! The same work at 1, 10 and 100 times the size. If nothing grows faster than the work, the rate
-//! stays.
+//! stays. Whole clusters go through the [`events`] of their life at two sizes.
+
+pub(in crate::compare) mod events;
+pub(super) mod lifecycle;
 
 use super::log::MANY;
 use crate::compare::brokers::{Brokers, Store, Workload};
@@ -57,7 +60,11 @@ fn cases(setting: &Setting) -> Vec<Case> {
             })
         })
     });
-    single.into_iter().chain(pairs).collect()
+    single
+        .into_iter()
+        .chain(pairs)
+        .chain(events::cases(setting))
+        .collect()
 }
 
 /// A case whose subjects are the sizes. `measure` gets the factor.
