@@ -15,7 +15,7 @@ windows=x86_64-pc-windows-msvc
 # The released commits, oldest first. One leaves this list only with a release that breaks programs on purpose.
 RELEASES=(
     b90ac8f  # 0.1.0
-    62aacae  # between 0.1.0 and 0.2.0, without a version of its own
+    62aacae  # a later release that also reports 0.1.0
     28f374c  # 0.2.0
     91942a4  # 0.3.0
     5b1de900 # 0.4.0
@@ -23,3 +23,11 @@ RELEASES=(
     2fe83f47 # 0.6.0
     47b773ba # 0.7.0
 )
+
+# require_commit COMMIT: fails, and says what to do, if this copy of the sources lacks a released commit.
+require_commit() {
+    if git cat-file -e "$1^{commit}" 2>/dev/null; then return; fi
+    echo "This check builds the released commit $1, which git cannot find here." >&2
+    echo "A source archive has no history, so use a clone. In a shallow clone, run: git fetch --unshallow" >&2
+    return 1
+}

@@ -625,3 +625,40 @@ fn state_diagram_matches_the_rules() {
     let drawn = drawn.map(|line| line.split(':').next().unwrap().trim().to_owned());
     assert_eq!(drawn.collect::<BTreeSet<_>>(), expected);
 }
+
+/// CONTRIBUTING.md promises this to those who build from an archive, also in a CI of their own.
+#[cfg(target_os = "linux")]
+#[test]
+fn copy_without_history_skips_the_released_build_except_in_our_ci() {
+    let directory = tempfile::tempdir().unwrap();
+    let copy = directory.path();
+    for file in [
+        ".ci/run",
+        "Cargo.toml",
+        "scripts/released",
+        "scripts/tools.sh",
+        "scripts/verify",
+    ] {
+        let target = copy.join(file);
+        fs::create_dir_all(target.parent().unwrap()).unwrap();
+        fs::copy(root().join(file), target).unwrap();
+    }
+    for (script, skips) in [("scripts/verify", true), (".ci/run", false)] {
+        let output = std::process::Command::new(copy.join(script))
+            .arg("released-build")
+            .env("CI", "true")
+            // Keeps git from finding a repository around the temporary directory.
+            .env("GIT_DIR", copy.join(".git"))
+            .output()
+            .unwrap();
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), skips, "{script}: {stderr}");
+        assert_eq!(
+            stdout.contains("Skipped: released-build"),
+            skips,
+            "{stdout}"
+        );
+        assert!(stderr.contains("git fetch --unshallow"), "{stderr}");
+    }
+}

@@ -31,7 +31,7 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: scripts/verify
+      - run: scripts/verify --no-skip
         env:
           # Nothing is compiled twice, so incremental compilation would only cost time.
           CARGO_INCREMENTAL: 0
