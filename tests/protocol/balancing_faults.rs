@@ -245,10 +245,13 @@ fn bundles_are_not_sent_again_to_brokers_that_cannot_open_their_namespace() {
     scene.run(100);
     // In these 20 rounds each old broker gets one trial.
     let moves = scene.run(200);
-    let trials = moves
+    let mut tried: Vec<_> = moves
         .iter()
-        .filter(|transfer| transfer.bundle.overlaps(&new));
-    assert!(trials.count() <= 2, "{moves:?}");
+        .filter(|transfer| transfer.bundle.overlaps(&new))
+        .map(|transfer| transfer.to.as_ref().unwrap().as_str())
+        .collect();
+    tried.sort_unstable();
+    assert_eq!(tried, ["a", "b"], "{moves:?}");
     scene.run(5);
     assert_eq!(
         ["a", "b", "canary"].map(|name| scene.count(name)),

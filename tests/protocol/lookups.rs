@@ -151,7 +151,7 @@ fn lookup_during_an_unload_assigns_the_bundle_afterwards() {
         "{answer_now:?}"
     );
     let answer = wait(&mut cluster, ticket);
-    assert!(!server(&answer).is_empty());
+    assert_eq!(Some(server(&answer)), owner(&cluster, &bundle).as_deref());
 }
 
 #[test]
@@ -259,8 +259,7 @@ fn lookup_in_a_missing_namespace_is_refused_by_default() {
 /// an answer in time.
 #[test]
 fn lookup_does_not_name_a_destination_that_cannot_append() {
-    // With offers, the owner keeps a bundle whose destination cannot write.
-    for from_owner in [!PREPARES, false] {
+    for from_owner in [true, false] {
         let mut cluster = cluster(&["a", "b"]);
         create(&mut cluster, 1);
         let bundle = bundle(0, 1);
@@ -275,7 +274,17 @@ fn lookup_does_not_name_a_destination_that_cannot_append() {
             assign("b")
         };
         ask(&mut cluster, "a", &bundle, action);
-        until(&mut cluster, seconds(5), &bundle, State::Assigning);
+        if from_owner && PREPARES {
+            // With offers, the owner keeps a bundle whose destination cannot write.
+            cluster.advance(seconds(5)).unwrap();
+            assert!(cluster.is_mine(&broker("a"), &bundle).is_some());
+            for name in ["a", "b"] {
+                let ticket = locate(&mut cluster, name, &bundle);
+                assert_eq!(server(&wait(&mut cluster, ticket)), "a", "at {name}");
+            }
+        } else {
+            until(&mut cluster, seconds(5), &bundle, State::Assigning);
+        }
         cluster.advance(seconds(1)).unwrap();
         let asked = cluster.now();
         let [at_a, at_b] = ["a", "b"].map(|name| locate(&mut cluster, name, &bundle));
