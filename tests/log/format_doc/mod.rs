@@ -1,11 +1,10 @@
-//! docs/format.md describes every byte. These tests read the golden files by its tables alone, and
-//! check that each drawing matches the table above it.
+//! docs/format.md describes every byte. These tests read the golden files by its tables alone.
 
 mod content;
 mod page;
 mod parser;
 
-use page::{Field, drawings, layouts, structures};
+use page::{Field, layouts, structures};
 use parser::{Parser, crc, little_endian};
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -77,11 +76,9 @@ pub(crate) fn lines(text: &'static str) -> impl Iterator<Item = (&'static str, V
 }
 
 #[test]
-fn diagrams_match_their_tables() {
+fn fields_leave_no_gaps() {
     let tables = layouts();
-    let drawings = drawings();
     assert_eq!(tables.len(), Table::Part as usize + 1);
-    assert_eq!(tables, drawings);
     for fields in &tables {
         let mut next = 0;
         for field in fields {

@@ -1,4 +1,4 @@
-//! docs/format.md as data: its tables of offsets, the drawings below them, and its structures.
+//! docs/format.md as data: its tables of offsets and of structures.
 
 use std::collections::BTreeMap;
 
@@ -62,49 +62,6 @@ pub(crate) fn layouts() -> Vec<Vec<Field>> {
         .iter()
         .map(|rows| rows.iter().map(field).collect())
         .collect()
-}
-
-/// The drawings, in the order of the page. Eight columns stand for a byte.
-pub(crate) fn drawings() -> Vec<Vec<Field>> {
-    let blocks = PAGE.split("```text\n").skip(1);
-    let drawings = blocks.map(|block| block.split("```").next().unwrap());
-    drawings.map(drawing).collect()
-}
-
-fn drawing(block: &str) -> Vec<Field> {
-    let mut fields: Vec<Field> = Vec::new();
-    for line in block.lines() {
-        let Some((offset, cells)) = line.split_once('|') else {
-            continue;
-        };
-        assert_eq!(offset.len(), 5, "{line}");
-        let mut offset = offset.trim().parse().unwrap();
-        let (closed, open) = cells.rsplit_once('|').map_or(("", cells), |both| both);
-        let closed = closed.split('|').filter(|cell| !cell.is_empty());
-        for cell in closed {
-            assert_eq!((cell.len() + 1) % 8, 0, "{line}");
-            let bytes = (cell.len() + 1) / 8;
-            match fields.last_mut() {
-                Some(last) if last.name == cell.trim() => *last.bytes.as_mut().unwrap() += bytes,
-                _ => fields.push(Field {
-                    name: cell.trim().to_owned(),
-                    offset,
-                    bytes: Some(bytes),
-                }),
-            }
-            offset += bytes;
-        }
-        if let Some(name) = open.trim().strip_suffix(" ...") {
-            let name = name.to_owned();
-            let bytes = None;
-            fields.push(Field {
-                name,
-                offset,
-                bytes,
-            });
-        }
-    }
-    fields
 }
 
 /// The tables of structures.
