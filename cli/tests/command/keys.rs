@@ -47,6 +47,13 @@ pub(crate) fn documented(command: &str) -> BTreeSet<String> {
             let copies: Vec<_> = below.map(|suffix| format!("{key}{suffix}")).collect();
             found.extend(copies);
         }
+        // A row may end with keys of its object, or of the objects in its list.
+        for (phrase, separator) in [("; it has ", "."), ("; each has ", "[].")] {
+            if let Some((_, names)) = meaning.split_once(phrase) {
+                let names = names.split('`').skip(1).step_by(2);
+                found.extend(names.map(|name| format!("{key}{separator}{name}")));
+            }
+        }
         found.insert(key.to_owned());
     }
     found
