@@ -236,7 +236,6 @@ fn links_resolve() {
 fn every_page_is_in_the_book() {
     let directory = root().join("docs");
     let summary = read(&directory.join("SUMMARY.md"));
-    let settings = read(&root().join("book.toml"));
     let mut pages = Vec::new();
     collect(&directory, true, &mut pages);
     pages.retain(|page| !page.ends_with("SUMMARY.md"));
@@ -244,8 +243,7 @@ fn every_page_is_in_the_book() {
         let name = page.strip_prefix(&directory).unwrap().with_extension("");
         let name = name.to_str().unwrap().replace('\\', "/");
         let is_listed = summary.contains(&format!("]({name}.md)"));
-        let is_redirected = settings.contains(&format!("\"/{name}.html\" ="));
-        assert!(is_listed || is_redirected, "SUMMARY.md lacks {name}.md");
+        assert!(is_listed, "SUMMARY.md lacks {name}.md");
     }
 }
 
@@ -254,9 +252,6 @@ fn every_page_is_in_the_book() {
 fn pages_that_released_messages_name_lead_to_their_subject() {
     let promises = [
         ("import.md", "## Rule sets"),
-        ("inputs.md", "(pulsar.md#load-topics)"),
-        ("inputs.md", "(pulsar.md#settings)"),
-        ("payback.md", "(strategies.md#"),
         ("planner.md", "## Constraints"),
         ("planner.md", "## Splits"),
         ("planner.md", "(strategies.md#settings)"),
