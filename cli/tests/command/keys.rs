@@ -48,7 +48,10 @@ pub(crate) fn documented(command: &str) -> BTreeSet<String> {
             found.extend(copies);
         }
         // A row may end with keys of its object, or of the objects in its list.
-        for (phrase, separator) in [("; it has ", "."), ("; each has ", "[].")] {
+        for (phrase, separator) in [
+            ("; its keys include ", "."),
+            ("; their keys include ", "[]."),
+        ] {
             if let Some((_, names)) = meaning.split_once(phrase) {
                 let names = names.split('`').skip(1).step_by(2);
                 found.extend(names.map(|name| format!("{key}{separator}{name}")));
