@@ -133,6 +133,10 @@ impl MemoryLimit {
 
     /// Reserves memory, waiting with the timeout `limit`. Reservations are granted in FIFO order,
     /// regardless of size.
+    ///
+    /// A consumer that reserves from the limit of its own queues can block until the timeout: the
+    /// queues may exceed the limit, and only that consumer can empty them. A relay needs a second
+    /// `MemoryLimit` for what it sends.
     #[must_use]
     pub fn reserve_for(&self, bytes: u64, limit: Duration) -> Option<Reservation> {
         let reservation = self.try_reserve(bytes);
@@ -157,6 +161,9 @@ impl MemoryLimit {
 
     /// Reserves memory asynchronously, on any runtime. Reservations are granted in FIFO order,
     /// regardless of size. Dropping the future early reserves nothing.
+    ///
+    /// A consumer that reserves from the limit of its own queues can deadlock, as
+    /// [`reserve_for`](Self::reserve_for) explains. Use a second `MemoryLimit` for sending.
     #[must_use = "futures do nothing unless awaited"]
     pub fn reserve_async(&self, bytes: u64) -> Reserve {
         Reserve {

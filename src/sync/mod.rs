@@ -2,7 +2,7 @@
 //! checks thread schedules can replace them.
 //!
 //! With `--cfg shuttle` they are those of the checker, and work only in its tests
-//! (`tests/concurrency.rs`).
+//! (`tests/concurrency/`).
 
 #[cfg(shuttle)]
 mod checked;
