@@ -236,7 +236,6 @@ fn links_resolve() {
 fn every_page_is_in_the_book() {
     let directory = root().join("docs");
     let summary = read(&directory.join("SUMMARY.md"));
-    let settings = read(&root().join("book.toml"));
     let mut pages = Vec::new();
     collect(&directory, true, &mut pages);
     pages.retain(|page| !page.ends_with("SUMMARY.md"));
@@ -244,8 +243,7 @@ fn every_page_is_in_the_book() {
         let name = page.strip_prefix(&directory).unwrap().with_extension("");
         let name = name.to_str().unwrap().replace('\\', "/");
         let is_listed = summary.contains(&format!("]({name}.md)"));
-        let is_redirected = settings.contains(&format!("\"/{name}.html\" ="));
-        assert!(is_listed || is_redirected, "SUMMARY.md lacks {name}.md");
+        assert!(is_listed, "SUMMARY.md lacks {name}.md");
     }
 }
 
@@ -254,9 +252,6 @@ fn every_page_is_in_the_book() {
 fn pages_that_released_messages_name_lead_to_their_subject() {
     let promises = [
         ("import.md", "## Rule sets"),
-        ("inputs.md", "(pulsar.md#load-topics)"),
-        ("inputs.md", "(pulsar.md#settings)"),
-        ("payback.md", "(strategies.md#"),
         ("planner.md", "## Constraints"),
         ("planner.md", "## Splits"),
         ("planner.md", "(strategies.md#settings)"),
@@ -624,4 +619,41 @@ fn state_diagram_matches_the_rules() {
     let drawn = lines.filter(|line| line.contains("-->"));
     let drawn = drawn.map(|line| line.split(':').next().unwrap().trim().to_owned());
     assert_eq!(drawn.collect::<BTreeSet<_>>(), expected);
+}
+
+/// CONTRIBUTING.md promises this to those who build from an archive, also in a CI of their own.
+#[cfg(target_os = "linux")]
+#[test]
+fn copy_without_history_skips_the_released_build_except_in_our_ci() {
+    let directory = tempfile::tempdir().unwrap();
+    let copy = directory.path();
+    for file in [
+        ".ci/run",
+        "Cargo.toml",
+        "scripts/released",
+        "scripts/tools.sh",
+        "scripts/verify",
+    ] {
+        let target = copy.join(file);
+        fs::create_dir_all(target.parent().unwrap()).unwrap();
+        fs::copy(root().join(file), target).unwrap();
+    }
+    for (script, skips) in [("scripts/verify", true), (".ci/run", false)] {
+        let output = std::process::Command::new(copy.join(script))
+            .arg("released-build")
+            .env("CI", "true")
+            // Keeps git from finding a repository around the temporary directory.
+            .env("GIT_DIR", copy.join(".git"))
+            .output()
+            .unwrap();
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.success(), skips, "{script}: {stderr}");
+        assert_eq!(
+            stdout.contains("Skipped: released-build"),
+            skips,
+            "{stdout}"
+        );
+        assert!(stderr.contains("git fetch --unshallow"), "{stderr}");
+    }
 }
