@@ -189,6 +189,15 @@ impl FileLogBuilder {
         self
     }
 
+    /// Starts only the thread that [`Durability::Interval`] needs, for a caller that does its own
+    /// writing.
+    pub(crate) fn without_writer_threads(mut self) -> Self {
+        if self.threads == Threads::Own {
+            self.threads = Threads::SyncOnly;
+        }
+        self
+    }
+
     /// Opens the log for writing, and creates it if there is none. Ends all sessions of earlier
     /// openings.
     ///

@@ -62,6 +62,8 @@ pub(super) struct RecoveryReport {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Threads {
     Own,
+    /// Callers write, and a thread syncs if the durability has an interval.
+    SyncOnly,
     /// The caller of [`FileLog::drive`] does the work.
     None,
 }
@@ -84,10 +86,10 @@ impl FileLog {
             // If a thread cannot be started, dropping `owner` stops those that were.
             owner.spawn("deedbook-log", Shared::run_writer)?;
             owner.spawn("deedbook-log-spare", |shared| shared.spare.work())?;
-            if shared.has_interval() {
-                owner.spawn("deedbook-log-sync", Shared::run_interval_sync)?;
-            }
             shared.spare.request_next();
+        }
+        if threads != Threads::None && shared.has_interval() {
+            owner.spawn("deedbook-log-sync", Shared::run_interval_sync)?;
         }
         Ok(Self { shared, owner })
     }

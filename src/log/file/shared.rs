@@ -144,6 +144,9 @@ impl Shared {
         let mut writer = self.writer.lock();
         let count = writer.write_atomically(entries, &self.spare, self.clock.now())?;
         self.published.lock().push_uncached(writer.segment(), count);
+        if let Some(due) = writer.sync_due() {
+            self.queue.set_sync_due(Some(due));
+        }
         Ok(count)
     }
 
