@@ -223,24 +223,33 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Sets when this broker compacts the log while it is the leader. Default: [`Policy::default`].
+    /// Sets when this broker compacts the log while it is the leader. Default: [`Policy::default`],
+    /// but with `changes_kept` at 10,000. Set that field in your own policy to keep a history on
+    /// PostgreSQL or etcd.
     pub fn compaction(mut self, policy: Policy) -> Self {
         self.settings.policy = policy;
         self
     }
 
     /// Balances the cluster within the [constraints](Config::constraints) while this broker is the
-    /// leader. Accepts a [strategy](crate::planner::Strategy) with default settings, or a
-    /// configured balancer. Default: off.
+    /// leader. Default: off. It accepts:
+    ///
+    /// - a [`Strategy`](crate::Strategy), for its default settings, or
+    ///   [`ByCount`](crate::balance::ByCount);
+    /// - a built-in shedder with any settings, such as an [`AvgShedder`](crate::AvgShedder), or a
+    ///   `Box<dyn Shedder>`;
+    /// - a [`LeaderBalancer`], to change the schedule or the limits on moves too.
+    ///
+    /// This measures no load. For that, also call [`balance_by_traffic`](Self::balance_by_traffic)
+    /// or [`balance_by`](Self::balance_by), in either order, or [report](Channel::report) it yourself.
     ///
     /// # Examples
     ///
     /// ```
-    /// use deedbook::{Channel, Cluster};
-    /// use deedbook::planner::Strategy;
+    /// use deedbook::{AvgShedder, Channel, Cluster};
     ///
     /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
-    ///     .balance(Strategy::Avg)
+    ///     .balance(AvgShedder::default())
     ///     .start()?;
     /// assert!(broker.balancing().is_some_and(|balancing| balancing.under_way.is_empty()));
     /// # Ok::<(), Box<dyn std::error::Error>>(())
@@ -298,7 +307,8 @@ impl<T> Builder<T> {
     /// rate is the score instead, as the [metric](crate::planner::Metric) `load`.
     ///
     /// Unless [`balance`](Self::balance) names another strategy, it is
-    /// [`Avg`](crate::Strategy::Avg) with no minimum traffic for a move.
+    /// [`Avg`](crate::Strategy::Avg) with no minimum traffic for a move. A strategy that you pass
+    /// keeps all its settings, including [that minimum](crate::planner::avg::Config::message_rate_min).
     ///
     /// What you [report](Channel::report) yourself is published with each later measurement, and
     /// overrides the measured values. A broker that uses little of its CPU never looks hot, so

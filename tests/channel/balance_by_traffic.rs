@@ -8,8 +8,9 @@ use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::planner::split::{self, NoSplitReason};
 use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport, Mode, Resource, Traffic};
+use deedbook::planner::{avg, global, greedy, overload, payback, threshold, transfer, uniform};
+use deedbook::{AvgShedder, OwnershipHandler, Strategy};
 use deedbook::{BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange};
-use deedbook::{OwnershipHandler, Strategy};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -37,7 +38,11 @@ impl TestCluster {
 
     /// Starts a broker that measures its traffic, and waits for its first report.
     fn start(&self, builder: Builder) -> Channel {
-        let broker = start(builder.balance_by_traffic());
+        self.start_configured(builder.balance_by_traffic())
+    }
+
+    fn start_configured(&self, builder: Builder) -> Channel {
+        let broker = start(builder);
         advance_until(&self.clock, &[&broker], || {
             self.last_report(&broker).is_some()
         });
@@ -110,6 +115,74 @@ fn brokers_in_one_process_are_balanced_by_their_message_rates() {
 #[test]
 fn few_costly_requests_are_balanced_by_cpu() {
     assert_balances(|broker| broker.report(cpu_report(4.0 * broker.served().len() as f64)));
+}
+
+#[test]
+fn each_shedder_gets_the_balancer_of_its_strategy() {
+    let balancers: [LeaderBalancer; 8] = [
+        AvgShedder::default().into(),
+        threshold::ThresholdShedder::default().into(),
+        overload::OverloadShedder::default().into(),
+        uniform::UniformShedder::default().into(),
+        transfer::TransferShedder::default().into(),
+        global::GlobalPlanner::new(global::Config::default())
+            .unwrap()
+            .into(),
+        payback::PaybackPlanner::new(payback::Config::default())
+            .unwrap()
+            .into(),
+        greedy::GreedyShedder::new(greedy::Config::default())
+            .unwrap()
+            .into(),
+    ];
+    assert_eq!(balancers.len(), Strategy::all().count());
+    for (balancer, strategy) in balancers.iter().zip(Strategy::all()) {
+        assert_eq!(balancer.schedule().roll_out_pause, Duration::from_secs(60));
+        assert_eq!(
+            format!("{balancer:?}"),
+            format!("{:?}", LeaderBalancer::from(strategy))
+        );
+    }
+}
+
+/// With default settings, half of the 24 bundles would move.
+#[test]
+fn configured_shedder_balances_measured_traffic_in_either_order() {
+    let orders: [fn(Builder, AvgShedder) -> Builder; 2] = [
+        |builder, shedder| builder.balance(shedder).balance_by_traffic(),
+        |builder, shedder| builder.balance_by_traffic().balance(shedder),
+    ];
+    for configure in orders {
+        let cluster = TestCluster::new();
+        let join = |name| {
+            let config = avg::Config {
+                unload_ratio_max: 0.1,
+                ..avg::Config::default()
+            };
+            cluster.start_configured(configure(
+                cluster.join(name),
+                AvgShedder::new(config).unwrap(),
+            ))
+        };
+        let a = join("a");
+        fill(&a);
+        let b = join("b");
+        let mut moves = 0;
+        until(|| {
+            for bundle in a.served() {
+                bundle.record_traffic(60, 6_000);
+            }
+            cluster.measure_after(INTERVAL, [&a, &b]);
+            moves = a
+                .balancing()
+                .unwrap()
+                .last
+                .map_or(0, |round| round.plan.moves.len());
+            moves > 0
+        });
+        assert_eq!(moves, 2);
+        until(|| b.served().len() >= 2);
+    }
 }
 
 #[test]

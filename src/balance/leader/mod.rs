@@ -1,5 +1,6 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
+mod conversions;
 mod jobs;
 #[cfg(feature = "sim")]
 mod simulated;
@@ -12,7 +13,7 @@ pub(crate) use stages::PlannedRound;
 use super::balancer::Balancer;
 use super::cluster_view::ClusterView;
 use super::command::BalanceCommand;
-use super::config::{Config, Schedule, Switch};
+use super::config::{Schedule, Switch};
 use super::load_store::Reported;
 use super::merger::{MergeConfig, MergeStep, Merger};
 use super::recent_moves::RecentMoves;
@@ -22,7 +23,7 @@ use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch};
 use crate::planner::split::Topics;
-use crate::planner::{Constraints, Findings, Mode, Plan, Profiles, Shedder, Strategy};
+use crate::planner::{Constraints, Findings, Plan, Profiles, Shedder};
 use crate::protocol::signals::is_balancing_off;
 use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
@@ -105,18 +106,6 @@ pub struct LeaderBalancer {
 struct MemberPoll {
     usable: Vec<BrokerId>,
     at: Tick,
-}
-
-/// Balances by a strategy with default settings, in its safe mode.
-impl From<Strategy> for LeaderBalancer {
-    fn from(strategy: Strategy) -> Self {
-        let shedder = strategy.settings(Mode::Safe).build();
-        let shedder = shedder.expect("default settings are usable");
-        Self::new(
-            Balancer::new(shedder, Config::default()),
-            Schedule::with_pause(),
-        )
-    }
 }
 
 impl LeaderBalancer {

@@ -2,7 +2,7 @@
 //! [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
 
 use super::cpu::CpuSample;
-use crate::balance::{self, Balancer, LeaderBalancer, Schedule};
+use crate::balance::LeaderBalancer;
 use crate::channel::routing::counters::{Counts, TrafficCounter, TrafficCounters};
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence};
@@ -27,8 +27,7 @@ pub(crate) fn default_balancer() -> LeaderBalancer {
         ..avg::Config::default()
     };
     let shedder = AvgShedder::new(config).expect("a minimum of zero is valid");
-    let balancer = Balancer::new(Box::new(shedder), balance::Config::default());
-    LeaderBalancer::new(balancer, Schedule::with_pause())
+    shedder.into()
 }
 
 /// Computes rates over a *window* of the last two intervals between measurements.
