@@ -68,7 +68,7 @@ pub struct SplitPlan {
 /// Finds bundles that stay too big, like the default strategy of Apache Pulsar.
 ///
 /// The bundle that exceeds its limit by the largest factor comes first, then the one with the wider
-/// range; ties are broken by name.
+/// range; ties are broken by name. [Partitions](crate::Partitions) are never split.
 #[derive(Clone, Debug)]
 pub struct SplitStrategy {
     config: Config,
@@ -174,6 +174,10 @@ impl SplitStrategy {
         for (broker, of) in &load.brokers {
             let profile = profiles.get(broker);
             for (bundle, reported) in &of.bundles {
+                // The number of partitions never changes.
+                if bundle.namespace().is_fixed() {
+                    continue;
+                }
                 let excess = reported.and_then(|reported| self.excess(&reported));
                 let excess = excess.or_else(|| metric_excess(profile?, bundle));
                 let Some(reason) = excess.or_else(|| by_usage.get(bundle).copied()) else {

@@ -93,8 +93,9 @@ pub enum NoSplitReason {
     #[doc(alias = "InvalidTraffic")]
     #[error("its reported traffic is invalid")]
     UnsoundTraffic,
-    /// It has fewer than two topics, or all of them have one key.
-    #[error("all its topics have one key")]
+    /// Its report counts fewer than two [`topics`](crate::planner::BundleLoad::topics), as it does
+    /// by default, or all of them have one key.
+    #[error("its report has no count of topics, or all its topics have one key")]
     OneTopic,
     /// It is being split, or overlaps a bundle that is.
     #[error("it is being split, or overlaps a bundle that is")]
