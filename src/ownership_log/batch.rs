@@ -4,6 +4,7 @@
 //! entries will be accepted. It validates them against an overlay of the table. The table itself
 //! changes only after the write, and a copy would make every call as slow as the table is large.
 
+use super::departed::Departed;
 use super::{Error, InvalidStep, NextState, Step, names};
 use crate::ids::{
     BrokerId, BundleId, Cuts, Epoch, Holder, IdMap, Namespace, Position, SessionToken,
@@ -13,6 +14,7 @@ use crate::state::{
     Body, Change, Entry, Phase, Record, Rejection, Resolved, Row, State, View, resolve_into,
 };
 use crate::table::Table;
+use crate::table::signals::SessionSignal;
 use std::sync::Arc;
 
 /// How many rows are prefetched together. In a large table, each lookup misses the CPU cache, and
@@ -55,6 +57,32 @@ impl<'a> Batch<'a> {
         };
         let author = self.session(&names::operator());
         self.entries.push(entry(author, None, body));
+    }
+
+    /// Sets the signal that removes old sessions, clears it again, and restores the sessions that
+    /// are still needed.
+    pub(super) fn forget(&mut self, leader: &Holder, epoch: Epoch, departed: Departed) {
+        let namespace = SessionSignal::Forgotten.namespace(departed.newest);
+        let applied = self.table.next().previous();
+        let signal = [
+            Body::CreateNamespace {
+                namespace: namespace.clone(),
+                cuts: None,
+                applied,
+            },
+            Body::DeleteNamespace {
+                namespace: namespace.clone(),
+                applied,
+            },
+            Body::EndNamespace { namespace },
+        ];
+        for body in signal {
+            self.entries.push(entry(leader.clone(), Some(epoch), body));
+        }
+        for holder in departed.restored {
+            self.entries
+                .push(entry(holder, None, Body::Changes(Vec::new())));
+        }
     }
 
     pub(super) fn assign(&mut self, bundle: &BundleId, to: &BrokerId) -> Result<(), Error> {

@@ -29,9 +29,9 @@ pub enum Error {
     /// The rules do not allow a namespace to be created, or a plan to be carried out.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// A plan takes a bundle from a broker that does not own it.
+    /// A plan moves or splits a bundle of a broker that does not own it.
     #[error(
-        "the plan takes {bundle} from {broker}, which does not own it; plan again from the current table view"
+        "the plan expects {bundle} at {broker}, which does not own it; plan again from the current table view"
     )]
     StalePlan {
         /// The bundle.

@@ -2,6 +2,7 @@
 //! brokers.
 
 mod batch;
+mod departed;
 mod error;
 mod invalid_step;
 mod names;
@@ -19,6 +20,7 @@ use crate::compactor::Report;
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
 use crate::log::file::{FileLog, FileLogBuilder};
 use crate::planner::Plan;
+use crate::planner::split::{Split, SplitPlan};
 use crate::state::{PARTS_MAX, Record, Rejection, State, View};
 use crate::storage::MemoryStorage;
 use crate::table::{Destination, RowChange, Table};
@@ -39,14 +41,14 @@ pub type StepVerdict = Result<Vec<RowChange>, InvalidStep>;
 /// | to | call |
 /// | --- | --- |
 /// | change a bundle in one call | [`assign`](Self::assign), [`transfer`](Self::transfer), [`unload`](Self::unload), [`split`](Self::split) |
-/// | apply a shedder's plan | [`carry_out`](Self::carry_out) |
+/// | apply planned moves or splits | [`carry_out`](Self::carry_out), [`carry_out_splits`](Self::carry_out_splits) |
 /// | write single transitions | [`append`](Self::append), [`append_step`](Self::append_step), [`append_batch`](Self::append_batch), [`force`](Self::force) |
 /// | keep the log small | [`auto_compact`](Self::auto_compact) |
 /// | save and load a snapshot | [`compact`](Self::compact), [`rebuild`](Self::rebuild) |
 ///
-/// Each call blocks until its entries are on disk. They are stored all or none, also in a crash,
-/// unless they exceed 1 MiB. The directory is locked until the handle is dropped. After that,
-/// brokers can start on it with [`Cluster::file`](crate::Cluster::file).
+/// By [default](Self::with_builder), each call blocks until its entries are on disk. They are stored
+/// all or none, also in a crash, unless they exceed 1 MiB. The directory is locked until the handle is
+/// dropped. After that, brokers can start on it with [`Cluster::file`](crate::Cluster::file).
 ///
 /// # Examples
 ///
@@ -84,8 +86,26 @@ impl OwnershipLog {
         Self::with_builder(FileLog::builder(directory))
     }
 
-    /// Opens the log on any storage. For tests.
-    #[doc(hidden)]
+    /// Like [`open`](Self::open), with the settings of a [`FileLog::builder`]: its
+    /// [`durability`](FileLogBuilder::durability), [`segment_bytes`](FileLogBuilder::segment_bytes)
+    /// and [`snapshots_kept`](FileLogBuilder::snapshots_kept). They are not stored, so pass them
+    /// each time.
+    ///
+    /// # Errors
+    ///
+    /// As [`open`](Self::open).
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::OwnershipLog;
+    /// use deedbook::log::file::FileLog;
+    ///
+    /// # let directory = tempfile::tempdir()?;
+    /// # let directory = directory.path();
+    /// let log = OwnershipLog::with_builder(FileLog::builder(directory).snapshots_kept(10))?;
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
     pub fn with_builder(builder: FileLogBuilder) -> Result<Self, Error> {
         let writer = Writer::open(builder)?;
         Ok(Self { writer })
@@ -220,11 +240,9 @@ impl OwnershipLog {
     /// between 2 and [`PARTS_MAX`], or the bundle is too narrow or a [partition](crate::Partitions).
     /// Nothing is written then. Also fails if the log cannot be written.
     pub fn split(&mut self, bundle: &BundleId, parts: u32) -> Result<Vec<BundleId>, Error> {
-        let cuts = even_cuts(bundle, parts).map_err(|reason| Error::Unsplittable {
-            bundle: bundle.clone(),
-            parts,
-            reason,
-        })?;
+        check_splittable(bundle, parts)?;
+        let cuts = Cuts::even(bundle.range(), parts)
+            .ok_or_else(|| unsplittable(bundle, parts, "it has too few keys"))?;
         self.writer.write(|batch| batch.split(bundle, &cuts))?;
         Ok(bundle.children(&cuts).collect())
     }
@@ -309,19 +327,7 @@ impl OwnershipLog {
     /// Nothing is written in that case, or if the rules reject a step. A failed write has the same
     /// effect as in [`append_batch`](Self::append_batch).
     pub fn carry_out(&mut self, plan: &Plan) -> Result<(), Error> {
-        let mut seen = BTreeSet::new();
-        for (bundle, from, _) in plan.departures() {
-            let view = self.view();
-            let is_owner = view.state(bundle) == State::Owned && view.owner(bundle) == Some(from);
-            // By its second step, a bundle would have left its owner.
-            if !is_owner || !seen.insert(bundle) {
-                return Err(Error::StalePlan {
-                    bundle: bundle.clone(),
-                    broker: from.clone(),
-                });
-            }
-        }
-
+        self.check_owners(plan.departures().map(|(bundle, from, _)| (bundle, from)))?;
         let written = self.writer.write(|batch| {
             plan.departures()
                 .try_for_each(|(bundle, _, to)| batch.release(bundle, to))
@@ -331,6 +337,29 @@ impl OwnershipLog {
             Err(Error::InvalidStep(invalid)) => Err(Error::Rejected(invalid.rejection)),
             written => written.map(drop),
         }
+    }
+
+    /// Carries out the splits that a [`SplitStrategy`](crate::planner::split::SplitStrategy) has
+    /// planned, each at its cuts. The [children](BundleId::children) keep their parent's owner.
+    ///
+    /// All transitions are validated first, and then written as one batch.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::StalePlan`] if a bundle is not `Owned` by the broker that the plan names.
+    /// [`Error::Unsplittable`] if it is a [partition](crate::Partitions), or would have more than
+    /// [`PARTS_MAX`] parts. [`Error::InvalidStep`] if a cut is outside its bundle. Nothing is written
+    /// in these cases. A failed write has the same effect as in [`append_batch`](Self::append_batch).
+    pub fn carry_out_splits(&mut self, plan: &SplitPlan) -> Result<(), Error> {
+        let splits = || plan.splits.iter();
+        self.check_owners(splits().map(|split| (&split.bundle, &split.broker)))?;
+        for Split { bundle, cuts, .. } in splits() {
+            check_splittable(bundle, u32::try_from(cuts.part_count()).unwrap_or(u32::MAX))?;
+        }
+        self.writer.write(|batch| {
+            splits().try_for_each(|split| batch.split(&split.bundle, &split.cuts))
+        })?;
+        Ok(())
     }
 
     /// Writes a snapshot with the last valid state of each bundle, from which the table view is
@@ -354,6 +383,26 @@ impl OwnershipLog {
         self.writer.rebuild()
     }
 
+    /// Checks that each bundle of a plan is `Owned` by the broker that the plan expects.
+    fn check_owners<'a>(
+        &self,
+        expected: impl Iterator<Item = (&'a BundleId, &'a BrokerId)>,
+    ) -> Result<(), Error> {
+        let view = self.view();
+        let mut seen = BTreeSet::new();
+        for (bundle, broker) in expected {
+            let is_owner = view.state(bundle) == State::Owned && view.owner(bundle) == Some(broker);
+            // By its second step, a bundle would have left its owner.
+            if !is_owner || !seen.insert(bundle) {
+                return Err(Error::StalePlan {
+                    bundle: bundle.clone(),
+                    broker: broker.clone(),
+                });
+            }
+        }
+        Ok(())
+    }
+
     /// Whether a bundle is assigned to the placeholder that only a leader can replace.
     fn awaits_leader(&self, bundle: &BundleId) -> bool {
         let record = self.view().get(bundle).map(|row| &row.record);
@@ -367,13 +416,21 @@ impl OwnershipLog {
     }
 }
 
-/// The cuts for a split into equal parts, or the reason why there are none.
-fn even_cuts(bundle: &BundleId, parts: u32) -> Result<Cuts, &'static str> {
+/// Checks the conditions of a split that the table's rules do not cover.
+fn check_splittable(bundle: &BundleId, parts: u32) -> Result<(), Error> {
     if bundle.namespace().is_fixed() {
-        return Err("it is a fixed partition");
+        return Err(unsplittable(bundle, parts, "it is a fixed partition"));
     }
     if !(2..=PARTS_MAX).contains(&(parts as usize)) {
-        return Err("a split has 2 to 65,536 parts");
+        return Err(unsplittable(bundle, parts, "a split has 2 to 65,536 parts"));
     }
-    Cuts::even(bundle.range(), parts).ok_or("it has too few keys")
+    Ok(())
+}
+
+fn unsplittable(bundle: &BundleId, parts: u32, reason: &'static str) -> Error {
+    Error::Unsplittable {
+        bundle: bundle.clone(),
+        parts,
+        reason,
+    }
 }

@@ -2,6 +2,7 @@
 //! table once the entry is durable.
 
 use super::batch::Batch;
+use super::departed::Departed;
 use super::names::operator;
 use super::schedule::Schedule;
 use super::{Error, InvalidStep, StepVerdict};
@@ -28,6 +29,8 @@ pub(super) struct Writer {
     table: Table,
     /// The counter of the last entry that was written. All authors share it.
     counter: u64,
+    /// How many names of brokers the table had after the last search for departed ones.
+    names_kept: usize,
     pub(super) schedule: Schedule,
     /// Never locked. The mutex makes the writer `Sync`, although listeners need not be.
     listeners: Mutex<Vec<Listener>>,
@@ -35,13 +38,14 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn open(builder: FileLogBuilder) -> Result<Self, Error> {
-        let log = Arc::new(builder.without_threads().open()?);
+        let log = Arc::new(builder.without_writer_threads().open()?);
         let mut schedule = Schedule::new(log.now());
         let table = read_table(&log, &mut schedule)?;
         let writer = Self {
             table,
             log,
             counter: 0,
+            names_kept: 0,
             schedule,
             listeners: Mutex::default(),
         };
@@ -68,7 +72,7 @@ impl Writer {
         &mut self,
         mut fill: impl FnMut(&mut Batch<'_>) -> Result<(), Error>,
     ) -> Result<Vec<StepVerdict>, Error> {
-        self.with_compaction(|writer| writer.write_batch(&mut fill))
+        self.with_upkeep(|writer| writer.write_batch(&mut fill))
     }
 
     /// Like [`write`](Self::write), in a new epoch.
@@ -76,7 +80,7 @@ impl Writer {
         &mut self,
         fill: impl Fn(&mut Batch<'_>, &Holder, Epoch) -> Result<(), Error>,
     ) -> Result<Vec<StepVerdict>, Error> {
-        self.with_compaction(|writer| {
+        self.with_upkeep(|writer| {
             // The records of an election may use the reserve, so retries would exhaust it.
             writer.log.check_space()?;
             writer.as_leader(|writer, leader, epoch| {
@@ -85,14 +89,21 @@ impl Writer {
         })
     }
 
-    /// Calls `write`, and compacts if the schedule says so. The schedule keeps the error of a
-    /// compaction, because the result must tell the caller whether its entries were written.
-    fn with_compaction<T>(
+    /// Calls `write`, and then forgets departed brokers and compacts, if either is due. The schedule
+    /// keeps the error of a compaction, because the result must tell the caller whether its entries
+    /// were written.
+    fn with_upkeep<T>(
         &mut self,
         mut write: impl FnMut(&mut Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
         let counter_before = self.counter;
         let result = write(self);
+        let has_written = result.is_ok() && self.counter != counter_before;
+        if has_written && Departed::is_search_due(&self.table, self.names_kept) {
+            // After a failure the names stay until the next search.
+            _ = self.forget_departed();
+            self.names_kept = self.table.facts().sessions.len();
+        }
         if !self.schedule.is_enabled {
             return result;
         }
@@ -119,7 +130,10 @@ impl Writer {
         let entries = self.set_counters(batch.into_entries());
 
         let mut verdicts = Vec::with_capacity(entries.len());
-        let written = self.append(&entries, &mut verdicts);
+        let written = self.append(&entries, |writer, position, entry| {
+            verdicts.push(writer.apply(position, entry)?);
+            Ok(())
+        });
         // Listeners come last, so that a panic in one cannot leave the table behind the log.
         for change in verdicts.iter().flatten().flatten() {
             for listener in self.listeners.get_mut() {
@@ -127,6 +141,23 @@ impl Writer {
             }
         }
         written.map(|()| verdicts)
+    }
+
+    /// Removes the names of brokers that hold nothing. That changes the digest, so it is not part of
+    /// a compaction.
+    fn forget_departed(&mut self) -> Result<(), Error> {
+        let Some(departed) = Departed::find(&self.table) else {
+            return Ok(());
+        };
+        self.log.check_space()?;
+        self.as_leader(|writer, leader, epoch| {
+            let mut batch = Batch::new(&writer.table);
+            batch.forget(leader, epoch, departed);
+            let entries = writer.set_counters(batch.into_entries());
+            writer.append(&entries, |writer, position, entry| {
+                Ok(writer.table.absorb(position, entry)?)
+            })
+        })
     }
 
     pub(super) fn compact(&mut self) -> Result<Report, Error> {
@@ -182,7 +213,7 @@ impl Writer {
     fn append(
         &mut self,
         mut entries: &[Payload],
-        verdicts: &mut Vec<StepVerdict>,
+        mut apply: impl FnMut(&mut Self, Position, &Entry) -> Result<(), Error>,
     ) -> Result<(), Error> {
         while !entries.is_empty() {
             let (written, rest) = entries.split_at(self.log.write_atomically(entries)?);
@@ -190,7 +221,8 @@ impl Writer {
             for payload in written {
                 if let Payload::Entry(entry) = payload {
                     self.counter = entry.counter;
-                    verdicts.push(self.apply(self.table.next(), entry)?);
+                    let position = self.table.next();
+                    apply(self, position, entry)?;
                 }
             }
             self.update_reserve();

@@ -188,6 +188,13 @@ impl<'a> Destination<'a> {
 }
 
 impl Table {
+    /// Whether an operator has suspended a bundle: it is out of service, or its owner is releasing
+    /// it for that. It counts as [in flight](Self::in_flight) until it is resumed.
+    #[must_use]
+    pub fn is_suspended(&self, bundle: &BundleId) -> bool {
+        self.destination(bundle) == Some(Destination::Suspended)
+    }
+
     /// Where a bundle is going, according to its offer or its record.
     #[doc(hidden)]
     #[must_use]

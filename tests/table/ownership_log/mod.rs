@@ -1,9 +1,13 @@
 //! The log, the compactor and the table view, used without brokers.
 
+mod balancing_loop;
+mod departed;
 #[path = "../../../examples/table_view.rs"]
 mod example;
 mod model;
 mod operations;
+mod planned_splits;
+mod settings;
 
 use crate::support::*;
 use deedbook::log::file::FileLog;
@@ -179,6 +183,30 @@ fn brokers_and_the_handle_take_turns_on_one_log() {
     let mut log = OwnershipLog::open(directory.path()).unwrap();
     log.carry_out(&unloads(&[(&bundles[0], "a")])).unwrap();
     assert!(log.view().owned_by(&a).eq([&bundles[1]]));
+}
+
+#[test]
+fn suspended_bundle_is_told_from_an_unfinished_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let (log, bundles) = owned_log(directory.path(), 2);
+    drop(log);
+    let cluster = Cluster::file(directory.path()).unwrap();
+    let channel = Channel::join(cluster, broker("a")).start().unwrap();
+    assert!(channel.wait_ready(TIMEOUT));
+    channel
+        .locate_key(&namespace("t/n"), 0, TIMEOUT)
+        .wait_result()
+        .unwrap();
+    channel.on(&bundles[0]).suspend().wait_result().unwrap();
+    drop(channel);
+
+    let mut log = OwnershipLog::open(directory.path()).unwrap();
+    log.force(&bundles[1], NextState::Assigning { to: &broker("b") })
+        .unwrap()
+        .unwrap();
+    assert_eq!(log.view().in_flight().count(), 2);
+    assert!(log.view().is_suspended(&bundles[0]));
+    assert!(!log.view().is_suspended(&bundles[1]));
 }
 
 #[test]

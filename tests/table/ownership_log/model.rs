@@ -31,6 +31,7 @@ enum Action {
     /// Each step may be based on the row as it was this many changes ago.
     Batch(Vec<(Draft, Option<usize>)>),
     Operate(Operation, Draft),
+    SplitPlan(Vec<Draft>),
     Compact,
     Rebuild,
     Reopen,
@@ -242,6 +243,50 @@ impl Checker {
         }
     }
 
+    /// A guided draft splits an owned bundle in the name of its owner. Most others make the plan stale.
+    fn carry_out_splits(&mut self, log: &mut OwnershipLog, drafts: Vec<Draft>) {
+        let owned = self
+            .model
+            .bundles
+            .iter()
+            .filter(|(_, row)| row.state == State::Owned);
+        let mut owners: BTreeMap<_, _> = owned
+            .map(|(id, row)| (id.clone(), broker(&row.holder.as_ref().unwrap().0)))
+            .collect();
+        let mut is_stale = false;
+        let mut splits = Vec::new();
+        for mut draft in drafts {
+            let (id, owner) = if draft.is_guided && !owners.is_empty() {
+                draft.bundle.get(&Vec::from_iter(owners.clone())).clone()
+            } else {
+                (self.choose_bundle(&mut draft), draft.to.clone())
+            };
+            is_stale |= owners.remove(&id).as_ref() != Some(&owner);
+            splits.push((id, owner, draft));
+        }
+
+        let mut position = log.view().next().get();
+        let plan = split_plan(splits.iter().map(|(id, owner, _)| (id, owner, halves(id))));
+        let outcome = match log.carry_out_splits(&plan) {
+            Ok(()) if !is_stale => "done",
+            Err(Error::StalePlan { .. }) if is_stale => "refused",
+            other => panic!("{plan:?} gives {other:?}"),
+        };
+        self.outcomes
+            .insert(format!("{} splits {outcome}", splits.len()));
+        if !is_stale {
+            for (id, owner, mut draft) in splits {
+                draft.author = Some(owner);
+                for state in [State::Splitting, State::Deleted] {
+                    draft.state = state;
+                    self.apply(position, &id, &draft, None).unwrap();
+                    position += 1;
+                }
+            }
+        }
+        assert_eq!(log.view().next().get(), position);
+    }
+
     /// Returns the bundle of a draft, and adapts a guided draft to its state.
     fn choose_bundle(&self, draft: &mut Draft) -> BundleId {
         let mut bundles: Vec<_> = self.model.bundles.keys().cloned().collect();
@@ -324,6 +369,7 @@ fn run(store: Store, actions: Vec<Action>) -> BTreeSet<String> {
             Action::Write(draft) => checker.write(&mut log, draft),
             Action::Batch(drafts) => checker.write_batch(&mut log, drafts),
             Action::Operate(operation, draft) => checker.operate(&mut log, operation, draft),
+            Action::SplitPlan(drafts) => checker.carry_out_splits(&mut log, drafts),
             Action::Compact => assert_eq!(
                 log.compact().unwrap().rows_after,
                 checker.model.bundles.len() as u64
@@ -353,6 +399,7 @@ fn check_random_histories(store: Store) {
         8 => drafts().prop_map(Action::Write),
         2 => vec((drafts(), age), 0..12).prop_map(Action::Batch),
         6 => operation.prop_map(|(operation, draft)| Action::Operate(operation, draft)),
+        2 => vec(drafts(), 1..3).prop_map(Action::SplitPlan),
         1 => Just(Action::Compact),
         1 => Just(Action::Rebuild),
         2 => Just(Action::Reopen),
@@ -379,6 +426,7 @@ fn check_random_histories(store: Store) {
     ];
     let mut required = Vec::from(reasons.map(str::to_owned));
     required.extend(State::ALL.map(|state| state.to_string()));
+    required.extend(["2 splits done", "2 splits refused"].map(str::to_owned));
     for operation in OPERATIONS {
         required.extend(["done", "refused"].map(|outcome| format!("{operation:?} {outcome}")));
     }

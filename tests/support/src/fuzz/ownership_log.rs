@@ -7,7 +7,7 @@
 //! - A call fails only after a fault, and the log works again once it is reopened without faults.
 
 use super::bytes::Bytes;
-use crate::fixtures::{broker, namespace};
+use crate::fixtures::{broker, namespace, split_plan};
 use deedbook::clock::ManualClock;
 use deedbook::ids::{BrokerId, BundleId, Cuts, KeyRange, LogId};
 use deedbook::log::AppendError;
@@ -226,7 +226,7 @@ fn write_both(
         owners.insert(bundle.clone(), Some(to.clone()));
         return log.assign(&bundle, &to);
     };
-    match (bytes.below(8), Cuts::even(bundle.range(), 2)) {
+    match (bytes.below(9), Cuts::even(bundle.range(), 2)) {
         (0..=3, _) if to != owner => {
             owners.insert(bundle.clone(), Some(to.clone()));
             log.transfer(&bundle, &to)
@@ -246,11 +246,44 @@ fn write_both(
             Ok(())
         }
         (6, _) => unload_all(log, owners),
+        (8, _) => split_by_plan(log, owners, bytes),
         _ => {
             owners.insert(bundle.clone(), None);
             log.unload(&bundle)
         }
     }
+}
+
+/// Splits up to three bundles at any keys, in one plan. After that the plan is stale.
+fn split_by_plan(
+    log: &mut OwnershipLog,
+    owners: &mut Owners,
+    bytes: &mut Bytes<'_>,
+) -> Result<(), Error> {
+    let splits = owners.iter().filter_map(|(bundle, owner)| {
+        let owner = owner.as_ref()?;
+        let key = bundle.range().lower().checked_add(bytes.pair().into())?;
+        let cuts = Cuts::new(vec![key]).ok()?;
+        cuts.divide(bundle.range()).then_some((bundle, owner, cuts))
+    });
+    let plan = split_plan(splits.take(3));
+    if plan.splits.is_empty() {
+        // An empty plan succeeds without a write, so it would not decide earlier unknown outcomes.
+        return unload_all(log, owners);
+    }
+    for split in &plan.splits {
+        owners.remove(&split.bundle);
+        for child in split.bundle.children(&split.cuts) {
+            owners.insert(child, Some(split.broker.clone()));
+        }
+    }
+    log.carry_out_splits(&plan)?;
+    let repeated = log.carry_out_splits(&plan);
+    assert!(
+        matches!(repeated, Err(Error::StalePlan { .. })),
+        "{repeated:?}"
+    );
+    Ok(())
 }
 
 /// Unloads all bundles in one batch, which can be larger than a segment.

@@ -1,0 +1,59 @@
+//! Which names of brokers the table can forget. Pure.
+//!
+//! The table keeps the session of every author, so changing pod names would make it grow forever. A
+//! signal removes all sessions up to a given one. That includes older brokers that still hold
+//! bundles, and in a new session they would reclaim those with new fencing tokens. So each of them
+//! follows the signal with an empty entry. It is rejected, but restores the session for readers and
+//! writers of every release.
+
+use crate::ids::{Holder, SessionToken};
+use crate::table::Table;
+use std::collections::HashSet;
+
+/// Fewer names are not worth a write, or a scan of the rows.
+const NAMES_MIN: usize = 500;
+
+/// The most sessions to restore. Even with the longest names, their entries fit into one frame with
+/// the signal, so a crash cannot separate them.
+const RESTORED_MAX: usize = 2_000;
+
+/// The sessions to remove from the table.
+pub(super) struct Departed {
+    /// The signal removes the sessions up to this one.
+    pub(super) newest: SessionToken,
+    /// The sessions among them whose brokers hold bundles.
+    pub(super) restored: Vec<Holder>,
+}
+
+impl Departed {
+    /// Whether the table has gained enough names, since it had `names_before`, to search again.
+    pub(super) fn is_search_due(table: &Table, names_before: usize) -> bool {
+        table.facts().sessions.len() >= names_before + NAMES_MIN
+    }
+
+    /// Finds the brokers that hold no bundle, if there are many.
+    pub(super) fn find(table: &Table) -> Option<Self> {
+        // `Table::holders` would build indexes, which every later write has to maintain.
+        let holders = table.rows().filter_map(|(_, row)| row.record.holder());
+        let holders: HashSet<_> = holders.map(|holder| &holder.broker).collect();
+        let mut sessions = Vec::from_iter(&table.facts().sessions);
+        sessions.sort_by_key(|(_, session)| **session);
+
+        let (holding, mut departed): (Vec<_>, Vec<_>) = sessions
+            .into_iter()
+            .partition(|(broker, _)| holders.contains(broker));
+        if let Some((_, limit)) = holding.get(RESTORED_MAX) {
+            departed.retain(|(_, session)| session < limit);
+        }
+        if departed.len() < NAMES_MIN {
+            return None;
+        }
+        let newest = *departed.last()?.1;
+        let restored = holding
+            .into_iter()
+            .take_while(|(_, session)| **session <= newest)
+            .map(|(broker, session)| Holder::new(broker.clone(), *session))
+            .collect();
+        Some(Self { newest, restored })
+    }
+}
