@@ -1,58 +1,87 @@
-//! From docs/table-view.md: the log, the compactor, the table view and AvgShedder, without brokers.
+//! From docs/table-view.md: measure, split, shed, compact and rebuild, without brokers.
 
-use deedbook::planner::{BundleLoad, ClusterLoad, Resource, Shedder};
+use deedbook::planner::split::{self, SplitContext, SplitStrategy};
+use deedbook::planner::{BundleLoad, ClusterLoad, Context, Resource, Shedder};
 use deedbook::{AvgShedder, BrokerId, Constraints, Cuts, OwnershipLog, TableView};
+use std::time::Duration;
+
+/// The key of each topic, and its messages a second. The two busy ones start in the same bundle.
+const TOPICS: [(u32, f64); 5] = [
+    (0x1000_0000, 30_000.0),
+    (0x3000_0000, 30_000.0),
+    (0x5000_0000, 10_000.0),
+    (0x9000_0000, 10_000.0),
+    (0xd000_0000, 10_000.0),
+];
 
 pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let red = BrokerId::new("red")?;
-    let blue = BrokerId::new("blue")?;
+    let brokers = ["red".parse()?, "green".parse()?, "blue".parse()?];
     let mut log = OwnershipLog::memory();
-    let bundles = log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(4))?;
+    for bundle in log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(4))? {
+        log.assign(&bundle, &brokers[0])?;
+    }
 
-    for bundle in &bundles {
-        log.assign(bundle, &red)?;
-    }
-    let [first, second, ..] = bundles.as_slice() else {
-        return Err("the namespace has too few bundles".into());
-    };
-    if let Err(error) = log.assign(first, &blue) {
-        println!("rejected: {error}");
-    }
-    log.transfer(first, &blue)?;
-    log.unload(first)?;
-    for child in log.split(second, 2)? {
-        println!("new bundle: {child}");
+    let mut splitter = SplitStrategy::new(split::Config {
+        hits: 0, // Split at once. By default, a bundle must be too big for four rounds.
+        ..split::Config::default()
+    })?;
+    let mut shedder = AvgShedder::default();
+    for minute in 0..3 {
+        let load = measure(log.view(), &brokers);
+        print_load(&format!("minute {minute}"), &load);
+
+        // Split the hot bundles. The load still lists them, so keep the shedder from moving them.
+        let plan = splitter.plan(&load, &SplitContext::default());
+        log.carry_out_splits(&plan)?;
+        let mut constraints = Constraints::default();
+        for split in plan.splits {
+            println!("  split {}: {}", split.bundle, split.reason);
+            constraints.pinned.insert(split.bundle);
+        }
+
+        // Shed load. AvgShedder ignores a spike, so it moves nothing in the first round.
+        let mut context = Context::default();
+        context.observed = Some(Duration::from_secs(60 * minute));
+        let plan = shedder.plan_with(&load, &constraints, &context);
+        log.carry_out(&plan)?;
+        for moved in plan.moves {
+            println!("  move {} to {}", moved.bundle, moved.to);
+        }
     }
 
     // Compact the log, and rebuild the table view from the snapshot.
     log.compact()?;
     log.rebuild()?;
-    println!("red owns {} bundles", log.view().owned_by(&red).count());
-
-    // AvgShedder ignores a spike, so it needs more than one round.
-    let mut shedder = AvgShedder::default();
-    for round in 1..=3 {
-        let load = measure(log.view(), &[&red, &blue]);
-        let plan = shedder.plan(&load, &Constraints::default());
-        println!("round {round}: {} moves", plan.moves.len());
-        log.carry_out(&plan)?;
-    }
-    println!("blue owns {} bundles", log.view().owned_by(&blue).count());
+    print_load("rebuilt", &measure(log.view(), &brokers));
     Ok(())
 }
 
-/// Pretends that each bundle receives 5,000 messages a second, and takes 20 % of its owner's CPU.
-fn measure(view: &TableView, brokers: &[&BrokerId]) -> ClusterLoad {
-    let mut busy = BundleLoad::default();
-    busy.short_term.message_rate_in = 5_000.0;
-
-    let mut load = ClusterLoad::default();
-    for &broker in brokers {
-        let report = load.brokers.entry(broker.clone()).or_default();
+/// Stands in for your metrics. It pretends that 1,000 messages a second take 1 % of a broker's CPU.
+fn measure(view: &TableView, brokers: &[BrokerId]) -> ClusterLoad {
+    let mut cluster = ClusterLoad::default();
+    for broker in brokers {
+        let report = cluster.brokers.entry(broker.clone()).or_default();
+        let mut cpu = 0.0;
         for bundle in view.owned_by(broker) {
-            report.bundles.insert(bundle.clone(), Some(busy));
+            let mut load = BundleLoad::default();
+            for (key, rate) in TOPICS {
+                if bundle.range().contains(key) {
+                    load.topics += 1; // Only a bundle with several topics is split.
+                    load.short_term.message_rate_in += rate;
+                    cpu += rate / 1_000.0;
+                }
+            }
+            report.bundles.insert(bundle.clone(), Some(load));
         }
-        report.cpu = Some(Resource::new(20.0 * report.bundles.len() as f64, 100.0));
+        report.cpu = Some(Resource::new(cpu, 100.0));
     }
-    load
+    cluster
+}
+
+fn print_load(title: &str, load: &ClusterLoad) {
+    print!("{title}:");
+    for (broker, report) in &load.brokers {
+        print!(" {broker}={}", report.cpu.map_or(0.0, |cpu| cpu.usage));
+    }
+    println!();
 }
