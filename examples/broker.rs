@@ -8,6 +8,8 @@
 //!
 //! Exits with status 1 if a stale write was accepted, or an acknowledged increment was lost.
 //! `--no-fence` shows that both happen if storage does not check fencing tokens.
+//!
+//! This program tests deedbook. For a broker to copy, see `examples/message-broker`.
 
 mod kv;
 
@@ -39,7 +41,9 @@ fn load() -> Result<Load, Box<dyn Error>> {
 }
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
-    let report: Report = run(load()?)?;
+    let load = load()?;
+    eprintln!("This is a test of fencing. For a broker to copy, see examples/message-broker.");
+    let report: Report = run(load)?;
     println!("served {}", report.served);
     println!("redirected {}", report.redirected);
     println!("moved {}, split {}", report.moved, report.split);
