@@ -95,7 +95,7 @@ pub fn run<A: Into<OsString> + Clone>(
     };
     let arguments = match Arguments::try_parse_from(&args) {
         Ok(arguments) => arguments,
-        Err(error) => return answer(&with_cluster_tip(error), &args, out, err),
+        Err(error) => return answer(&with_subcommand_tip(error), &args, out, err),
     };
     let is_json = arguments.json;
     let mut printer = Printer { is_json, out, err };
@@ -116,19 +116,38 @@ fn report(error: &Error, err: &mut dyn Write) -> Status {
     }
 }
 
-/// Points from a mistake such as `deedbook status` to `deedbook cluster ADDRESS status`.
-fn with_cluster_tip(mut error: clap::Error) -> clap::Error {
-    if error.kind() == ErrorKind::InvalidSubcommand
-        && let Some(ContextValue::String(name)) = error.get(ContextKind::InvalidSubcommand)
-        && let Some(cluster) = Arguments::command().find_subcommand("cluster")
-        && cluster.find_subcommand(name).is_some()
+/// Points from a mistake such as `deedbook compact` to the command that has this subcommand.
+fn with_subcommand_tip(mut error: clap::Error) -> clap::Error {
+    let (ErrorKind::InvalidSubcommand, Some(ContextValue::String(name))) =
+        (error.kind(), error.get(ContextKind::InvalidSubcommand))
+    else {
+        return error;
+    };
+    let root = Arguments::command();
+    let belongs_to = |parent: &str| {
+        root.find_subcommand(parent)
+            .is_some_and(|parent| parent.find_subcommand(name).is_some())
+    };
+    let tip = if belongs_to("cluster") {
+        format!("for a running cluster, use `deedbook cluster ADDRESS {name}`")
+    } else if belongs_to("log") {
+        format!("for an ownership log, use `deedbook log {name}`")
+    } else {
+        return error;
+    };
+    // At the top level, a similar name is a wrong guess, such as `completions` for `compact`.
+    // Below it, `stat` and `status` may well have been confused.
+    if let Some(ContextValue::Strings(similar)) = error.get(ContextKind::SuggestedSubcommand)
+        && similar
+            .iter()
+            .all(|name| root.find_subcommand(name).is_some())
     {
-        let tip = format!("for a running cluster, use `deedbook cluster ADDRESS {name}`");
-        error.insert(
-            ContextKind::Suggested,
-            ContextValue::StyledStrs(vec![tip.into()]),
-        );
+        error.remove(ContextKind::SuggestedSubcommand);
     }
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
     error
 }
 

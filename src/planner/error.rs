@@ -41,7 +41,8 @@ fn placements() -> String {
 }
 
 fn strategies() -> String {
-    Vec::from_iter(Strategy::all().map(Strategy::name)).join(", ")
+    let strategies = Strategy::all().chain([Strategy::Count]);
+    Vec::from_iter(strategies.map(Strategy::name)).join(", ")
 }
 
 impl Error {

@@ -90,6 +90,14 @@ fn wrong_arguments_are_reported_on_standard_error() {
             vec!["drain"],
             "error: unrecognized subcommand 'drain'\n...\n[..]`deedbook cluster ADDRESS drain`",
         ),
+        (
+            vec!["compact", SAMPLE],
+            "error: unrecognized subcommand 'compact'\n\n  tip: [..]`deedbook log compact`",
+        ),
+        (
+            vec!["simulate", SAMPLE, "--strategy", "best"],
+            "error: [..]expected one of avg, [..], count, all, none",
+        ),
         (vec!["plain"], "error: unrecognized subcommand 'plain'"),
         (
             vec!["log", "stat", SAMPLE, SAMPLE],

@@ -199,7 +199,7 @@ mod tests {
         assert_eq!(
             unknown.to_string(),
             "no such strategy: fastest; expected one of avg, threshold, overload, uniform, \
-             transfer, global, payback, greedy"
+             transfer, global, payback, greedy, count"
         );
     }
 }

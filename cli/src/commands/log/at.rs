@@ -1,6 +1,6 @@
 //! `deedbook log at`: ownership at a position of the log.
 
-use super::replay::replay_all;
+use super::replay::{Replay, replay_all};
 use super::{Source, before};
 use crate::commands::offers::record_with_offer;
 use crate::printer::Printer;
@@ -9,17 +9,18 @@ use crate::{Error, Status};
 use clap::Args;
 use deedbook::ids::Position;
 use deedbook::state::Phase;
+use deedbook::table;
 use serde::Serialize;
 use std::fmt;
 use std::sync::Arc;
 
-/// Show ownership as it was after the record at a position
+/// List the owners of all bundles: the current ones, or those after the record at a position
 #[derive(Debug, Args)]
 pub(crate) struct At {
     #[command(flatten)]
     source: Source,
-    /// Position; `deedbook log dump` lists them
-    position: Position,
+    /// Position; `deedbook log dump` lists them [default: the last one]
+    position: Option<Position>,
 }
 
 #[derive(Debug, Serialize)]
@@ -52,23 +53,14 @@ struct Row {
 
 impl At {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let stat = self.source.directory.stat()?;
-        let position = self.position;
-        let next = self.position.next();
-        if next < stat.rebuilt_from() {
-            return Err(Error::TrimmedAway {
-                position,
-                oldest: before(stat.rebuilt_from()),
-            });
-        }
-        if position >= stat.end {
-            return Err(Error::NotWritten {
-                position,
-                last: before(stat.end),
-            });
-        }
-        let log = self.source.open_read_only()?.with_snapshots_up_to(next);
-        let read = replay_all(Arc::new(log), Some(next))?;
+        let read = match self.position {
+            Some(position) => self.replay_through(position)?,
+            None => {
+                let end = self.source.directory.stat()?.end;
+                replay_all(Arc::new(self.source.open_read_only()?), Some(end))?
+            }
+        };
+        let position = self.position.unwrap_or(before(read.table.next()));
         let facts = read.table.facts();
         let namespaces = read.table.namespaces().map(|name| Namespace {
             namespace: name.to_string(),
@@ -91,6 +83,35 @@ impl At {
         })?;
         Ok(Status::Good)
     }
+
+    fn replay_through(&self, position: Position) -> Result<Replay, Error> {
+        self.check_retained(position)?;
+        let next = position.next();
+        let log = self.source.open_read_only()?.with_snapshots_up_to(next);
+        let read = replay_all(Arc::new(log), Some(next));
+        if let Err(Error::Table(table::Error::SnapshotBehind { .. })) = read {
+            // The newer snapshots are hidden, so a trim during the replay looks like lost data.
+            self.check_retained(position)?;
+        }
+        read
+    }
+
+    fn check_retained(&self, position: Position) -> Result<(), Error> {
+        let stat = self.source.directory.stat()?;
+        if position.next() < stat.rebuilt_from() {
+            return Err(Error::TrimmedAway {
+                position,
+                oldest: before(stat.rebuilt_from()),
+            });
+        }
+        if position >= stat.end {
+            return Err(Error::NotWritten {
+                position,
+                last: before(stat.end),
+            });
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for Output {
@@ -110,7 +131,7 @@ impl fmt::Display for Output {
             f,
             "at position {}: {} in {}, epoch {}, ownership {}",
             self.position,
-            count(self.rows.len(), "bundle"),
+            count(self.rows.len(), "row"),
             count(self.namespaces.len(), "namespace"),
             self.epoch,
             self.digest,

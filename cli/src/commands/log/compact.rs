@@ -113,9 +113,9 @@ impl fmt::Display for Output {
             "horizon {} -> {}: {} and {} in, {} out, {} dropped; {} written",
             self.horizon_before,
             self.horizon_after,
-            count(self.rows_before, "bundle"),
+            count(self.rows_before, "row"),
             count(self.entries_read, "change"),
-            count(self.rows_after, "bundle"),
+            count(self.rows_after, "row"),
             self.dropped,
             count(self.bytes_written, "byte"),
         )

@@ -58,7 +58,7 @@ impl fmt::Display for Output {
             f,
             "log {}: {} in {}; read {}: {} accepted, {} rejected",
             self.log,
-            count(self.rows, "bundle"),
+            count(self.rows, "row"),
             count(self.namespaces, "namespace"),
             positions(self.from, self.next),
             count(self.accepted, "change"),

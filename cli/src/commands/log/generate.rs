@@ -110,7 +110,7 @@ impl fmt::Display for Output {
         writeln!(
             f,
             "{} in {}, next position {}; {} accepted, {} rejected; seed {}",
-            count(self.rows, "bundle"),
+            count(self.rows, "row"),
             count(self.namespaces, "namespace"),
             self.next,
             count(self.accepted, "change"),

@@ -203,7 +203,7 @@ impl fmt::Display for Output {
             writeln!(
                 f,
                 "recoverable: {} with {} {base}; ownership {}",
-                count(saved.rows, "bundle"),
+                count(saved.rows, "row"),
                 count(saved.records, "record"),
                 saved.digest,
             )?;

@@ -201,6 +201,9 @@ fn stat_and_copy_do_not_count_a_split_parent_as_a_bundle() {
     day.change(701, &b, None, LOWER, (version, Record::Deleted));
     let dir = day.dir();
     assert_has(&log(&["stat", &dir]), "3 bundles;");
+    for verb in ["at", "digest"] {
+        assert_has(&log(&[verb, &dir]), "4 rows in");
+    }
     assert_has(
         &log(&["copy", &dir, &format!("{dir}-copy")]),
         "3 bundles in",

@@ -334,7 +334,9 @@ fn strategy_arg(text: &str) -> Result<StrategyArg, String> {
     let named = match name {
         NO_STRATEGY => Vec::new(),
         "all" => Strategy::all().collect(),
-        name => vec![Strategy::from_str(name).map_err(|error| error.to_string())?],
+        name => {
+            vec![Strategy::from_str(name).map_err(|error| format!("{error}, all, {NO_STRATEGY}"))?]
+        }
     };
     Ok(StrategyArg {
         text: text.to_owned(),
