@@ -21,6 +21,7 @@ mod load_table;
 mod measures;
 mod messages;
 mod moment;
+mod parallel;
 mod printer;
 mod progress;
 #[doc(hidden)]

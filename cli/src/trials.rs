@@ -1,12 +1,11 @@
 //! Runs many trials in parallel: variants of a scenario's strategy, each with several seeds.
 
 use crate::scenario::Setup;
-use crate::{Error, interrupt};
+use crate::{Error, interrupt, parallel};
 use deedbook::planner::{ClusterLoad, Constraints, Mode, PlacementKind, Plan, Settings, Shedder};
 use deedbook::sim::run::FastRun;
 use indicatif::ProgressBar;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
+use std::ops::ControlFlow;
 
 /// The name of the variant that does not balance.
 pub(crate) const NO_STRATEGY: &str = "none";
@@ -108,31 +107,18 @@ pub(crate) fn run_all<T: Send>(
     prepare: fn(FastRun) -> FastRun,
     keep: impl Fn(FastRun, End) -> Option<T> + Sync,
 ) -> Result<Vec<(Run, T)>, Error> {
-    let next = AtomicUsize::new(0);
-    let work = || -> Result<Vec<(Run, T)>, Error> {
-        let mut done = Vec::new();
-        while let Some(run) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let Some(variant) = variants.get(run.variant) else {
-                continue;
-            };
-            let (played, end) = run_one(setup, variant, run.seed, bar, prepare)?;
-            done.extend(keep(played, end).map(|kept| (*run, kept)));
-            if end == End::Cut {
-                break;
-            }
+    let done = parallel::map(runs, |run| {
+        let Some(variant) = variants.get(run.variant) else {
+            return ControlFlow::Continue(Ok(None));
+        };
+        let kept = |played, end| Ok(keep(played, end).map(|kept| (*run, kept)));
+        match run_one(setup, variant, run.seed, bar, prepare) {
+            Ok((played, End::Whole)) => ControlFlow::Continue(kept(played, End::Whole)),
+            Ok((played, End::Cut)) => ControlFlow::Break(kept(played, End::Cut)),
+            Err(error) => ControlFlow::Break(Err(error)),
         }
-        Ok(done)
-    };
-    let workers = thread::available_parallelism().map_or(1, usize::from);
-    let done = thread::scope(|scope| {
-        let workers = (0..workers.min(runs.len())).map(|_| scope.spawn(work));
-        let workers: Vec<_> = workers.collect();
-        let ended = workers.into_iter().map(|worker| match worker.join() {
-            Ok(ended) => ended,
-            Err(panic) => std::panic::resume_unwind(panic),
-        });
-        ended.collect::<Result<Vec<_>, Error>>()
-    })?;
+    });
+    let done = done.into_iter().collect::<Result<Vec<_>, Error>>()?;
     let mut done: Vec<_> = done.into_iter().flatten().collect();
     done.sort_by_key(|(run, _)| *run);
     Ok(done)
@@ -175,7 +161,7 @@ fn run_one(
     Ok((run, End::Whole))
 }
 
-/// A progress bar over this many rounds.
+/// A progress bar over this many rounds, or other units of work.
 pub(crate) fn progress(rounds: u64) -> ProgressBar {
     crate::progress::progress("{percent} % {wide_bar} {eta} left", rounds)
 }

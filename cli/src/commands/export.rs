@@ -1,12 +1,14 @@
 //! `deedbook export pulsar`: a log as ownership events of Apache Pulsar.
 
 use crate::printer::Printer;
-use crate::text::{count, one_line};
-use crate::{Error, Status, interrupt};
+use crate::progress::Tracker;
+use crate::text::{count, one_line, warn};
+use crate::{Error, Status};
 use clap::{Args, Subcommand};
 use deedbook::internal::EntryClass;
-use deedbook::log::file::FileLog;
+use deedbook::log::file::{FileLog, inspect};
 use deedbook::pulsar::ownership::Exporter;
+use deedbook::storage::FsStorage;
 use deedbook::table::{Reader, ReaderEvent, RowChange};
 use serde::Serialize;
 use std::fmt;
@@ -46,6 +48,9 @@ struct Output {
     forced: u64,
     /// Rejected entries, which are omitted.
     rejected: u64,
+    /// Whether entries were trimmed before they could be read.
+    #[serde(skip)]
+    is_overtaken: bool,
 }
 
 impl Pulsar {
@@ -56,16 +61,28 @@ impl Pulsar {
             from: 1,
             ..Output::default()
         };
+        // Only the progress bar needs the end. If damage hides it, the events before are exported.
+        let stat = inspect::stat(&FsStorage::existing(&self.dir)?);
+        let end = stat.map_or(0, |stat| stat.end.get());
         let is_whole = match &self.out {
-            None => output.write(reader, &mut *printer.out, Error::Write)?,
+            None => {
+                let tracker = Tracker::printed_records(end);
+                output.write(reader, &tracker, &mut *printer.out, Error::Write)?
+            }
             Some(path) => {
                 output.file = path.display().to_string();
                 let file = File::create_new(path).map_err(Error::writing(path))?;
-                let is_whole = output.write(reader, file, Error::writing(path))?;
+                let is_whole =
+                    output.write(reader, &Tracker::records(end), file, Error::writing(path))?;
                 printer.print(&output)?;
                 is_whole
             }
         };
+        if output.is_overtaken {
+            let warning =
+                "a compaction overtook the export, so some changes appear only as their result";
+            warn(printer.err, warning);
+        }
         if is_whole {
             return Ok(Status::Good);
         }
@@ -80,10 +97,10 @@ impl Output {
     fn write(
         &mut self,
         mut reader: Reader,
+        tracker: &Tracker,
         to: impl Write,
         failed: impl Fn(std::io::Error) -> Error,
     ) -> Result<bool, Error> {
-        let stop = interrupt::flag();
         let mut to = BufWriter::new(to);
         let mut exporter = Exporter::new();
         let mut is_whole = true;
@@ -95,7 +112,11 @@ impl Output {
                     applied.outcome.unwrap_or_default()
                 }
                 ReaderEvent::Jumped { to, changes, .. } => {
-                    self.from = to.get();
+                    if self.events == 0 {
+                        self.from = to.get();
+                    } else {
+                        self.is_overtaken = true;
+                    }
                     changes
                 }
                 ReaderEvent::CaughtUp { .. } => break,
@@ -103,7 +124,7 @@ impl Output {
             };
             let written = self.write_events(&mut exporter, &changes, &mut to);
             written.map_err(&failed)?;
-            if stop.is_set() {
+            if tracker.at(reader.table().next().get()).is_err() {
                 is_whole = false;
                 break;
             }

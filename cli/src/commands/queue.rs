@@ -2,11 +2,14 @@
 
 use crate::printer::Printer;
 use crate::text::{Grid, count, joined, or_dash, rate};
-use crate::{Error, Status};
+use crate::trials::progress;
+use crate::{Error, Status, parallel};
 use deedbook::receive::MemoryLimit;
 use deedbook::sim::receiver::{self, Outcome, Setup};
+use indicatif::ProgressBar;
 use serde::Serialize;
 use std::fmt;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 /// The maximum size of an auto-scaled queue, and the size of a fixed one.
@@ -78,10 +81,26 @@ struct Published {
 
 /// Runs the experiment and prints what it found.
 pub(super) fn run(printer: &mut Printer<'_>, seed: u64, seconds: u32) -> Result<Status, Error> {
-    let bench = Bench { seed, seconds };
-    let rates = bench.rates();
-    let backlog = bench.backlog();
-    let memory = bench.memory();
+    let groups = [
+        Experiment::rates(),
+        Experiment::backlog(),
+        Experiment::memory(),
+    ];
+    let experiments = groups.concat();
+    // Each consumer is simulated twice: with its own queue, and with a fixed one.
+    let work = experiments
+        .iter()
+        .map(|one| 2 * messages_per_s(&one.setups));
+    let bar = progress(work.sum());
+    let bench = Bench { seed, seconds, bar };
+    let results = parallel::map(&experiments, |one| {
+        ControlFlow::Continue(bench.compare(one))
+    });
+    bench.bar.finish_and_clear();
+
+    let mut results = results.into_iter();
+    let [rates, backlog, memory] =
+        groups.map(|group| results.by_ref().take(group.len()).flatten().collect());
     let mut output = Output {
         seed,
         seconds,
@@ -95,25 +114,39 @@ pub(super) fn run(printer: &mut Printer<'_>, seed: u64, seconds: u32) -> Result<
     printer.verdict(&output, output.failed.is_empty())
 }
 
+/// Estimates how many messages these consumers take in a second. The time to simulate them grows
+/// with it.
+fn messages_per_s(setups: &[Setup]) -> u64 {
+    let rates = setups.iter().map(|setup| {
+        let [work, _] = setup.work;
+        let capacity = 1_000_000 / work.subsec_micros().max(1);
+        u64::from(setup.rate_per_s.unwrap_or(capacity))
+    });
+    rates.sum()
+}
+
 struct Bench {
     seed: u64,
     seconds: u32,
+    bar: ProgressBar,
 }
 
 impl Bench {
     fn simulate(&self, setups: &[Setup], limit: Option<&MemoryLimit>) -> Vec<Outcome> {
         let time = Duration::from_secs(self.seconds.into());
-        receiver::run(setups, limit, self.seed, time)
+        let outcomes = receiver::run(setups, limit, self.seed, time);
+        self.bar.inc(messages_per_s(setups));
+        outcomes
     }
 
     /// Simulates the consumers together, and each of them alone with a large fixed queue.
-    fn compare(
-        &self,
-        what: &'static str,
-        setups: &[Setup],
-        limit: Option<&MemoryLimit>,
-    ) -> Vec<Run> {
-        let own = self.simulate(setups, limit);
+    fn compare(&self, experiment: &Experiment) -> Vec<Run> {
+        let Experiment {
+            what,
+            setups,
+            limit_bytes,
+        } = experiment;
+        let own = self.simulate(setups, limit_bytes.map(MemoryLimit::new).as_ref());
         let fixed = setups.iter().flat_map(|setup| {
             let fixed = Setup {
                 size: (SIZE_MAX, SIZE_MAX),
@@ -133,35 +166,53 @@ impl Bench {
         });
         runs.collect()
     }
+}
 
-    fn rates(&self) -> Vec<Run> {
+/// Consumers that run side by side. Experiments share nothing, so their order changes no result.
+#[derive(Clone)]
+struct Experiment {
+    what: &'static str,
+    setups: Vec<Setup>,
+    limit_bytes: Option<u64>,
+}
+
+impl Experiment {
+    fn unlimited(what: &'static str, setup: Setup) -> Self {
+        Self {
+            what,
+            setups: vec![setup],
+            limit_bytes: None,
+        }
+    }
+
+    fn rates() -> Vec<Self> {
         let one = RATES.map(|rate| (1, rate));
         let three = RATES.map(|rate| (3, rate));
         let all = one.into_iter().chain(three).chain([(3, RATE_OF_THREE)]);
-        let runs = all.flat_map(|(parts, rate)| {
+        let runs = all.map(|(parts, rate)| {
             let setup = Setup {
                 parts,
                 rate_per_s: Some(rate),
                 ..Setup::default()
             };
-            self.compare(RATE, &[setup], None)
+            Self::unlimited(RATE, setup)
         });
         runs.collect()
     }
 
-    fn backlog(&self) -> Vec<Run> {
-        let runs = [1, 3].into_iter().flat_map(|parts| {
+    fn backlog() -> Vec<Self> {
+        let runs = [1, 3].into_iter().map(|parts| {
             let setup = Setup {
                 parts,
                 work: [Duration::from_micros(50); 2],
                 ..Setup::default()
             };
-            self.compare("backlog", &[setup], None)
+            Self::unlimited("backlog", setup)
         });
         runs.collect()
     }
 
-    fn memory(&self) -> Vec<Run> {
+    fn memory() -> Vec<Self> {
         let small = Setup {
             rate_per_s: Some(10_000),
             ..Setup::default()
@@ -182,9 +233,10 @@ impl Bench {
             ("both share the limit", &[small, large]),
             ("small, then large", &[grows]),
         ];
-        let runs = cases.into_iter().flat_map(|(what, setups)| {
-            let limit = MemoryLimit::new(LIMIT_BYTES);
-            self.compare(what, setups, Some(&limit))
+        let runs = cases.into_iter().map(|(what, setups)| Self {
+            what,
+            setups: setups.to_vec(),
+            limit_bytes: Some(LIMIT_BYTES),
         });
         runs.collect()
     }

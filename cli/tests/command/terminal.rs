@@ -3,12 +3,13 @@
 
 use crate::cases::selected;
 use crate::root;
+use deedbook_test_support::Process;
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
 use serde_json::Value;
 use std::fs::{self, File, OpenOptions};
-use std::io::Read;
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::process::{Command, Stdio};
 
@@ -115,6 +116,21 @@ fn interrupted_search_keeps_tried_settings() {
     let (_, found) = interrupted(args, has_progress);
     assert!(found["tried"].as_u64() > Some(0));
     assert_eq!(found["held_back"]["runs"], 0, "the check was not run");
+}
+
+#[test]
+fn interrupted_chaos_run_keeps_finished_seeds() {
+    let (shown, found) = interrupted("simulate --chaos --steps 1 --seeds 1000000", |_| true);
+    assert!(shown.contains(" of 1000000 seeds"), "{shown}");
+    assert!(found["seeds"].as_u64() > Some(0));
+}
+
+#[test]
+fn queue_experiments_show_their_progress() {
+    let (shown, terminal) = terminal(100);
+    let _running = Process::spawn(deedbook("simulate --queue").stderr(terminal));
+    let mut words = BufReader::new(shown).split(b' ').map_while(Result::ok);
+    assert!(words.any(|word| word == b"%"));
 }
 
 /// What a command prints into a terminal with this many columns.

@@ -2,11 +2,13 @@
 
 use crate::interrupt;
 use crate::printer::Printer;
+use crate::progress::progress;
 use crate::text::{count, joined};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::sim::{Chaos, ChaosReport, Failure, FaultKind};
+use indicatif::ProgressBar;
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -114,6 +116,13 @@ impl Flags {
             steps: self.steps,
             ..Output::default()
         };
+        // A trace shows the progress by itself, and a bar would garble it.
+        let bar = if self.trace {
+            ProgressBar::hidden()
+        } else {
+            progress("{pos} of {len} seeds {wide_bar} {eta} left", seeds)
+        };
+        bar.tick();
         for seed in seed..=seed.saturating_add(seeds - 1) {
             let mut chaos = Chaos::new(seed, self.steps);
             if let Some(Kinds(kinds)) = &self.faults {
@@ -122,14 +131,17 @@ impl Flags {
             match self.run_seed(&chaos, printer)? {
                 Ok(report) => output.add(&report),
                 Err(failure) => {
+                    bar.finish_and_clear();
                     output.broken = Some(Broken::new(&chaos, *failure, printer.err));
                     break;
                 }
             }
+            bar.inc(1);
             if stop.is_set() {
                 break;
             }
         }
+        bar.finish_and_clear();
         printer.print(&output)?;
         let _ = writeln!(
             printer.err,
