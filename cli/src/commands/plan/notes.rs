@@ -2,16 +2,18 @@
 
 use crate::text::{Details, Grid, joined};
 use deedbook::pulsar::reports::Note;
+use std::collections::HashMap;
 use std::fmt::{self, Formatter};
 
 /// A row for each note, or a few rows for those that say the same of several brokers.
 pub(super) fn notes(f: &mut Formatter<'_>, notes: &[Note], details: Details) -> fmt::Result {
     let mut rows: Vec<(Vec<String>, String)> = Vec::new();
+    let mut row_of_text = HashMap::new();
     for note in notes {
         let broker = note.broker.to_string();
         let text = note.what.to_string();
-        let same = rows.iter_mut().find(|(_, other)| *other == text);
-        match same.filter(|_| !details.wanted) {
+        let index = *row_of_text.entry(text.clone()).or_insert(rows.len());
+        match rows.get_mut(index).filter(|_| !details.wanted) {
             Some((brokers, _)) => brokers.push(broker),
             None => rows.push((vec![broker], text)),
         }
