@@ -14,6 +14,8 @@ mod direct;
 mod lock;
 #[cfg(unix)]
 mod unix;
+#[cfg(target_os = "linux")]
+mod volume;
 #[cfg(windows)]
 mod windows;
 #[cfg(target_os = "linux")]
@@ -199,20 +201,16 @@ impl Storage for FsStorage {
 
     #[cfg(target_os = "linux")]
     fn free_bytes(&self) -> Option<u64> {
-        let volume = rustix::fs::statvfs(&self.dir).ok()?;
-        let blocks = usable_blocks(volume.f_blocks, volume.f_bfree, volume.f_bavail)?;
-        Some(blocks.saturating_mul(volume.f_frsize))
-    }
-}
-
-/// How many blocks of a volume a log can count on. `None` if it has no limit.
-#[cfg(target_os = "linux")]
-const fn usable_blocks(total: u64, free: u64, unprivileged: u64) -> Option<u64> {
-    match (total, unprivileged) {
-        (0, _) => None,
-        // ext4 keeps 5 % for root, which can be many gigabytes. It refuses other users by itself.
-        (_, 0) => Some(free),
-        _ => Some(unprivileged),
+        use std::os::unix::fs::MetadataExt;
+        // The answer is about the writer. Another process, such as an operator's command under
+        // `sudo`, finds that user as the owner of the lock file.
+        let is_writer = self.locked_directory.lock().strong_count() > 0;
+        let lock_file = (!is_writer).then(|| fs::metadata(self.dir.join(LOCK)));
+        let user = match lock_file {
+            Some(Ok(lock_file)) => lock_file.uid(),
+            _ => nix::unistd::geteuid().as_raw(),
+        };
+        volume::free_bytes(&self.dir, user)
     }
 }
 
@@ -352,14 +350,5 @@ mod tests {
         let path = PathBuf::from("/dev/full");
         let file = FsFile::new(file, path);
         assert!(matches!(file.write_at(0, b"x"), Err(Error::Full { .. })));
-    }
-
-    #[cfg(target_os = "linux")]
-    #[test]
-    fn blocks_reserved_for_root_count_once_no_others_are_left() {
-        assert_eq!(usable_blocks(1_000, 60, 10), Some(10));
-        assert_eq!(usable_blocks(1_000, 40, 0), Some(40));
-        assert_eq!(usable_blocks(1_000, 0, 0), Some(0));
-        assert_eq!(usable_blocks(0, 0, 0), None);
     }
 }

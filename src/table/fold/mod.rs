@@ -50,6 +50,8 @@ pub struct Table {
     facts: Facts,
     /// The sessions among the facts, by hash.
     sessions: IdMap<BrokerId, SessionToken>,
+    /// The total length of the names in `sessions`.
+    broker_name_bytes: usize,
     rows: Rows,
     signal_rows: SignalRows,
     offers: IdMap<BundleId, Offer>,
@@ -93,6 +95,7 @@ impl Default for Table {
         Self {
             facts: Facts::default(),
             sessions: IdMap::default(),
+            broker_name_bytes: 0,
             rows: Rows::default(),
             signal_rows: SignalRows::default(),
             indexes: OnceLock::new(),
@@ -120,11 +123,11 @@ impl Table {
     ) -> Result<Self, Error> {
         check_protocol_version(facts.rules_version)?;
         let mut table = Self {
-            sessions: facts.sessions.clone().into_iter().collect(),
             facts,
             next: horizon,
             ..Self::default()
         };
+        table.index_sessions();
         for (namespace, phase) in &table.facts.namespaces {
             table.rows.set_phase(namespace, Some(*phase));
         }
@@ -345,8 +348,18 @@ impl Table {
         if self.sessions.get(&author.broker) < Some(&author.session) {
             self.attempts.on_new_session(position, &author);
         }
+        if !self.sessions.contains_key(&author.broker) {
+            self.broker_name_bytes += author.broker.as_str().len();
+        }
         let highest = self.sessions.entry(author.broker).or_default();
         *highest = author.session.max(*highest);
+    }
+
+    /// Rebuilds what is derived from the sessions among the facts.
+    fn index_sessions(&mut self) {
+        let sessions = &self.facts.sessions;
+        self.broker_name_bytes = sessions.keys().map(|name| name.as_str().len()).sum();
+        self.sessions = sessions.clone().into_iter().collect();
     }
 
     /// Applies the part of a fact that must come before its rows.
@@ -356,7 +369,7 @@ impl Table {
                 self.rows.set_phase(namespace, Some(Phase::Live));
                 // The namespace was the signal to forget old sessions.
                 if self.sessions.len() != self.facts.sessions.len() {
-                    self.sessions = self.facts.sessions.clone().into_iter().collect();
+                    self.index_sessions();
                     self.attempts
                         .retain_brokers(position, |broker, _| self.sessions.contains_key(broker));
                 }

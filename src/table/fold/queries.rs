@@ -149,10 +149,16 @@ impl Table {
     }
 
     /// The space to reserve for a snapshot of this table.
-    pub(crate) fn snapshot_bytes_estimate(&self) -> u64 {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn snapshot_bytes_estimate(&self) -> u64 {
         /// A row usually takes about 25 bytes.
         const ROW_BYTES: u64 = 64;
-        ROW_BYTES * self.row_count() as u64 + self.rows.name_bytes as u64
+        /// The token of a session, and the length and number of its broker's name.
+        const SESSION_BYTES: u64 = 16;
+        ROW_BYTES * self.row_count() as u64
+            + SESSION_BYTES * self.sessions.len() as u64
+            + (self.rows.name_bytes + self.broker_name_bytes) as u64
     }
 
     /// The bundles that a session holds because it owns, releases or splits them. In no particular
