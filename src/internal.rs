@@ -14,6 +14,8 @@ pub use crate::channel::scope::{
     attach_in_acquire, attach_while_served, is_in_hook, is_in_release,
 };
 pub use crate::channel::served::Ownership;
+pub use crate::log::file::fullness::is_log_full;
+pub use crate::log::file::read_only::with_retained_history;
 pub use crate::planner::restrict::restrict_namespace;
 #[cfg(feature = "sim")]
 pub use crate::sim::cluster::{HookPool, SimulatedService};

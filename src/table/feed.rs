@@ -11,14 +11,19 @@ use super::rows::SlotHints;
 use crate::clock::Tick;
 use crate::ids::{BundleId, Position};
 use crate::log::{
-    EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotSink, Tail, TailItem,
+    EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotError, SnapshotSink, Tail,
+    TailItem,
 };
 use crate::snapshot::{self, BLOCK_BYTES, Snapshot, Writer};
 use crate::state::Row;
 use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
+
+/// How many snapshots one read tries to load, if each is replaced before it is complete.
+const LOAD_ATTEMPTS_MAX: usize = 4;
 
 impl Table {
     /// Loads and fully validates the table of a snapshot.
@@ -188,7 +193,7 @@ impl Feed {
     /// # Errors
     ///
     /// [`Error`] if the log or its snapshot cannot be read. Nothing is skipped, and a later call
-    /// tries again. That helps if a newer snapshot replaced the one that was being read.
+    /// tries again.
     pub fn poll(&mut self) -> Result<Option<FeedItem>, Error> {
         self.next_item(|tail| tail.poll())
     }
@@ -448,12 +453,37 @@ impl Feed {
 
     /// Loads the newest snapshot if its horizon is above the position reached so far.
     fn load_newer_snapshot(&mut self) -> Result<Option<Box<Table>>, Error> {
-        let newest = self.log.snapshot()?;
-        let Some(source) = newest.filter(|source| source.horizon() > self.next) else {
-            return Ok(None);
-        };
-        let table = Table::load(Snapshot::open(source)?)?;
-        self.next = table.next();
-        Ok(Some(Box::new(table)))
+        let mut horizon = self.next;
+        let mut result = Ok(None);
+        for _ in 0..LOAD_ATTEMPTS_MAX {
+            let newest = self.log.snapshot()?;
+            let Some(source) = newest.filter(|source| source.horizon() > horizon) else {
+                break;
+            };
+            horizon = source.horizon();
+            match Snapshot::open(source)
+                .map_err(Error::from)
+                .and_then(Table::load)
+            {
+                Ok(table) => {
+                    self.next = table.next();
+                    return Ok(Some(Box::new(table)));
+                }
+                Err(error) if may_be_replaced(&error) => result = Err(error),
+                Err(error) => return Err(error),
+            }
+        }
+        result
     }
+}
+
+/// Whether the blocks of a snapshot are gone. A server removes them once it has a newer one.
+const fn may_be_replaced(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Snapshot(snapshot::Error::Log(SnapshotError::Unavailable {
+            kind: ErrorKind::NotFound,
+            ..
+        }))
+    )
 }

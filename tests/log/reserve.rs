@@ -4,8 +4,9 @@ use crate::support::files::{append_now, entry, lead};
 use crate::support::{broker, namespace};
 use crate::workload::{builder, owned_bundles, transfer_all};
 use deedbook::clock::BootClock;
+use deedbook::internal::is_log_full;
 use deedbook::log::EventLog;
-use deedbook::log::file::FileLog;
+use deedbook::log::file::{FileLog, FileLogBuilder};
 use deedbook::storage::{MemoryStorage, Storage};
 use deedbook::{BundleId, Channel, Cluster, Cuts, NextState, OwnershipLog};
 use deedbook_test_support::until;
@@ -81,6 +82,37 @@ fn volume_without_space_for_a_second_whole_segment_takes_writes_after_a_compacti
         log.compact().unwrap();
         transfer_all(&mut log, &bundles).unwrap();
     }
+}
+
+#[test]
+fn reserve_covers_the_names_of_brokers() {
+    for segments in [12, 24] {
+        let (_, mut log, bundles) = log_on_volume(segments * FIRST_BYTES);
+        let mut brokers = (0..9_000).map(|index| broker(&format!("{index:0200}")));
+        let error = brokers.find_map(|to| log.transfer(&bundles[0], &to).err());
+        assert!(error.unwrap().to_string().contains("no space left"));
+        log.compact().unwrap();
+    }
+}
+
+#[test]
+fn reader_calls_a_log_full_only_when_its_writes_are_about_to_be_refused() {
+    // With default settings, this holds the reserve, the first segment and some smaller ones.
+    let storage = MemoryStorage::new();
+    storage.set_capacity(Some(1 << 20));
+    let storage: Arc<dyn Storage> = Arc::new(storage);
+    let mut log = OwnershipLog::with_builder(FileLogBuilder::on(storage.clone())).unwrap();
+    let bundles = owned_bundles(&mut log, 200);
+    let is_full =
+        |log: &OwnershipLog| is_log_full(&storage, log.view().snapshot_bytes_estimate()).unwrap();
+    while !is_full(&log) {
+        transfer_all(&mut log, &bundles).unwrap();
+    }
+    // A batch has 600 entries of more than ten bytes, so five do not fit into twice 16 KiB.
+    assert!((0..5).any(|_| transfer_all(&mut log, &bundles).is_err()));
+    assert!(is_full(&log));
+    log.compact().unwrap();
+    assert!(!is_full(&log));
 }
 
 fn start_broker(storage: &MemoryStorage) -> (FileLog, Channel) {

@@ -33,6 +33,11 @@ pub const SEGMENT_BYTES: u64 = 64 << 20;
 /// The default size of the first segment, in bytes.
 const FIRST_SEGMENT_BYTES: u64 = 256 << 10;
 
+pub(super) const DEFAULT_SIZES: Sizes = Sizes {
+    first: FIRST_SEGMENT_BYTES,
+    full: SEGMENT_BYTES,
+};
+
 /// The maximum segment size, in bytes.
 pub const SEGMENT_BYTES_MAX: u64 = 1 << 30;
 
@@ -113,10 +118,7 @@ impl FileLogBuilder {
     fn new(location: Location) -> Self {
         Self {
             location,
-            sizes: Sizes {
-                first: FIRST_SEGMENT_BYTES,
-                full: SEGMENT_BYTES,
-            },
+            sizes: DEFAULT_SIZES,
             durability: Durability::default(),
             snapshots_kept: None,
             clock: Arc::new(BootClock),

@@ -7,7 +7,7 @@
 // read and write files. `spare` prepares segments, as far as `reserve` allows. `group` and `writer`
 // are the state machine for appends. `recovery` finds the end of a log when it is opened. `queue`
 // decides which thread drives the writer. `shared` adds the locks. `file_log` and `read_only` are
-// the handles. `inspect`, `copy` and `repair` are for operators.
+// the handles. `inspect`, `fullness`, `copy` and `repair` are for operators.
 
 mod block;
 mod builder;
@@ -18,13 +18,14 @@ mod durability;
 mod file_log;
 mod format;
 mod frame;
+pub(crate) mod fullness;
 mod group;
 mod header;
 pub mod inspect;
 mod open_error;
 mod published;
 mod queue;
-mod read_only;
+pub(crate) mod read_only;
 mod reader;
 mod recovery;
 pub mod repair;

@@ -23,8 +23,27 @@ pub struct ReadOnlyFileLog {
     clock: Arc<dyn Clock>,
     id: LogId,
     snapshots: OnDamagedSnapshot,
-    /// Snapshots with a higher horizon are ignored.
-    horizon_max: Option<Position>,
+    choice: SnapshotChoice,
+}
+
+/// Which snapshot a reader gets.
+#[derive(Clone, Copy, Debug)]
+enum SnapshotChoice {
+    Newest,
+    /// The newest one whose horizon is not above this position.
+    UpTo(Position),
+    /// The oldest one after which no entry is missing, or none if the log was never trimmed.
+    Oldest,
+}
+
+/// Returns a view of the log whose readers see as much history as it retains. The snapshot is
+/// chosen anew for each request, so a reader can continue after a trim has overtaken it.
+#[must_use]
+pub fn with_retained_history(log: ReadOnlyFileLog) -> ReadOnlyFileLog {
+    ReadOnlyFileLog {
+        choice: SnapshotChoice::Oldest,
+        ..log
+    }
 }
 
 impl ReadOnlyFileLog {
@@ -41,23 +60,43 @@ impl ReadOnlyFileLog {
             clock,
             id: chain.log,
             snapshots,
-            horizon_max: None,
+            choice: SnapshotChoice::Newest,
         })
     }
 
     /// Returns a view of the log without the snapshots above this horizon, which shows the state
-    /// before them.
+    /// before them. If the writer trims beyond the horizon, readers of the view fail as if entries
+    /// were lost.
     #[must_use]
     pub fn with_snapshots_up_to(&self, horizon: Position) -> Self {
         Self {
-            horizon_max: Some(horizon),
+            choice: SnapshotChoice::UpTo(horizon),
             ..self.clone()
         }
     }
 
+    /// The horizons of the snapshots that a reader may get, the best first.
+    fn candidates(&self, listing: &Listing) -> Vec<Position> {
+        let horizons = listing.snapshots.iter().copied();
+        match self.choice {
+            SnapshotChoice::Newest => horizons.rev().collect(),
+            SnapshotChoice::UpTo(max) => horizons.rev().filter(|&at| at <= max).collect(),
+            SnapshotChoice::Oldest => {
+                // An interrupted trim may have left segments before a gap, which the chain omits.
+                // If a segment is damaged, the reader of its entries reports that.
+                let segments = match recovery::chain(&*self.storage, listing, Some(self.id)) {
+                    Ok(Some(chain)) => chain.segments,
+                    _ => listing.segments.clone(),
+                };
+                let first = segments.first().copied().unwrap_or_default();
+                let is_trimmed = first > Position::ZERO.next();
+                horizons.filter(|&at| is_trimmed && at >= first).collect()
+            }
+        }
+    }
+
     fn open_snapshot(&self, listing: &Listing) -> Result<Option<SnapshotReader>, SnapshotError> {
-        let is_visible = |horizon: &&Position| self.horizon_max.is_none_or(|max| **horizon <= max);
-        for &horizon in listing.snapshots.iter().rev().filter(is_visible) {
+        for horizon in self.candidates(listing) {
             let open = || SnapshotReader::open(&*self.storage, horizon, Some(self.id));
             if self.snapshots == OnDamagedSnapshot::Fail {
                 return open().map(Some);
@@ -93,9 +132,9 @@ impl EventLog for ReadOnlyFileLog {
     }
 
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        let newest =
+        let chosen =
             directory::read_with_retry(&*self.storage, |listing| self.open_snapshot(listing))?;
-        Ok(newest.map(|reader| Box::new(reader) as Box<dyn SnapshotSource>))
+        Ok(chosen.map(|reader| Box::new(reader) as Box<dyn SnapshotSource>))
     }
 
     /// Always refuses with [`SnapshotError::ReadOnly`].

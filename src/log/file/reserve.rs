@@ -76,10 +76,14 @@ impl Reserve {
     /// Records that entries were refused for lack of space. If other programs have taken the
     /// reserve too, a compaction would only fail.
     pub(super) fn record_refusal(&self) {
+        self.is_reached.store(self.is_left(), Ordering::Relaxed);
+    }
+
+    /// Whether other programs have left the reserve alone.
+    pub(super) fn is_left(&self) -> bool {
         let free = self.storage.free_bytes();
         // Segments for membership records come out of the margin, so not all of it need be left.
-        let is_left = (self.margin.zip(free)).is_some_and(|(margin, free)| free >= margin / 2);
-        self.is_reached.store(is_left, Ordering::Relaxed);
+        (self.margin.zip(free)).is_some_and(|(margin, free)| free >= margin / 2)
     }
 
     pub(super) fn record_trim(&self) {

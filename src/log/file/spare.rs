@@ -10,6 +10,7 @@ use super::reserve::Reserve;
 use crate::ids::Position;
 use crate::storage::{self, Access, File, Storage, write_zeroes};
 use crate::sync::{Condvar, Mutex};
+use std::cmp::Ordering;
 use std::iter::successors;
 use std::sync::Arc;
 
@@ -161,6 +162,18 @@ impl Spare {
             Ok(())
         } else {
             Err(self.full_error())
+        }
+    }
+
+    /// Whether a compaction needs the rest of a segment of `size` bytes, of which `used` are written.
+    pub(super) fn is_reserved(&self, size: u64, used: u64) -> bool {
+        match size.cmp(&self.sizes.first) {
+            // The segment may come from the reserve. If entries could fill it, a program that keeps
+            // restarting on a full disk would use up the reserve.
+            Ordering::Less => !self.reserve.allows(0),
+            Ordering::Equal => false,
+            // The table may have grown a lot since the segment was allocated.
+            Ordering::Greater => self.reserve.is_outgrown(size.saturating_sub(used)),
         }
     }
 

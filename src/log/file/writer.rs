@@ -22,7 +22,6 @@ use crate::ids::{LogId, Position, SessionToken};
 use crate::log::codec::{self, Dictionary};
 use crate::log::{AppendError, AppendRefused, Indeterminate, Payload, ReadError};
 use crate::storage::{self, DirectWriter, File, Storage, write_zeroes};
-use std::cmp::Ordering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
@@ -264,15 +263,7 @@ impl Writer {
     /// Refuses entries if a compaction needs the rest of the current segment.
     pub(super) fn check_space(&self, spare: &Spare) -> Result<(), AppendRefused> {
         let ActiveSegment { size, offset, .. } = self.segment;
-        let is_needed = match size.cmp(&spare.sizes.first) {
-            // The segment may come from the reserve. If entries could fill it, a program that keeps
-            // restarting on a full disk would use up the reserve.
-            Ordering::Less => !spare.reserve.allows(0),
-            Ordering::Equal => false,
-            // The table may have grown a lot since the segment was allocated.
-            Ordering::Greater => spare.reserve.is_outgrown(size.saturating_sub(offset)),
-        };
-        if is_needed {
+        if spare.is_reserved(size, offset) {
             self.check_poison().map_err(poison_refusal)?;
             return Err(write_refusal(&spare.full_error()));
         }

@@ -26,6 +26,7 @@ mod process;
 mod proxy;
 pub mod recipes;
 pub mod scratch;
+pub mod trimmed;
 pub mod vectors;
 mod wait;
 

@@ -68,7 +68,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
     }
     let mut problems = Vec::new();
     let has = |role| overview.brokers.iter().any(|broker| broker.role == role);
-    let has_destination = has(Role::Leads) || has(Role::Serves);
+    let has_destination = has(Role::Leads) || has(Role::Serves) || overview.may_lack_brokers;
     let mut brokers = overview.brokers.iter();
     let drained = brokers.find(|broker| broker.role == Role::Leaves);
     if !has_destination && let Some(drained) = drained {
@@ -80,7 +80,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
         let advice = "Start the brokers. If they are running, they cannot reach the log: see their \
                       `deedbook.registry.failed` events.";
         problems.push(problem("no_broker", "No broker is alive.", advice));
-    } else if overview.leader.is_none() {
+    } else if overview.leader.is_none() && !overview.is_leader_unknown {
         let advice = "Wait: a leader is elected within seconds. Until then there is no failover \
                       and no balancing.";
         problems.push(problem("no_leader", "No broker leads.", advice));
@@ -101,7 +101,7 @@ fn find_problems(overview: &Overview) -> Vec<Problem> {
             }
             _ => IN_FLIGHT_MAX,
         };
-        in_flight.start.seconds > Some(limit)
+        in_flight.start.seconds_min > limit
             && overview.hooks.overlapping(&in_flight.bundle).is_none()
     };
     let stuck = overview.in_flight.iter().filter(is_stuck);
@@ -145,11 +145,13 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
         let advice = "Wait: it takes them back once its session is confirmed.";
         return problem("restarted", text, advice);
     }
+    let wait = format!(
+        "Wait: the leader reassigns them once the lease of {name} has expired, by default within \
+         11 s of its death. If it takes longer, check the leader"
+    );
     let advice = match &overview.leader {
-        Some(leader) => format!(
-            "Wait: the leader reassigns them once the lease of {name} has expired, by default \
-             within 11 s of its death. If it takes longer, check the leader, {leader}."
-        ),
+        Some(leader) => format!("{wait}, {leader}."),
+        None if overview.is_leader_unknown => format!("{wait}."),
         None => "Only a leader can reassign them: start a broker.".to_owned(),
     };
     let text = format!("{name} is dead. No broker serves its {bundles}.");
@@ -261,9 +263,10 @@ fn failed_hooks(overview: &Overview) -> impl Iterator<Item = Problem> {
 
 fn stuck_bundle(in_flight: &InFlight, rules: u32) -> Problem {
     let bundle = &in_flight.bundle;
-    let time = length(Duration::from_secs(
-        in_flight.start.seconds.unwrap_or_default(),
-    ));
+    let mut time = length(Duration::from_secs(in_flight.start.seconds_min));
+    if in_flight.start.seconds.is_none() {
+        time.insert_str(0, "at least ");
+    }
     let waits_for = in_flight.waits_for.as_ref().map(ToString::to_string);
     let broker = waits_for.unwrap_or_else(|| "a broker".to_owned());
     let (what, advice) = match in_flight.state.as_str() {
@@ -345,14 +348,22 @@ fn hot(overview: &Overview) -> Option<Problem> {
 fn summarize(overview: &Overview) -> String {
     let brokers = overview.brokers.iter();
     let alive = brokers.filter(|broker| broker.role != Role::Dead).count();
+    let noun = if overview.may_lack_brokers {
+        "known broker"
+    } else {
+        "broker"
+    };
     let cluster = format!(
         "{}, {} in {}",
-        count(alive, "broker"),
+        count(alive, noun),
         count(overview.bundles, "bundle"),
         count(overview.namespaces, "namespace")
     );
     let leader = match &overview.leader {
         Some(leader) => format!("{leader} leads"),
+        None if overview.is_leader_unknown => {
+            "the compacted log does not name the leader".to_owned()
+        }
         None => "no broker leads".to_owned(),
     };
     // The owner of a splitting bundle may still serve it.

@@ -60,8 +60,11 @@ impl Observer {
             if is_unavailable(&error) {
                 return Err(error);
             }
-            // It may have fallen behind what the log retains.
-            let mut history = ClusterHistory::new(Arc::clone(&self.connection.log));
+            // A repair or a restore may have replaced the records that were read.
+            let mut history = ClusterHistory::new(Arc::clone(&self.connection.history));
+            if let Some(members) = &members {
+                history.set_members(members);
+            }
             history.catch_up()?;
             self.history = history;
         }
@@ -69,15 +72,12 @@ impl Observer {
         if now.since(self.collected).as_secs() >= LOADS_KEPT {
             (self.loads, self.collected) = (self.connection.loads(), now);
         }
-        let history = &mut self.history;
+        let history = &self.history;
         let members = members.map(|members| apply_undrains(members, history.table()));
         let health = members
             .as_ref()
             .map(|members| self.connection.health(members));
         let hooks = Hooks::from_reports(health.unwrap_or_default(), history.table());
-        if let Some(members) = &members {
-            history.members.set_fallback_leader(members);
-        }
         let seen = Overview::new(&self.connection, history, members, &self.loads, hooks)?;
         Ok(judge(seen))
     }

@@ -68,6 +68,12 @@ pub(super) struct Overview {
     /// Whether this is a log in files that no process has open.
     #[serde(skip)]
     pub(super) is_abandoned: bool,
+    /// Whether idle brokers may be missing, because only trimmed records name them.
+    #[serde(skip)]
+    pub(super) may_lack_brokers: bool,
+    /// Whether only trimmed records say who leads.
+    #[serde(skip)]
+    pub(super) is_leader_unknown: bool,
     /// Whether the database may have lost commits, and no broker has rejoined since.
     #[serde(skip)]
     pub(super) is_recovering: bool,
@@ -168,6 +174,9 @@ pub(super) struct Start {
     since: Option<UnixTime>,
     /// How long ago that is, in seconds.
     pub(super) seconds: Option<u64>,
+    /// The same, or the age of the retained history if the change began before it.
+    #[serde(skip)]
+    pub(super) seconds_min: u64,
     pub(super) why: Option<Reason>,
     pub(super) position: u64,
 }
@@ -241,13 +250,16 @@ impl Overview {
             let has_failed = hooks.failed_hooks.iter().any(|it| it.broker == *broker);
             has_failed || listed.is_none() || !history.is_undated(broker, avoided)
         });
+        let is_by_log = listed.is_none() && !is_abandoned;
         Ok(Self {
+            may_lack_brokers: is_by_log && history.members.is_partial(),
+            is_leader_unknown: is_by_log && history.members.is_leader_unknown(),
             unwanted,
             idle_partitions,
             workers: workers(&members, namespaces.clone()),
             is_abandoned,
             is_recovering: connection.is_recovering()?,
-            write_refusal: connection.write_refusal()?,
+            write_refusal: connection.write_refusal(table)?,
             other_schemas: connection.other_schemas()?,
             verdict: String::new(),
             problems: Vec::new(),
@@ -413,8 +425,10 @@ impl Load {
 impl Start {
     fn new(bundle: &BundleId, position: Position, history: &ClusterHistory, now: UnixTime) -> Self {
         let since = history.times.at(position);
+        let latest = since.or(history.times.first()).unwrap_or(now);
         Self {
             since,
+            seconds_min: now.since(latest).as_secs(),
             seconds: since.map(|since| now.since(since).as_secs()),
             why: history
                 .moves

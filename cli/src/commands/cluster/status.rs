@@ -86,6 +86,9 @@ impl Display for Overview {
         self.write_offers(f)?;
         self.write_in_flight(f)?;
         self.write_moves(f)?;
+        if let Some(history) = self.describe_history() {
+            writeln!(f, "\n{history}")?;
+        }
         if !self.operators.is_empty() {
             writeln!(
                 f,
@@ -112,6 +115,12 @@ impl Overview {
             others => format!(" and {}", count(others, "other broker")),
         };
         format!("{text} The upgrade waits for {}{others}.", first.broker)
+    }
+
+    /// How far back the log reaches, if any retained entry has a time.
+    pub(super) fn describe_history(&self) -> Option<String> {
+        let start = clock(self.history_from?);
+        Some(format!("The retained history starts at {start}."))
     }
 
     /// Failed hooks that are too old to be a problem.

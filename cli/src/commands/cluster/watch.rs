@@ -5,9 +5,9 @@ use crate::commands::live::connection::Connection;
 use crate::commands::live::history::ClusterHistory;
 use crate::engine::is_unavailable;
 use crate::interrupt;
-use crate::moment::Moment;
+use crate::moment::{Moment, clock};
 use crate::printer::Printer;
-use crate::text::one_line;
+use crate::text::{one_line, warn};
 use crate::{Error, Status};
 use clap::Args;
 use std::sync::Arc;
@@ -33,12 +33,23 @@ impl Watch {
         let interrupted = interrupt::flag();
         let mut history = ClusterHistory::new(Arc::clone(&connection.history));
         if let Some(members) = connection.members()? {
-            history.members.set_fallback_leader(&members);
+            history.set_members(&members);
         }
         history.catch_up_with(|event| match self.since {
             Some(Moment(since)) if event.time >= Some(since) => printer.print_line(&event),
             _ => Ok(()),
         })?;
+        let first = history.times.first();
+        if let Some(Moment(since)) = self.since
+            && history.is_compacted
+            && first.is_none_or(|first| first > since)
+        {
+            let start = first.map_or_else(|| "the last compaction".to_owned(), clock);
+            warn(
+                printer.err,
+                &format!("the retained history starts at {start}"),
+            );
+        }
         let mut is_reachable = true;
         while !interrupted.is_set() {
             match history.next(PAUSE) {

@@ -6,21 +6,19 @@ use super::overview::{Overview, Role};
 use super::subject::Subject;
 use crate::commands::live::connection::Connection;
 use crate::commands::live::owned_since::OwnedSince;
+use crate::commands::live::past::Past;
 use crate::commands::offers::{describe_record, is_probe, offer_of};
-use crate::engine::TIMEOUT;
 use crate::moment::{Moment, as_stamp, clock};
 use crate::printer::Printer;
 use crate::text::{Grid, or_dash};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
-use deedbook::ids::{BrokerId, BundleId, Position};
-use deedbook::log::{Payload, TailItem};
+use deedbook::ids::{BrokerId, BundleId};
 use deedbook::state::{Record, Row};
-use deedbook::table::{Destination, Feed, FeedItem, Table, Times};
+use deedbook::table::{Destination, Table, Times};
 use serde::Serialize;
 use std::fmt;
-use std::sync::Arc;
 
 /// Show who serves a topic, bundle, key or namespace, since when, and with which fencing token
 #[derive(Debug, Args)]
@@ -96,15 +94,8 @@ impl Who {
     }
 
     fn answer_then(&self, connection: &Connection, at: UnixTime) -> Result<Answer, Error> {
-        let (table, times, owned_since) = read_until(connection, at)?;
-        if times.first().is_none_or(|first| first > at) {
-            let from = times.first().map(clock);
-            return Err(Error::NoHistory {
-                at: clock(at),
-                from,
-            });
-        }
-        self.answer(&table, &times, &owned_since, Some(at), None)
+        let past = Past::read(connection, at)?;
+        self.answer(&past.table, &past.times, &past.owned_since, Some(at), None)
     }
 
     fn answer(
@@ -153,45 +144,6 @@ impl Who {
             bundles: found.into_iter().map(describe).collect(),
             history_from: times.first(),
         })
-    }
-}
-
-/// The table as it was at a time by the clocks of the authors.
-fn read_until(connection: &Connection, at: UnixTime) -> Result<(Table, Times, OwnedSince), Error> {
-    let mut feed = Feed::new(Arc::clone(&connection.history), Position::ZERO.next());
-    let mut table = Table::default();
-    let mut times = Times::default();
-    let mut owned_since = OwnedSince::default();
-    // Whether a snapshot is all that the log has about bundles.
-    let mut is_compacted = false;
-    loop {
-        match feed.wait(TIMEOUT)?.ok_or(Error::Silent)? {
-            FeedItem::Jump(snapshot) => (table, is_compacted) = (*snapshot, true),
-            FeedItem::Tail(TailItem::CaughtUp { .. })
-                if is_compacted && times.first().is_none() =>
-            {
-                let from = Some("its last compaction, and no bundle has changed since".to_owned());
-                return Err(Error::NoHistory {
-                    at: clock(at),
-                    from,
-                });
-            }
-            FeedItem::Tail(TailItem::CaughtUp { .. }) => return Ok((table, times, owned_since)),
-            FeedItem::Tail(TailItem::Payload { position, payload }) => match payload {
-                Payload::Entry(entry) => {
-                    times.read(position, &entry);
-                    if times.at(position) > Some(at) {
-                        return Ok((table, times, owned_since));
-                    }
-                    if let Some(applied) = table.apply(position, &entry)? {
-                        let changes = applied.outcome.iter().flatten();
-                        is_compacted &= changes.clone().next().is_none();
-                        changes.for_each(|change| owned_since.read(change));
-                    }
-                }
-                Payload::Member(_) => table.skip(position),
-            },
-        }
     }
 }
 
@@ -253,6 +205,8 @@ impl Ownership {
 
 impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // The first retained entry may be later than the time that was asked about.
+        let known_from = (self.history_from).map(|from| from.min(self.at.unwrap_or(from)));
         let verb = match self.at {
             Some(at) => {
                 write!(f, "At {}: ", clock(at))?;
@@ -261,7 +215,7 @@ impl fmt::Display for Answer {
             None => "serves",
         };
         if let [only] = self.bundles.as_slice() {
-            let since = format!("since {}", only.since(self.history_from));
+            let since = format!("since {}", only.since(known_from));
             return writeln!(f, "{}", only.sentence(verb, &since));
         }
         let record = |row: &Ownership| {
@@ -279,7 +233,7 @@ impl fmt::Display for Answer {
         let table = Grid::new(&self.bundles)
             .name("bundle", |row| &row.bundle)
             .text("record", record)
-            .text("since", |row| row.since(self.history_from))
+            .text("since", |row| row.since(known_from))
             .number("fence", |row| or_dash(row.fence));
         write!(f, "{}\n{table}", self.asked)
     }

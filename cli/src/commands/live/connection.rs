@@ -5,11 +5,14 @@ use crate::Error;
 use crate::engine::{self, Inspected, WriteRefusal};
 use deedbook::balance::Reported;
 use deedbook::channel::{Cluster, Health};
-use deedbook::ids::BrokerId;
-use deedbook::log::file::{FileLog, inspect};
+use deedbook::clock::UnixTime;
+use deedbook::ids::{BrokerId, Position};
+use deedbook::internal::with_retained_history;
+use deedbook::log::file::FileLog;
 use deedbook::log::{EventLog, Members};
 use deedbook::planner::Profiles;
 use deedbook::storage::FsStorage;
+use deedbook::table::Table;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,8 +20,7 @@ use std::sync::Arc;
 /// A read-only connection, without a session.
 pub(crate) struct Connection {
     pub(crate) address: PathBuf,
-    pub(crate) log: Arc<dyn EventLog>,
-    /// The same log with all that it retains: in files the newest snapshot covers a part of that.
+    /// The log with all the history that it retains.
     pub(crate) history: Arc<dyn EventLog>,
     /// The brokers' shared state outside the log; `None` for files, where it stays in the process.
     shared: Option<Inspected>,
@@ -27,20 +29,12 @@ pub(crate) struct Connection {
 impl Connection {
     pub(crate) fn open(address: &Path) -> Result<Self, Error> {
         let shared = engine::inspect(address)?;
-        let (log, history): (Arc<dyn EventLog>, Arc<dyn EventLog>) = match &shared {
-            Some(Inspected { cluster, .. }) => {
-                (Arc::clone(cluster.log()), Arc::clone(cluster.log()))
-            }
-            None => {
-                let log = FileLog::builder(address).open_read_only()?;
-                let stat = inspect::stat(&FsStorage::existing(address)?)?;
-                let history = log.with_snapshots_up_to(stat.rebuilt_from());
-                (Arc::new(log), Arc::new(history))
-            }
+        let history: Arc<dyn EventLog> = match &shared {
+            Some(Inspected { cluster, .. }) => Arc::clone(cluster.log()),
+            None => Arc::new(with_retained_history(FileLog::open_read_only(address)?)),
         };
         Ok(Self {
             address: address.to_owned(),
-            log,
             history,
             shared,
         })
@@ -61,10 +55,18 @@ impl Connection {
         shared.map_or(Ok(Vec::new()), |shared| shared.server.other_schemas())
     }
 
-    pub(crate) fn write_refusal(&self) -> Result<Option<WriteRefusal>, Error> {
+    pub(crate) fn write_refusal(&self, table: &Table) -> Result<Option<WriteRefusal>, Error> {
         match &self.shared {
             Some(shared) => shared.server.write_refusal(),
-            None => Ok(disk::write_refusal(&self.address)),
+            None => Ok(disk::write_refusal(&self.address, table)),
+        }
+    }
+
+    /// When the snapshot with this horizon was written. Servers do not record that.
+    pub(crate) fn snapshot_time(&self, horizon: Position) -> Option<UnixTime> {
+        match &self.shared {
+            Some(_) => None,
+            None => disk::snapshot_time(&self.address, horizon),
         }
     }
 

@@ -132,6 +132,12 @@ impl Event {
         Some(Self::new(at, kind, namespace, text))
     }
 
+    /// The reader has continued from a snapshot, because the next records were trimmed.
+    pub(crate) fn skipped(at: At) -> Self {
+        let text = "was compacted before it was read to its end, so some changes are not shown";
+        Self::new(at, "skipped", "the log", text)
+    }
+
     /// A membership record; `broker` is the broker that it is about. None for guests.
     pub(crate) fn from_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
         let (kind, text) = match member {

@@ -10,12 +10,12 @@ use crate::commands::offers::{Step, StepReader};
 use crate::engine::TIMEOUT;
 use deedbook::balance::Balancer;
 use deedbook::clock::{Tick, UnixTime};
-use deedbook::ids::{BrokerId, Position};
+use deedbook::ids::{BrokerId, Epoch, Holder, Position};
 use deedbook::log::{EventLog, Members};
 use deedbook::planner::Avoided;
 use deedbook::protocol::{Config, Handovers};
 use deedbook::state::Entry;
-use deedbook::table::{Applied, Reader, ReaderEvent, Table, Times};
+use deedbook::table::{Applied, Reader, ReaderEvent, RowChange, Table, Times};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +35,10 @@ pub(crate) struct ClusterHistory {
     avoided_in_snapshot: BTreeMap<BrokerId, Avoided>,
     /// Whether the reader has caught up, so that further records are live.
     is_live: bool,
+    /// Whether the history begins with a snapshot.
+    pub(crate) is_compacted: bool,
+    /// The leader according to the registry, if there is one.
+    listed_leader: Option<(Epoch, Holder)>,
 }
 
 impl ClusterHistory {
@@ -50,6 +54,8 @@ impl ClusterHistory {
             handovers: Handovers::new(Config::default()),
             avoided_in_snapshot: BTreeMap::new(),
             is_live: false,
+            is_compacted: false,
+            listed_leader: None,
         }
     }
 
@@ -60,6 +66,7 @@ impl ClusterHistory {
     /// Sets the members whose handovers are tracked from here on.
     pub(crate) fn set_members(&mut self, members: &Members) {
         let now = tick(UnixTime::now());
+        self.listed_leader = members.leader_holder();
         self.handovers.on_members(now, members, self.reader.table());
     }
 
@@ -129,25 +136,38 @@ impl ClusterHistory {
                     self.times.note(position, UnixTime::now());
                 }
                 let broker = self.members.affected_broker(&member, self.reader.table());
-                self.members.read_member(position, &member);
+                self.members
+                    .read_member(position, &member, self.reader.table());
                 let event = Event::from_member(self.time_of(position), &member, broker);
                 event.into_iter().collect()
             }
-            ReaderEvent::Jumped { changes, .. } => {
-                self.moves.clear();
-                let now = tick(UnixTime::now());
-                let table = self.reader.table();
-                for change in &changes {
-                    self.handovers.on_change(now, None, change, table);
-                }
-                self.avoided_in_snapshot = self.avoided();
-                Vec::new()
+            ReaderEvent::Jumped { from, to, changes } => {
+                let is_overtaken = self.is_live || from > Position::ZERO.next();
+                self.restart_at_snapshot(&changes);
+                let at = (to.previous(), Some(UnixTime::now()));
+                Vec::from_iter(is_overtaken.then(|| Event::skipped(at)))
             }
             ReaderEvent::CaughtUp { .. } => {
                 self.is_live = true;
                 Vec::new()
             }
         }
+    }
+
+    /// Forgets what earlier records said, because the skipped ones may have changed any of it.
+    fn restart_at_snapshot(&mut self, changes: &[RowChange]) {
+        let table = self.reader.table();
+        self.members = LogMembers::at_snapshot(table, self.listed_leader.as_ref());
+        self.steps = StepReader::default();
+        self.times = Times::default();
+        self.moves.clear();
+        self.is_live = false;
+        self.is_compacted = true;
+        let now = tick(UnixTime::now());
+        for change in changes {
+            self.handovers.on_change(now, None, change, table);
+        }
+        self.avoided_in_snapshot = self.avoided();
     }
 
     fn read_applied(&mut self, entry: &Entry, applied: &Applied) -> Vec<Event> {

@@ -21,48 +21,111 @@ pub(crate) struct LogMembers {
     leaving: BTreeSet<SessionToken>,
     /// All sessions before this one have ended.
     ended_below: SessionToken,
-    /// The last leader that wrote something, or was elected.
-    leader: Option<(Epoch, Holder)>,
+    /// The sessions that have written an entry, began to drain or were elected.
+    active: BTreeSet<SessionToken>,
+    leadership: Leadership,
+    /// Whether sessions may have begun or ended in records that were trimmed.
+    is_partial: bool,
+}
+
+#[derive(Debug, Default)]
+enum Leadership {
+    #[default]
+    Vacant,
+    /// The last leader that wrote something, or was elected. Its session may have ended since.
+    Held(Epoch, Holder),
+    /// The records that name the leader were trimmed.
+    Unknown,
 }
 
 impl LogMembers {
-    pub(crate) fn read_member(&mut self, position: Position, member: &Member) {
+    /// The members at the horizon of a snapshot, which stores none. `listed` is the registry's
+    /// leader. If the snapshot has its epoch, it led then too.
+    pub(crate) fn at_snapshot(table: &Table, listed: Option<&(Epoch, Holder)>) -> Self {
+        let leadership = match listed {
+            Some((epoch, leader)) if *epoch == table.facts().epoch => {
+                Leadership::Held(*epoch, leader.clone())
+            }
+            _ => Leadership::Unknown,
+        };
+        Self {
+            leadership,
+            is_partial: true,
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn read_member(&mut self, position: Position, member: &Member, table: &Table) {
         match member {
-            Member::Opened => self.ended_below = SessionToken::at(position),
+            Member::Opened => {
+                self.ended_below = SessionToken::at(position);
+                self.leadership = Leadership::Vacant;
+                self.is_partial = false;
+            }
             Member::Joined { broker } => {
                 let earlier = self.logged.session_of(broker);
                 self.ended_sessions
                     .extend(earlier.map(|earlier| (earlier, position)));
             }
-            Member::Draining { session } => _ = self.leaving.insert(*session),
+            Member::Draining { session } => {
+                self.leaving.insert(*session);
+                self.active.insert(*session);
+            }
             Member::Left { session } => {
                 self.leaving.remove(session);
                 self.ended_sessions.insert(*session, position);
             }
-            _ => {}
+            Member::Elected { session } if self.has_ended(*session) => {}
+            Member::Elected { session } => {
+                self.active.insert(*session);
+                self.leadership = match self.affected_broker(member, table) {
+                    Some(name) => {
+                        Leadership::Held(Epoch::at(position), Holder::new(name, *session))
+                    }
+                    None => Leadership::Unknown,
+                };
+            }
+            Member::Resigned { epoch } => {
+                let current = self
+                    .leader()
+                    .map_or(table.facts().epoch, |(epoch, _)| epoch);
+                if *epoch >= current {
+                    self.leadership = Leadership::Vacant;
+                }
+            }
         }
         self.logged.apply(position, member);
-        if let Some(leader) = self.logged.leader_holder() {
-            self.leader = Some(leader);
-        }
     }
 
     pub(crate) fn read_entry(&mut self, entry: &Entry) {
+        self.active.insert(entry.author.session);
         if let Some(epoch) = entry.epoch {
-            self.leader = Some((epoch, entry.author.clone()));
+            self.leadership = Leadership::Held(epoch, entry.author.clone());
         }
     }
 
-    /// Uses the registry's leader unless the log names one.
-    pub(crate) fn set_fallback_leader(&mut self, members: &Members) {
-        if self.leader.is_none() {
-            self.leader = members.leader_holder();
+    /// Whether [`by_log`](Self::by_log) may lack brokers that are idle and hold nothing.
+    pub(crate) const fn is_partial(&self) -> bool {
+        self.is_partial
+    }
+
+    pub(crate) const fn is_leader_unknown(&self) -> bool {
+        matches!(self.leadership, Leadership::Unknown)
+    }
+
+    const fn leader(&self) -> Option<(Epoch, &Holder)> {
+        match &self.leadership {
+            Leadership::Held(epoch, leader) => Some((*epoch, leader)),
+            Leadership::Vacant | Leadership::Unknown => None,
         }
     }
 
     pub(crate) fn leads(&self, holder: &Holder) -> bool {
-        let leader = self.leader.as_ref();
-        leader.is_some_and(|(_, leader)| leader == holder)
+        self.leader().is_some_and(|(_, leader)| leader == holder)
+    }
+
+    fn has_ended(&self, session: SessionToken) -> bool {
+        session < self.ended_below || self.ended_sessions.contains_key(&session)
     }
 
     pub(crate) fn is_leaving(&self, holder: &Holder, table: &Table) -> bool {
@@ -90,8 +153,7 @@ impl LogMembers {
             Member::Opened => return None,
             Member::Joined { broker } => return Some(broker.clone()),
             Member::Resigned { epoch } => {
-                let leader = self.leader.as_ref();
-                let (_, leader) = leader.filter(|(known, _)| known == epoch)?;
+                let (_, leader) = self.leader().filter(|(known, _)| known == epoch)?;
                 return Some(leader.broker.clone());
             }
             Member::Draining { session }
@@ -107,21 +169,25 @@ impl LogMembers {
     }
 
     /// The members by the log alone. A session whose beginning was trimmed is known by what it
-    /// holds or has written.
+    /// holds, or by its retained records. Other authors in the table may have left long ago.
     pub(crate) fn by_log(&self, table: &Table) -> Members {
         let holders = table.holders().cloned();
         let authors = table.facts().sessions.iter();
+        let authors = authors.filter(|(_, session)| self.active.contains(session));
         let authors = authors.map(|(broker, session)| Holder::new(broker.clone(), *session));
         let mut sessions: BTreeMap<_, _> = self.logged.sessions().clone();
         for Holder { broker, session } in holders.chain(authors) {
-            if session >= self.ended_below && !self.ended_sessions.contains_key(&session) {
+            // A broker's new session ends its earlier one, without a record of that end.
+            let last_written = table.facts().sessions.get(&broker).copied();
+            let is_replaced = last_written.max(self.logged.session_of(&broker)) > Some(session);
+            if !is_replaced && !self.has_ended(session) {
                 let draining = self.leaving.contains(&session);
                 let info = MemberInfo { broker, draining };
                 sessions.entry(session).or_insert(info);
             }
         }
-        let leader = self.leader.as_ref().map(|(epoch, holder)| Leader {
-            epoch: *epoch,
+        let leader = self.leader().map(|(epoch, holder)| Leader {
+            epoch,
             session: holder.session,
         });
         apply_undrains(Members::new(sessions, leader, self.logged.newest()), table)

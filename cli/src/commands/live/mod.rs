@@ -9,4 +9,5 @@ pub(super) mod load;
 pub(super) mod members;
 pub(super) mod moves;
 pub(super) mod owned_since;
+pub(super) mod past;
 pub(super) mod reason;

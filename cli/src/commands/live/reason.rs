@@ -71,6 +71,11 @@ impl Reason {
                     because("leaving", format!("{author} is leaving"))
                 } else if members.leads(&entry.author) {
                     because("leader", "the leader rebalanced".to_owned())
+                } else if members.is_leader_unknown() {
+                    because(
+                        "asked",
+                        format!("{author} rebalanced or received a command"),
+                    )
                 } else {
                     because("asked", format!("{author} received a command"))
                 }

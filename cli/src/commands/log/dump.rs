@@ -1,17 +1,17 @@
 //! `deedbook log dump`: every record as it was written.
 
-use super::replay::oldest;
 use super::{Directory, before, file_name};
 use crate::commands::offers::{Step, StepReader, describe_record};
 use crate::engine::TIMEOUT;
 use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
 use crate::progress::Tracker;
+use crate::text::warn;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
 use deedbook::ids::{BundleId, Position};
-use deedbook::internal::EntryClass;
+use deedbook::internal::{EntryClass, with_retained_history};
 use deedbook::log::file::FileLog;
 use deedbook::log::file::inspect::{self, StoredRecord};
 use deedbook::log::{EventLog, Member, Payload, ReadError, TailItem};
@@ -112,55 +112,78 @@ impl Dump {
                 last: before(stat.end),
             });
         }
-        let open = || oldest(&FileLog::open_read_only(&self.directory.dir).ok()?, &stat).ok();
-        // With --from, earlier records are not read.
-        let log = self.from.is_none().then(open).flatten();
-        let mut steps = Steps(
-            log.map(|log| Reader::new(Arc::new(log))),
-            StepReader::default(),
-        );
-        let tracker = Tracker::printed_records(stat.end.get());
-        let records = inspect::records_from(storage, from)?
-            .take(self.max.unwrap_or(usize::MAX))
-            .map(|record| {
+        let log = FileLog::open_read_only(&self.directory.dir).ok();
+        let log = log.map(|log| Arc::new(with_retained_history(log)) as Arc<dyn EventLog>);
+        let tracker = &Tracker::printed_records(stat.end.get());
+        self.print(log, printer, |from| {
+            let records = inspect::records_from(storage.clone(), from)?;
+            Ok(records.map(move |record| {
                 let record = record?;
                 tracker.at(record.position.get())?;
-                Ok(steps.explain(Record::stored(&record)))
-            });
-        printer.print_list("records", records)?;
-        Ok(Status::Good)
+                Ok(Record::stored(&record))
+            }))
+        })
     }
 
-    /// Prints the records of a log on etcd, up to its current end.
+    /// Prints the records of a log on a server, up to its current end.
     fn run_shared(
         &self,
         log: &Arc<dyn EventLog>,
         printer: &mut Printer<'_>,
     ) -> Result<Status, Error> {
-        let from = self.from.unwrap_or_default();
-        let mut tail = match log.tail(from) {
-            // Without --from, begin with the first retained record.
-            Err(ReadError::Trimmed { horizon }) if self.from.is_none() => log.tail(horizon)?,
-            Err(ReadError::Trimmed { horizon }) => {
-                return Err(Error::NotRetained {
-                    position: from,
-                    first: horizon,
-                });
+        self.print(Some(Arc::clone(log)), printer, |mut from| {
+            let mut tail = loop {
+                match log.tail(from) {
+                    Err(ReadError::Trimmed { horizon }) if self.from == Some(from) => {
+                        return Err(Error::NotRetained {
+                            position: from,
+                            first: horizon,
+                        });
+                    }
+                    Err(ReadError::Trimmed { horizon }) if horizon > from => from = horizon,
+                    tail => break tail?,
+                }
+            };
+            let mut next = move || match tail.next(TIMEOUT)?.ok_or(Error::Silent)? {
+                TailItem::Payload { position, payload } => {
+                    Ok(Some(Record::new(position, &payload)))
+                }
+                TailItem::CaughtUp { .. } => Ok(None),
+            };
+            Ok(std::iter::from_fn(move || next().transpose()))
+        })
+    }
+
+    /// Prints the records, and continues after a trim that overtakes it. `open` returns the
+    /// retained records from a position on, and `log` is replayed to explain them.
+    fn print<I: Iterator<Item = Result<Record, Error>>>(
+        &self,
+        log: Option<Arc<dyn EventLog>>,
+        printer: &mut Printer<'_>,
+        open: impl Fn(Position) -> Result<I, Error>,
+    ) -> Result<Status, Error> {
+        // With --from, earlier records are not read.
+        let reader = log.filter(|_| self.from.is_none()).map(Reader::new);
+        let mut steps = Steps(reader, StepReader::default());
+        let mut records = open(self.from.unwrap_or_default())?;
+        let mut gaps = Vec::new();
+        let mut next = || loop {
+            match records.next().transpose() {
+                Err(Error::Record(ReadError::Trimmed { horizon })) => {
+                    gaps.push(horizon);
+                    records = open(horizon)?;
+                }
+                record => return Ok(record?.map(|record| steps.explain(record))),
             }
-            tail => tail?,
         };
-        let mut steps = Steps(
-            self.from.is_none().then(|| Reader::new(Arc::clone(log))),
-            StepReader::default(),
-        );
-        let mut next = || match tail.next(TIMEOUT)?.ok_or(Error::Silent)? {
-            TailItem::Payload { position, payload } => {
-                Ok(Some(steps.explain(Record::new(position, &payload))))
-            }
-            TailItem::CaughtUp { .. } => Ok(None),
-        };
-        let records = std::iter::from_fn(|| next().transpose());
-        printer.print_list("records", records.take(self.max.unwrap_or(usize::MAX)))?;
+        let explained = std::iter::from_fn(|| next().transpose());
+        printer.print_list("records", explained.take(self.max.unwrap_or(usize::MAX)))?;
+        for end in gaps {
+            let warning = format!(
+                "a compaction overtook the dump, so some records before position {end} are missing"
+            );
+            warn(printer.err, &warning);
+        }
         Ok(Status::Good)
     }
 }

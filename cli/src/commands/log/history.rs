@@ -1,16 +1,16 @@
 //! `deedbook log history`: every change of one bundle, accepted or rejected.
 
-use super::replay::{oldest, replay_each};
+use super::replay::replay_each;
 use super::{Source, dump};
 use crate::commands::offers::{StepReader, describe_record, record_with_offer};
-use crate::moment::as_stamp;
+use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
 use crate::text::count;
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
 use deedbook::ids::{BundleId, Position};
-use deedbook::internal::EntryClass;
+use deedbook::internal::{EntryClass, with_retained_history};
 use deedbook::log::EventLog;
 use deedbook::state::{Body, Entry, Row};
 use deedbook::table::{Applied, ReaderEvent, Table};
@@ -34,6 +34,9 @@ struct Output {
     bundle: String,
     /// Where reading began: the horizon of a snapshot, or the first position.
     from: u64,
+    /// The time of the first entry after that, about any bundle.
+    #[serde(serialize_with = "as_stamp")]
+    history_from: Option<UnixTime>,
     /// Its record there; none if it did not exist.
     at_first: Option<String>,
     events: Vec<Event>,
@@ -64,11 +67,12 @@ impl History {
             Some(log) => (log, None),
             None => {
                 let stat = self.source.directory.stat()?;
-                let log = oldest(&self.source.open_read_only()?, &stat)?;
+                let log = with_retained_history(self.source.open_read_only()?);
                 (Arc::new(log) as Arc<dyn EventLog>, Some(stat.end))
             }
         };
         let mut from = Position::ZERO.next();
+        let mut history_from = None;
         let mut at_first = None;
         let mut events = Vec::new();
         let mut steps = StepReader::default();
@@ -79,8 +83,11 @@ impl History {
                     .get(&self.bundle)
                     .map(|row| record_with_offer(table, &self.bundle, row));
                 events.clear();
+                history_from = None;
+                steps = StepReader::default();
             }
             ReaderEvent::Applied { entry, applied } => {
+                history_from = history_from.or(entry.written_at());
                 events.extend(self.event(entry, applied, table, &mut steps));
             }
             ReaderEvent::Member { .. } | ReaderEvent::CaughtUp { .. } => {}
@@ -88,6 +95,7 @@ impl History {
         printer.print(&Output {
             bundle: self.bundle.to_string(),
             from: from.get(),
+            history_from,
             at_first,
             events,
         })?;
@@ -194,6 +202,10 @@ impl fmt::Display for Output {
             self.bundle,
             count(self.events.len(), "event"),
             self.from,
-        )
+        )?;
+        match self.history_from {
+            Some(from) => writeln!(f, "the retained history starts at {}", clock(from)),
+            None => Ok(()),
+        }
     }
 }

@@ -5,7 +5,6 @@ use crate::engine::TIMEOUT;
 use crate::progress::Tracker;
 use deedbook::ids::Position;
 use deedbook::log::EventLog;
-use deedbook::log::file::{ReadOnlyFileLog, inspect};
 use deedbook::table::{self, Feed, Reader, ReaderEvent, Table, Tally};
 use std::sync::Arc;
 
@@ -64,22 +63,4 @@ pub(super) fn replay_each(
         }
     }
     Ok(reader)
-}
-
-/// The log from its beginning, or else from the oldest snapshot after which no entry is missing.
-pub(super) fn oldest(
-    log: &ReadOnlyFileLog,
-    stat: &inspect::Stat,
-) -> Result<ReadOnlyFileLog, Error> {
-    if stat.first() <= Position::ZERO.next() {
-        return Ok(log.with_snapshots_up_to(Position::ZERO));
-    }
-    let horizons = stat.snapshots.iter().map(|snapshot| snapshot.horizon);
-    for horizon in horizons.filter(|horizon| *horizon >= stat.first()) {
-        let log = log.with_snapshots_up_to(horizon);
-        if log.snapshot()?.is_some() {
-            return Ok(log);
-        }
-    }
-    Ok(log.clone())
 }

@@ -1,5 +1,6 @@
 //! `deedbook cluster` on the directory of a log: its output about brokers, moves and times.
 
+mod compacted;
 mod connections;
 mod offers;
 
@@ -33,6 +34,8 @@ impl Day {
     fn new() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let log = FileLog::builder(directory.path().join("log"))
+            // With the default size, these few records would never be trimmed.
+            .first_segment_bytes(256)
             .open()
             .unwrap();
         Self {

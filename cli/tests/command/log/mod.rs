@@ -7,6 +7,7 @@ mod disks;
 mod fences;
 mod fixture;
 mod refusals;
+mod trimmed;
 mod views;
 #[cfg(unix)]
 mod volumes;

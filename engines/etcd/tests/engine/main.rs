@@ -21,3 +21,4 @@ mod restore_backup;
 mod rooms_example;
 mod runtimes;
 mod services;
+mod trimmed;

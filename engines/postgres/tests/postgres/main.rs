@@ -32,6 +32,7 @@ mod roles;
 mod store_brokers;
 mod switchover;
 mod tls;
+mod trimmed;
 mod upgrade;
 mod workers;
 mod write_back;

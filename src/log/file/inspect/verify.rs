@@ -204,7 +204,10 @@ impl<'a> Verification<'a> {
         {
             self.report.flaw = recovery::check_end(newest, last.end).err();
         }
-        let is_clean = self.report.is_sound() && self.report.cut.is_none();
+        // If even the last segment was trimmed meanwhile, none of the current ones has been read.
+        let last_read = self.report.segments.last().map(|last| &last.first);
+        let has_end = last_read == self.segments.last();
+        let is_clean = has_end && self.report.is_sound() && self.report.cut.is_none();
         if is_clean || self.attempts >= ATTEMPTS_MAX {
             return Ok(false);
         }

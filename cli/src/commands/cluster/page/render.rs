@@ -68,6 +68,7 @@ pub(super) fn state(PageState { overview, keys }: &PageState) -> Markup {
             h2 { "Last moves" }
             @if overview.moves.is_empty() { p { "The log retains none." } }
             @else { (moves(&overview.moves)) }
+            @if let Some(history) = overview.describe_history() { p { (history) } }
         }
     }
 }
