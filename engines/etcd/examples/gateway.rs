@@ -14,6 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const LINE_BYTES_MAX: u64 = 4096;
 
 async fn serve(gateway: Channel, client: TcpStream) -> Result<(), HookError> {
+    client.set_nodelay(true)?; // Without it, a small write can wait 40 ms.
     let mut client = BufReader::new(client);
     let mut line = String::new();
     let mut first_line = (&mut client).take(LINE_BYTES_MAX);
@@ -24,6 +25,7 @@ async fn serve(gateway: Channel, client: TcpStream) -> Result<(), HookError> {
     let owner = gateway.find_owner(&rooms, key, TIMEOUT).result().await?;
     let forward = async {
         let mut server = TcpStream::connect(owner.address()).await?;
+        server.set_nodelay(true)?;
         server.write_all(line.as_bytes()).await?;
         copy_bidirectional(&mut client, &mut server).await?;
         Ok(())

@@ -80,12 +80,14 @@ async fn read_line(client: &mut Client) -> Result<String, HookError> {
 
 async fn forward(address: &str, room: &str, mut client: Client) -> Result<(), HookError> {
     let mut owner = TcpStream::connect(address).await?;
+    owner.set_nodelay(true)?;
     owner.write_all(format!("{room}\n").as_bytes()).await?;
     copy_bidirectional(&mut client, &mut owner).await?;
     Ok(())
 }
 
 async fn serve(node: Channel<Rooms>, names: Namespace, socket: TcpStream) -> Result<(), HookError> {
+    socket.set_nodelay(true)?; // Without it, a small write can wait 40 ms.
     let mut client = BufReader::new(socket);
     let room = read_line(&mut client).await?;
     let key = key_of(&room);

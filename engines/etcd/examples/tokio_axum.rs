@@ -51,6 +51,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         TcpSocket::new_v6()
     }?;
     socket.set_reuseaddr(true)?;
+    socket.set_nodelay(true)?; // Connections inherit it. Without it, a small write can wait 40 ms.
     socket.bind(local)?;
     let options = Options::default().wait_for_servers(Duration::from_secs(120));
     let cluster = EtcdCluster::connect_on(Handle::current(), [etcd], options);

@@ -73,6 +73,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
         TcpSocket::new_v6()
     }?;
     socket.set_reuseaddr(true)?;
+    socket.set_nodelay(true)?; // Connections inherit it. Without it, a small write can wait 40 ms.
     socket.bind(local)?;
 
     let options = Options::default().session_ttl(Duration::from_secs(ttl));

@@ -3,6 +3,7 @@
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::routing::post;
+use axum::serve::ListenerExt;
 use axum::{Extension, Router};
 use deedbook::{Channel, Cuts, Namespace, Served};
 use deedbook_postgres::{FencedStore, Options};
@@ -73,6 +74,8 @@ async fn main() -> Result<(), Error> {
         .route("/topics/{name}", post(publish))
         .layer(routing.clone())
         .with_state(app);
+    // Without TCP_NODELAY, a forwarded response can wait 40 ms for an acknowledgement.
+    let listener = listener.tap_io(|socket| _ = socket.set_nodelay(true));
     let server = axum::serve(listener, router).with_graceful_shutdown(routing.stopped());
     let server = tokio::spawn(server.into_future());
     println!("ready at http://{address}");
