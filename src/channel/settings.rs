@@ -95,7 +95,7 @@ impl Settings {
             cluster: None,
             placement: None,
             config: Config::default(),
-            policy: Policy::default(),
+            policy: Policy::with_history(),
             balancer: None,
             balancing_speedup: 1,
             measure: None,

@@ -38,6 +38,7 @@
 
 mod attempt;
 mod error;
+mod history;
 mod policy;
 mod worker;
 
@@ -45,3 +46,4 @@ pub use attempt::{Attempt, Config, End, Progress, Report};
 pub use error::Error;
 pub use policy::{Counters, Policy, Reason};
 pub use worker::Compactor;
+pub(crate) use worker::Goal;

@@ -23,12 +23,20 @@ pub struct Policy {
     /// Ignore that percentage while there are fewer entries than this. Default 10,000.
     pub dead_entries_min: u64,
     /// Compact after this interval if there is any entry after the snapshot. Default 1 hour.
+    ///
+    /// A leader also trims a quiet log on a server at this interval, without writing a snapshot.
     pub interval_max: Duration,
     /// The minimum time between two attempts, including failed ones. Default 10 seconds.
     ///
     /// If a log in files has filled its volume, the leader applies the policy as if another hour had
     /// passed. With the defaults, it then compacts at once.
     pub interval_min: Duration,
+    /// How many of the newest changes a leader leaves in a log on PostgreSQL or etcd, so that the
+    /// `deedbook` command can explain them. Every new reader replays them. They do not count
+    /// towards the thresholds above. Logs in files and in memory ignore this field.
+    ///
+    /// Default 0, but **a broker that is given no policy keeps 10,000**.
+    pub changes_kept: u64,
 }
 
 impl Default for Policy {
@@ -40,6 +48,7 @@ impl Default for Policy {
             dead_entries_min: 10_000,
             interval_max: Duration::from_secs(3_600),
             interval_min: Duration::from_secs(10),
+            changes_kept: 0,
         }
     }
 }
@@ -75,6 +84,15 @@ pub enum Reason {
 }
 
 impl Policy {
+    /// The policy of a broker that is given none. It differs from the default, from which programs
+    /// derive policies that are expected to empty the log.
+    pub(crate) fn with_history() -> Self {
+        Self {
+            changes_kept: 10_000,
+            ..Self::default()
+        }
+    }
+
     /// Whether compaction is due now, and why.
     #[must_use]
     pub fn due(&self, counters: &Counters, now: Tick) -> Option<Reason> {

@@ -2,11 +2,13 @@
 
 use super::attempt::{Attempt, Config, End, Progress, Report};
 use super::error::Error;
-use crate::ids::Epoch;
-use crate::log::EventLog;
+use super::history::History;
+use crate::ids::{Epoch, Position};
+use crate::log::{EventLog, Payload, TailItem};
 use crate::pending::{self, Completer, Pending};
 use crate::sync::thread::{self, JoinHandle};
 use crate::sync::{Condvar, Mutex};
+use crate::table::{self, Feed, FeedItem};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,10 +62,21 @@ struct State {
     stop_reason: Option<Error>,
 }
 
+/// How far to compact. If the log is only trimmed, no table is read and the [`Report`] is empty.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Goal {
+    /// Run an attempt with this end.
+    UpTo(End),
+    /// Leave this many of the newest changes after the snapshot. Only trim if there are no more.
+    Keep(u64),
+    /// Only trim to the existing snapshot, which lets the engine free its space.
+    Trim,
+}
+
 #[derive(Debug)]
 struct Request {
     epoch: Epoch,
-    end: End,
+    goal: Goal,
     completer: Completer<Result<Report, Error>>,
     pending: Pending<Result<Report, Error>>,
 }
@@ -95,6 +108,11 @@ impl Compactor {
     /// request is already queued, both share one attempt, with the epoch and end of the later
     /// request.
     pub fn request(&self, epoch: Epoch, end: End) -> Pending<Result<Report, Error>> {
+        self.request_goal(epoch, Goal::UpTo(end))
+    }
+
+    /// As [`request`](Self::request), for any goal.
+    pub(crate) fn request_goal(&self, epoch: Epoch, goal: Goal) -> Pending<Result<Report, Error>> {
         let mut state = self.shared.state.lock();
         if let Some(error) = &state.stop_reason {
             return pending::ready(Err(error.clone()));
@@ -102,14 +120,14 @@ impl Compactor {
         let pending = match &mut state.queued {
             Some(queued) => {
                 queued.epoch = epoch;
-                queued.end = end;
+                queued.goal = goal;
                 queued.pending.clone()
             }
             queued => {
                 let (completer, pending) = pending::channel();
                 *queued = Some(Request {
                     epoch,
-                    end,
+                    goal,
                     completer,
                     pending: pending.clone(),
                 });
@@ -176,13 +194,49 @@ impl Shared {
     }
 
     fn compact(&self, request: &Request) -> Result<Report, Error> {
+        let end = match request.goal {
+            Goal::UpTo(end) => Some(end),
+            Goal::Keep(changes) => self.find_history(changes)?.map(End::At),
+            Goal::Trim => None,
+        };
+        let Some(end) = end else {
+            let horizon = self.horizon()?;
+            let trimmed = self.log.trim(horizon);
+            trimmed.map_err(|source| Error::Trim { horizon, source })?;
+            return Ok(Report::default());
+        };
         let log = Arc::clone(&self.log);
         let mut attempt =
-            Attempt::new(log, request.epoch, request.end, self.config.clone()).in_background();
+            Attempt::new(log, request.epoch, end, self.config.clone()).in_background();
         loop {
             self.wait_while_paused()?;
             if let Progress::Done(report) = attempt.step(STOP_CHECK_INTERVAL)? {
                 return Ok(report);
+            }
+        }
+    }
+
+    /// The horizon of the newest snapshot; zero if there is none.
+    fn horizon(&self) -> Result<Position, table::Error> {
+        let snapshot = self.log.snapshot()?;
+        Ok(snapshot.map_or(Position::ZERO, |snapshot| snapshot.horizon()))
+    }
+
+    /// Where the newest changes begin, or `None` if no older record follows the snapshot. It has to
+    /// read the log, because positions have gaps and an entry can have many changes.
+    fn find_history(&self, changes_kept: u64) -> Result<Option<Position>, Error> {
+        let mut feed = Feed::new(Arc::clone(&self.log), self.horizon()?);
+        let mut history = History::new(changes_kept);
+        loop {
+            self.wait_while_paused()?;
+            match feed.wait(STOP_CHECK_INTERVAL)? {
+                Some(FeedItem::Tail(TailItem::Payload { position, payload })) => match payload {
+                    Payload::Entry(entry) => history.push(position, entry.changes().len() as u64),
+                    Payload::Member(_) => history.push(position, 0),
+                },
+                Some(FeedItem::Tail(TailItem::CaughtUp { .. })) => return Ok(history.start()),
+                Some(FeedItem::Jump(_)) => history = History::new(changes_kept),
+                None => {}
             }
         }
     }

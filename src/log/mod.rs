@@ -214,6 +214,16 @@ pub trait EventLog: Send + Sync + Debug {
     /// The capabilities and limits of this engine.
     fn limits(&self) -> Limits;
 
+    /// Whether the log is on a server that keeps nothing below the horizon, as on PostgreSQL and
+    /// etcd. A leader then leaves the [newest changes](crate::compactor::Policy::changes_kept)
+    /// after its snapshots, and also calls [`trim`](Self::trim) while the log is quiet. A new
+    /// broker waits for the existing entries, so that it does not take them for current events.
+    ///
+    /// The default is `false`. A wrapper around another log should forward the call.
+    fn is_on_server(&self) -> bool {
+        false
+    }
+
     /// Submits an entry and returns immediately.
     fn append(&self, append: Append) -> Pending<AppendResult>;
 

@@ -20,6 +20,10 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
+/// How long to wait for a server to send more of the existing entries. After that, the remaining
+/// ones are delivered one by one.
+const GATHER_TIMEOUT: Duration = Duration::from_secs(5);
+
 impl Table {
     /// Loads and fully validates the table of a snapshot.
     ///
@@ -343,6 +347,13 @@ impl Feed {
         let mut table = Table::default();
         let mut members = Vec::new();
         let start = table.next();
+        // A server's entries can be weeks old. Delivered one by one, they would reach listeners and
+        // metrics, and start cool-downs, as if they had just been written.
+        let timeout = if self.log.is_on_server() {
+            GATHER_TIMEOUT
+        } else {
+            Duration::ZERO
+        };
         let last = loop {
             let end = Position::new(u64::MAX);
             let mut on_member = |position, member: &Member| {
@@ -353,7 +364,7 @@ impl Feed {
                 let payload = Payload::Member(member.clone());
                 members.push(TailItem::Payload { position, payload });
             };
-            match self.replay_with(&mut table, end, Duration::ZERO, None, &mut on_member) {
+            match self.replay_with(&mut table, end, timeout, None, &mut on_member) {
                 // The snapshot may cover later records that supersede these.
                 Ok(Replay::Jumped) => members.clear(),
                 Ok(Replay::Read(_)) => {}

@@ -101,7 +101,8 @@ impl EtcdLog {
             .kvs()
             .first()
             .and_then(position_in)
-            .is_none_or(|floor| floor < horizon)
+            .unwrap_or_default()
+            < horizon
         {
             let put = TxnOp::put(floor, horizon.to_string(), None);
             self.connection.txn(&Txn::new().and_then([put])).await?;
@@ -172,6 +173,10 @@ impl EventLog for EtcdLog {
             guards: true,
             members_in_order: true,
         }
+    }
+
+    fn is_on_server(&self) -> bool {
+        true
     }
 
     fn append(&self, append: Append) -> Pending<AppendResult> {

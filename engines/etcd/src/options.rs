@@ -134,8 +134,9 @@ impl Options {
         self
     }
 
-    /// Compacts the history of etcd after each trim. Use it only on a dedicated etcd: other
-    /// applications may still need their history. Default: rely on etcd's auto-compaction.
+    /// Compacts the history of etcd after each trim, which a leader does at least every
+    /// [`interval_max`](deedbook::compactor::Policy::interval_max). Use it only on a dedicated etcd:
+    /// other applications may still need their history. Default: rely on etcd's auto-compaction.
     ///
     /// With authentication, recent versions of etcd allow this only to the role `root`. Without that
     /// role, the first trim reports the refusal, and the log is still trimmed.

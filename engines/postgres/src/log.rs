@@ -136,6 +136,10 @@ impl EventLog for PostgresLog {
         }
     }
 
+    fn is_on_server(&self) -> bool {
+        true
+    }
+
     fn append(&self, append: Append) -> Pending<AppendResult> {
         let (completer, pending) = pending::channel();
         match self.queue.try_send((append, completer)) {

@@ -3,7 +3,7 @@
 use crate::channel::observe::failures::{Failures, Source};
 use crate::channel::observe::trace;
 use crate::clock::Tick;
-use crate::compactor::{self, Compactor, Counters, End, Policy, Report};
+use crate::compactor::{self, Compactor, Counters, End, Goal, Policy, Report};
 use crate::ids::Epoch;
 use crate::log::EventLog;
 use crate::log::file::FileLog;
@@ -22,6 +22,7 @@ pub(crate) struct Compaction {
     log: Arc<dyn EventLog>,
     /// The same log, if it is in files.
     file_log: Option<FileLog>,
+    is_on_server: bool,
     policy: Policy,
     /// Its thread starts with the first compaction.
     compactor: Option<Compactor>,
@@ -29,7 +30,10 @@ pub(crate) struct Compaction {
     /// How many records had been read when the last attempt began, and the last successful one.
     requested_at: u64,
     compacted_at: u64,
-    snapshot_rows: u64,
+    /// How many rows the table had at those two times. A snapshot that lies behind the end has
+    /// other rows, but the history after it must not make the next compaction due any sooner.
+    requested_rows: u64,
+    compacted_rows: u64,
     /// The number of changes minus the number of entries read since the last attempt began.
     extra_changes: u64,
     last_attempt: Option<Tick>,
@@ -51,16 +55,26 @@ pub(crate) struct LogState {
 }
 
 impl Compaction {
-    pub(crate) fn new(log: Arc<dyn EventLog>, file_log: Option<FileLog>, policy: Policy) -> Self {
+    pub(crate) fn new(
+        log: Arc<dyn EventLog>,
+        file_log: Option<FileLog>,
+        mut policy: Policy,
+    ) -> Self {
+        let is_on_server = log.is_on_server();
+        if !is_on_server {
+            policy.changes_kept = 0;
+        }
         Self {
             log,
             file_log,
+            is_on_server,
             policy,
             compactor: None,
             running: None,
             requested_at: 0,
             compacted_at: 0,
-            snapshot_rows: 0,
+            requested_rows: 0,
+            compacted_rows: 0,
             extra_changes: 0,
             last_attempt: None,
             has_failed: false,
@@ -72,8 +86,14 @@ impl Compaction {
         self.extra_changes += entry.changes().len().saturating_sub(1) as u64;
     }
 
-    /// Records the result of the last attempt, and starts another if one is due.
-    pub(crate) fn check(&mut self, now: Tick, state: LogState, failures: &Failures) {
+    /// Records the result of the last attempt, and starts another if one is due. Returns when the
+    /// next periodic one is.
+    pub(crate) fn check(
+        &mut self,
+        now: Tick,
+        state: LogState,
+        failures: &Failures,
+    ) -> Option<Tick> {
         if let Some(answer) = self.running.as_ref().and_then(Pending::get) {
             self.running = None;
             self.last_attempt = Some(now);
@@ -85,12 +105,12 @@ impl Compaction {
             if std::mem::take(&mut self.has_failed) {
                 failures.set(Source::Compaction, None);
             }
-            return;
+            return None;
         };
         let counters = Counters {
-            entries: state.records.saturating_sub(self.compacted_at) + self.extra_changes,
+            entries: self.removable_changes(state),
             bytes: None,
-            snapshot_rows: self.snapshot_rows,
+            snapshot_rows: self.compacted_rows,
             rows: state.rows,
             last_attempt: *self.last_attempt.get_or_insert(now),
         };
@@ -105,21 +125,51 @@ impl Compaction {
                 due_by = now.after(Policy::default().interval_max);
             }
         }
-        let is_due = is_retry_due || self.policy.due(&counters, due_by).is_some();
+        // On a server, the interval also ends while the log is quiet. Otherwise the next entry would
+        // set off its own compaction, and etcd would keep every load report until then.
+        let period = self.policy.interval_max.max(self.policy.interval_min);
+        let periodic_at = self
+            .is_on_server
+            .then(|| counters.last_attempt.after(period));
+        let is_due = is_retry_due
+            || periodic_at.is_some_and(|at| at <= now)
+            || self.policy.due(&counters, due_by).is_some();
         if self.running.is_none() && is_due {
+            let goal = match self.policy.changes_kept {
+                _ if state.records == self.compacted_at => Goal::Trim,
+                0 => Goal::UpTo(End::CaughtUp),
+                changes => Goal::Keep(changes),
+            };
             self.requested_at = state.records;
+            self.requested_rows = state.rows;
             self.extra_changes = 0;
-            self.running = Some(self.request(epoch));
+            self.running = Some(self.request(epoch, goal));
+        }
+        periodic_at.filter(|_| self.running.is_none())
+    }
+
+    /// Estimates how many changes a compaction would remove.
+    fn removable_changes(&self, state: LogState) -> u64 {
+        let read = state.records.saturating_sub(self.compacted_at) + self.extra_changes;
+        // Until this broker's first compaction, what it has read includes the history that stays.
+        // After that, each new change displaces an old one.
+        if self.compacted_at == 0 {
+            read.saturating_sub(self.policy.changes_kept)
+        } else {
+            read
         }
     }
 
     fn record_result(&mut self, result: Result<Report, compactor::Error>, failures: &Failures) {
-        trace::compacted(&result);
+        let has_only_trimmed = result == Ok(Report::default());
+        if !has_only_trimmed {
+            trace::compacted(&result);
+        }
         self.has_failed = result.is_err();
         match result {
-            Ok(report) => {
+            Ok(_) => {
                 self.compacted_at = self.requested_at;
-                self.snapshot_rows = report.rows_after;
+                self.compacted_rows = self.requested_rows;
                 failures.set(Source::Compaction, None);
             }
             Err(error) => {
@@ -131,14 +181,74 @@ impl Compaction {
         }
     }
 
-    fn request(&mut self, epoch: Epoch) -> Pending<Result<Report, compactor::Error>> {
+    fn request(&mut self, epoch: Epoch, goal: Goal) -> Pending<Result<Report, compactor::Error>> {
         let start = || Compactor::start(Arc::clone(&self.log), compactor::Config::default());
         match self.compactor.take().map_or_else(start, Ok) {
-            Ok(compactor) => self
-                .compactor
-                .insert(compactor)
-                .request(epoch, End::CaughtUp),
+            Ok(compactor) => self.compactor.insert(compactor).request_goal(epoch, goal),
             Err(error) => pending::ready(Err(error)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::BootClock;
+    use crate::ids::LogId;
+    use crate::log::MemoryLog;
+
+    fn in_memory() -> Compaction {
+        let log = Arc::new(MemoryLog::new(LogId::new(1), Arc::new(BootClock)));
+        Compaction::new(log, None, Policy::with_history())
+    }
+
+    fn on_server(policy: Policy) -> Compaction {
+        Compaction {
+            is_on_server: true,
+            policy,
+            ..in_memory()
+        }
+    }
+
+    /// The minutes in which an attempt begins, given how many records were read by each minute.
+    fn attempts(mut compaction: Compaction, minutes: u64, records: fn(u64) -> u64) -> Vec<u64> {
+        let failures = Failures::default();
+        let begins = |minute: &u64| {
+            let now = Tick::ZERO.after(Duration::from_secs(60 * minute));
+            let state = LogState {
+                epoch: Some(Epoch::new(1)),
+                records: records(*minute),
+                rows: 100,
+                snapshot_bytes: 0,
+            };
+            compaction.check(now, state, &failures);
+            let Some(running) = compaction.running.clone() else {
+                return false;
+            };
+            running.wait().unwrap().unwrap();
+            compaction.check(now, state, &failures);
+            true
+        };
+        (0..=minutes).filter(begins).collect()
+    }
+
+    #[test]
+    fn entry_after_a_quiet_period_starts_no_compaction_on_a_server() {
+        let records = |minute| if minute < 150 { 5 } else { 6 };
+        for policy in [Policy::default(), Policy::with_history()] {
+            assert_eq!(attempts(on_server(policy), 200, records), [60, 120, 180]);
+        }
+        assert_eq!(attempts(in_memory(), 200, records), [60, 150]);
+    }
+
+    #[test]
+    fn history_does_not_make_compactions_more_frequent() {
+        let without = attempts(in_memory(), 35, |minute| 1_000 * minute);
+        assert_eq!(without, [10, 20, 30]);
+        // This leader reads a full history when it starts.
+        let with = attempts(on_server(Policy::with_history()), 35, |minute| {
+            10_000 + 1_000 * minute
+        });
+        assert_eq!(with, without);
     }
 }

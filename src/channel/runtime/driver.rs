@@ -398,10 +398,10 @@ impl Stepper {
         }
         // A task needs only the lease, and restarts while the log is unreachable.
         let backoff = core.jobs.start_tasks(core, now);
-        self.compaction.check(now, state, &core.failures);
+        let compaction = self.compaction.check(now, state, &core.failures);
         let retry = self.deferred.submit_due(now);
         let report = self.reporting.health.run(core, now);
-        [wake, self.serving_until, retry, report, backoff]
+        [wake, self.serving_until, retry, report, backoff, compaction]
             .into_iter()
             .chain(while_ready)
             .flatten()
