@@ -2,6 +2,7 @@
 
 use crate::setup::*;
 use deedbook::balance::{LoadStore, Reported};
+use deedbook::channel::Health;
 use deedbook::internal::{Failures, with_engine_failures};
 use deedbook::planner::{BrokerLoad, LoadReport, Placement};
 use deedbook::{
@@ -46,6 +47,34 @@ fn keys_behind_a_hook_that_keeps_trying_are_listed_after_the_hook_timeout() {
     assert!(problems(&a).contains(&format!("{} has not been served", whole())));
     acquire.done();
     until(|| problems(&a).is_empty());
+}
+
+#[test]
+fn lasting_problem_is_published_every_ten_seconds_and_its_end_at_once() {
+    let (cluster, clock) = manual_cluster();
+    let (sender, acquires) = mpsc::channel();
+    let a = start(Channel::join(cluster.clone(), name("a")).handler(ManualAcquire(sender)));
+    let _placed = a.place(&whole());
+    let acquire = acquires.recv_timeout(LIMIT).unwrap();
+    let after_a_second = || {
+        clock.advance(Duration::from_secs(1));
+        catch_up(&a);
+        let reports = Health::of_members(&cluster.loads().profiles(), &a.members());
+        Some(
+            reports
+                .get(&name("a"))?
+                .unserved
+                .first()?
+                .unserved_for
+                .as_secs(),
+        )
+    };
+    let mut published = Vec::from_iter((0..41).filter_map(|_| after_a_second()));
+    published.dedup();
+    assert_eq!(published, [1, 2, 3, 4, 5, 6, 7, 8, 9, 19, 29, 39]);
+    acquire.done();
+    catch_up(&a);
+    assert_eq!(after_a_second(), None);
 }
 
 #[test]

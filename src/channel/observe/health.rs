@@ -111,6 +111,17 @@ impl Health {
         name.as_str().starts_with(PREFIX)
     }
 
+    /// The report without the parts that change merely because time passes.
+    pub(super) fn without_durations(mut self) -> Self {
+        for bundle in &mut self.unserved {
+            bundle.unserved_for = Duration::ZERO;
+        }
+        if let Some(failure) = &mut self.last_failure {
+            failure.ago = Duration::ZERO;
+        }
+        self
+    }
+
     /// Each value has one field per line. An error comes last, as it may have several lines.
     pub(super) fn to_labels(&self, session: SessionToken) -> Labels {
         let short = |error: &str| error.chars().take(ERROR_CHARS_MAX).collect::<String>();

@@ -15,8 +15,9 @@ use std::time::Duration;
 
 /// How often a broker checks its health while hooks run. Shorter delays are not reported.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// How often it repeats a report that contains only a failed hook, and for how long.
+/// How often it repeats a report in which only the durations have changed.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// For how long it reports a failed hook.
 const FAILURE_RETENTION: Duration = Duration::from_secs(600);
 /// How often a healthy leader republishes its strategy. Stores drop reports after a few minutes.
 const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
@@ -26,6 +27,9 @@ const STRATEGY_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) struct HealthReporter {
     store: Arc<dyn LoadStore>,
     due: Option<Tick>,
+    /// The last report without its durations, and when to repeat it.
+    published: Option<(SessionToken, Health)>,
+    repeat_at: Tick,
     /// The session at the last update.
     session: Option<SessionToken>,
     /// Whether to publish even an empty report: it replaces another, or announces a session.
@@ -57,6 +61,8 @@ impl HealthReporter {
             constraints: None,
             store,
             due: None,
+            published: None,
+            repeat_at: Tick::ZERO,
             must_publish: false,
             drain_signal: drain_check(broker),
             drain_signal_version: None,
@@ -130,7 +136,10 @@ impl HealthReporter {
 
     /// Schedules a check, because a hook has failed or keys may be unserved.
     pub(crate) fn check_soon(&mut self, now: Tick) {
-        let at = now.after(CHECK_INTERVAL);
+        self.check_by(now.after(CHECK_INTERVAL));
+    }
+
+    fn check_by(&mut self, at: Tick) {
         self.due = Some(self.due.map_or(at, |due| due.min(at)));
     }
 
@@ -178,10 +187,24 @@ impl HealthReporter {
         if (std::mem::replace(&mut self.must_publish, has_content) || has_content)
             && let Some((name, session)) = report_name(&core.broker).zip(session)
         {
-            let mut report = LoadReport::new();
-            report.profile.labels = health.to_labels(session.session);
-            self.store.publish_report(&name, report);
+            self.publish(&name, session.session, &health, now);
         }
         self.due
+    }
+
+    /// Publishes a report, or postpones it if it says nothing new. On a server, each one is a write.
+    fn publish(&mut self, name: &BrokerId, session: SessionToken, health: &Health, now: Tick) {
+        let content = Some((session, health.clone().without_durations()));
+        // During the first seconds, an outdated duration would be wrong by a large factor.
+        let mut durations = health.unserved.iter().map(|bundle| bundle.unserved_for);
+        let is_recent = durations.any(|duration| duration < REPEAT_INTERVAL);
+        if content == self.published && !is_recent && now < self.repeat_at {
+            return self.check_by(self.repeat_at);
+        }
+        self.published = content;
+        self.repeat_at = now.after(REPEAT_INTERVAL);
+        let mut report = LoadReport::new();
+        report.profile.labels = health.to_labels(session);
+        self.store.publish_report(name, report);
     }
 }
