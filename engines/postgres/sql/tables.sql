@@ -1,4 +1,4 @@
--- One deedbook cluster: schema version 4. Run this in one transaction. It creates the schema, or
+-- One deedbook cluster: schema version 4.1. Run this in one transaction. It creates the schema, or
 -- upgrades any earlier version while brokers are running.
 --
 -- The tables are private to the engine.
@@ -128,7 +128,8 @@ if to_regclass('deedbook.heartbeats') is null then
     create table deedbook.lossless (database oid primary key, writer text);
 
     -- Running brokers may use other roles than this one.
-    for granted in select privilege_type, coalesce(nullif(grantee, 0)::regrole::text, 'public') role
+    for granted in select privilege_type,
+            coalesce(nullif(grantee, 0)::regrole::text, 'public') as role
         from pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner)))
         where oid = 'deedbook.sessions'::regclass
     loop

@@ -9,8 +9,9 @@ use deedbook::ids::LogId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The version of the schema. The engine also runs on the earlier ones.
-const VERSION: u64 = 4;
+/// The version of the schema, as `head.revision` and a minor number. The engine also runs on the
+/// earlier ones.
+const VERSION: (u64, u64) = (4, 1);
 
 /// The highest `head.version` of these schemas. A higher one is meant to lock this release out.
 const REQUIRED_VERSION_MAX: u64 = 3;
@@ -62,10 +63,10 @@ pub(crate) async fn open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, E
 async fn try_open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
     let address = pool.address().to_string();
     match find(pool).await? {
-        Some((id, is_current)) => {
-            let upgrades = options.may_create && !is_current;
+        Some((id, can_upgrade)) => {
+            let upgrades = options.may_create && can_upgrade;
             let attempts = if upgrades { UPGRADE_ATTEMPTS } else { 0 };
-            // A role that does not own the schema keeps using the version that is there.
+            // If the upgrade fails, the broker uses the version that is there.
             for _ in 0..attempts {
                 match apply(pool).await {
                     Err(error) if error.has_code(code::LOCK_TIMEOUT) => {}
@@ -96,12 +97,16 @@ async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
     pool.run(&script).await.map(drop)
 }
 
-/// The id of the log, and whether the schema needs no upgrade.
+/// The id of the log, and whether the schema is outdated and belongs to this role.
 async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, bool)>, Error> {
     let schema = &pool.address().schema;
     // `version` is what a broker must know. Older schemas have no column `revision`.
+    // Version 4.1 changes only functions, and is recognised by the settings of `enter`.
     let query = format!(
-        "select version, replace(log::text, '-', ''), to_jsonb(head) -> 'revision' \
+        "select version, replace(log::text, '-', ''), to_jsonb(head) -> 'revision', \
+         exists (select from pg_proc where proname = 'enter' and proconfig is not null \
+         and pronamespace = '{schema}'::regnamespace), \
+         (select pg_has_role(relowner, 'usage') from pg_class where oid = head.tableoid) \
          from {schema}.head"
     );
     let head = match pool.run(&query).await {
@@ -118,8 +123,10 @@ async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, bool)>, Error> {
         let address = pool.address().to_string();
         return Err(Error::NewerFormat { address, version });
     }
-    let is_current = head.number(2) >= Some(VERSION);
-    Ok(head.text(1).and_then(log_id).map(|id| (id, is_current)))
+    let version = (head.number(2).unwrap_or(0), u64::from(head.is_true(3)));
+    // The script would fail for another role, but only after it had locked out all brokers.
+    let can_upgrade = version < VERSION && head.is_true(4);
+    Ok(head.text(1).and_then(log_id).map(|id| (id, can_upgrade)))
 }
 
 /// Parses a UUID without hyphens.
