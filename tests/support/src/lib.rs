@@ -9,6 +9,7 @@
     reason = "this is test code"
 )]
 
+pub mod aging;
 pub mod cluster;
 #[cfg(feature = "etcd")]
 pub mod etcd;

@@ -2,6 +2,7 @@
 #![cfg(test)]
 
 mod access;
+mod aging;
 mod axum_example;
 mod by_count;
 mod command;

@@ -7,6 +7,7 @@ mod broker;
 #[allow(dead_code, reason = "fences are always checked here")]
 #[path = "../../../../examples/kv/storage.rs"]
 mod kv;
+mod mixed;
 mod pauses;
 mod process;
 #[path = "../../examples/remote/mod.rs"]

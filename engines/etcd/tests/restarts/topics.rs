@@ -25,7 +25,7 @@ pub(crate) struct Topics {
     pub(crate) settings: Settings,
     bundles: Vec<BundleId>,
     storage: Arc<Storage>,
-    storage_address: SocketAddr,
+    pub(crate) storage_address: SocketAddr,
 }
 
 impl Topics {

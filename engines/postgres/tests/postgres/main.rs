@@ -3,6 +3,7 @@
 
 mod access;
 mod advice;
+mod aging;
 mod brokers;
 mod certificates;
 mod claims;

@@ -5,10 +5,12 @@ use crate::counter::{Counters, Program};
 use crate::data::abandon;
 use crate::faults::append;
 use crate::fencing::serve;
+use deedbook::ids::key_of;
 use deedbook::table::{Reader, ReaderEvent};
 use deedbook::testing::conformance::broker;
 use deedbook::{BundleId, Fence};
 use deedbook_postgres::{Address, Error, FencedStore, Options};
+use deedbook_test_support::aging::{Release, assert_releases_agree};
 use deedbook_test_support::postgres::{PASSWORD, Postgres, options};
 use deedbook_test_support::{sleep, until};
 use std::time::Duration;
@@ -16,6 +18,7 @@ use std::time::Duration;
 pub(crate) const VERSION_1: &str = include_str!("../golden/v1.sql");
 pub(crate) const VERSION_2: &str = include_str!("../golden/v2.sql");
 pub(crate) const VERSION_3: &str = include_str!("../golden/v3.sql");
+const VERSION_4: &str = include_str!("../golden/v4.sql");
 /// Never released. It locked out the brokers of version 2.
 const VERSION_3_DRAFT: &str = include_str!("../golden/v3_draft.sql");
 
@@ -44,7 +47,35 @@ fn dump_of_schema_version_3_opens() {
 
 #[test]
 fn dump_of_schema_version_4_opens() {
-    assert_eq!(opens(include_str!("../golden/v4.sql"), options()), "4");
+    assert_eq!(opens(VERSION_4, options().existing()), "4");
+    assert_eq!(opens(VERSION_4, options()), "4");
+    assert_eq!(opens(include_str!("../golden/v4_1.sql"), options()), "4");
+}
+
+#[test]
+fn version_4_is_upgraded_once_and_only_by_its_owner() {
+    let server = Postgres::start();
+    create_empty(&server, VERSION_4);
+    server.admin(&format!(
+        "create role worker login password '{PASSWORD}'; grant usage on schema deedbook to worker;
+         grant select, insert, update, delete on all tables in schema deedbook to worker"
+    ));
+    let writer = || server.admin("select xmin from pg_proc where oid = 'deedbook.read'::regproc");
+    let original = writer();
+    let brokers = Brokers::start(&server.url_as("worker", PASSWORD), LONG);
+    brokers.rotate();
+    assert_eq!(writer(), original);
+    assert!(!server.log().contains("ERROR"), "{}", server.log());
+
+    until("the owner has upgraded the schema", || {
+        server.connect(options());
+        writer() != original
+    });
+    let upgraded = writer();
+    server.connect(options());
+    assert_eq!(writer(), upgraded);
+    brokers.rotate();
+    brokers.finish();
 }
 
 /// Creates the schema of a dump, without its log.
@@ -69,7 +100,7 @@ fn upgraded_schema_equals_a_new_one() {
         lines.collect::<Vec<_>>().join("\n")
     };
     let new = definition(None);
-    for dump in [VERSION_1, VERSION_2, VERSION_3_DRAFT, VERSION_3] {
+    for dump in [VERSION_1, VERSION_2, VERSION_3_DRAFT, VERSION_3, VERSION_4] {
         assert_eq!(definition(Some(dump)), new);
     }
 }
@@ -164,6 +195,22 @@ fn upgrade_under_load_keeps_the_sessions_of_an_earlier_release() {
         counters.progress();
         assert_eq!(counters.violations(), [""; 0]);
     }
+}
+
+#[test]
+#[ignore = "needs an earlier release; scripts/upgrade runs it"]
+fn compactions_keep_brokers_in_agreement_with_those_of_an_earlier_release() {
+    let mut counters = Counters::start(Postgres::start(), 10, Program::Released);
+    assert_releases_agree(
+        &mut counters.service,
+        |service, index, release| match release {
+            Release::Earlier => Program::Released.start(service, index),
+            Release::Current => Program::Current.start(service, index),
+        },
+        &"shop/counters".parse().unwrap(),
+        key_of,
+    );
+    assert_eq!(counters.violations(), [""; 0]);
 }
 
 /// Each dump is of a cluster in which `a:1` owned the lower and `b:1` the upper half of
