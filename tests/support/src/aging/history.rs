@@ -64,10 +64,12 @@ pub fn assert_crash_can_be_explained<E: Engine>(
     let bundle = operator.create_bundles("shop/orders", 2).remove(0);
     let fence = operator.give(&bundle, &"victim".parse().unwrap()).fence;
     leader.compact_after(|| {});
-    leader.skip_minutes(180);
 
     let status = command(&["cluster", address]);
     let before_crash = status["time"].as_str().unwrap();
+    // To the leader, many skips in a row look like an outage, after which takeovers wait. This one
+    // also ends that wait.
+    leader.skip_minutes(180);
     victim.end("KILL");
     until("the leader takes over", || {
         // Listing the members expires sessions, and brokers with long sessions rarely do it.
