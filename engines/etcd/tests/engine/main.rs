@@ -22,3 +22,4 @@ mod restore_backup;
 mod rooms_example;
 mod runtimes;
 mod services;
+mod trimmed;
