@@ -75,6 +75,6 @@ pub fn measure_start<E: Engine>() {
         });
         times.sort_unstable();
         let [least, _, _, _, median, .., most] = times;
-        println!("{changes} changes: ready after {median:.0?} ({least:.0?} to {most:.0?})");
+        println!("{changes} changes: ready after {median:.1?} ({least:.1?} to {most:.1?})");
     }
 }
