@@ -2,6 +2,8 @@
 
 use crate::body::Body;
 use crate::failure::Failure;
+use crate::grpc::is_grpc;
+use crate::grpc_stream::GrpcStream;
 use crate::headers::{self, NOT_OWNER};
 use crate::layer::RoutingLayer;
 use crate::peers::Peer;
@@ -80,7 +82,14 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
                     "the last known owner does not serve the topic",
                 )
             }
-            Ok(response) => Attempt::Final(self.pass_on(response, upgrade, watchdog)),
+            Ok(response) => {
+                let mut response = self.pass_on(response, upgrade, watchdog);
+                // A client that gets no trailers would take the end of a cut body for a success.
+                if is_grpc(response.headers()) && headers::accepts_trailers(head) {
+                    response = response.map(|body| Body::new(GrpcStream::new(body, self, &peer)));
+                }
+                Attempt::Final(response)
+            }
             Err(error) => self.on_error(&peer, replay, &error),
         }
     }
@@ -148,7 +157,7 @@ fn request(url: Uri, head: &Parts, body: Body, is_upgrade: bool) -> Request<Body
     request
 }
 
-fn root_cause(error: &dyn Error) -> String {
+pub(crate) fn root_cause(error: &dyn Error) -> String {
     match error.source() {
         Some(source) => root_cause(source),
         None => error.to_string(),

@@ -2,9 +2,10 @@
 
 use crate::body::Body;
 use crate::responses::Reason;
+use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRAILER};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
-use http_body::Body as _;
+use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use std::convert::identity;
@@ -23,7 +24,14 @@ pub(crate) fn declare_trailers(mut response: Response<Body>) -> Response<Body> {
         return response;
     }
     let headers = response.headers_mut();
-    headers.append(TRAILER, HeaderValue::from_static(STATUS_TRAILERS));
+    // The owner has already declared them in a response that this broker passes on.
+    if !headers
+        .get_all(TRAILER)
+        .iter()
+        .any(|names| names == STATUS_TRAILERS)
+    {
+        headers.append(TRAILER, HeaderValue::from_static(STATUS_TRAILERS));
+    }
     headers.remove(CONTENT_LENGTH);
     // This drops the size hint.
     response.map(|body| Body::new(body.map_frame(identity)))
@@ -38,11 +46,24 @@ pub(crate) fn translate_error(response: &mut Response<Body>) {
         StatusCode::BAD_REQUEST => INVALID_ARGUMENT,
         _ => UNAVAILABLE,
     };
+    // gRPC requires this even for an error. Peers recognise a refusal by its header alone.
+    *response.status_mut() = StatusCode::OK;
     *response.body_mut() = Body::default();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    set_status(headers, code, &reason);
+}
+
+/// The trailers of a response that was cut short.
+pub(crate) fn unavailable(reason: &str) -> Frame<Bytes> {
+    let mut trailers = HeaderMap::new();
+    set_status(&mut trailers, UNAVAILABLE, reason);
+    Frame::trailers(trailers)
+}
+
+fn set_status(headers: &mut HeaderMap, code: u16, reason: &str) {
     headers.insert("grpc-status", code.into());
-    let message = utf8_percent_encode(&reason, ESCAPED_IN_MESSAGE).to_string();
+    let message = utf8_percent_encode(reason, ESCAPED_IN_MESSAGE).to_string();
     if let Ok(message) = message.try_into() {
         headers.insert("grpc-message", message);
     }

@@ -30,7 +30,7 @@ pub(crate) fn for_peer(request: &Parts, has_known_length: bool) -> HeaderMap {
     remove_hop_by_hop(&mut headers);
     headers.insert(&FORWARDED, HeaderValue::from_static("1"));
     // Trailers are passed on, so this hop accepts them if the client does.
-    if tokens(&request.headers, TE).any(|token| token.eq_ignore_ascii_case(b"trailers")) {
+    if accepts_trailers(request) {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
     // Without this, hyper would omit such a body from a GET request.
@@ -45,6 +45,11 @@ pub(crate) fn for_peer(request: &Parts, has_known_length: bool) -> HeaderMap {
         headers.entry(HOST).or_insert(host);
     }
     headers
+}
+
+/// Whether the client has asked for trailers, as every gRPC client does.
+pub(crate) fn accepts_trailers(request: &Parts) -> bool {
+    tokens(&request.headers, TE).any(|token| token.eq_ignore_ascii_case(b"trailers"))
 }
 
 /// Removes the headers that apply to a single connection.

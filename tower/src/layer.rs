@@ -27,7 +27,8 @@ type TopicOf = dyn Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync;
 /// At the owner, the request gets two extensions: its [`Topic`], and the
 /// [`Served<T>`](deedbook::Served) of its bundle. A handover waits until the handler has returned,
 /// for up to [`request_grace`](deedbook::protocol::Config::request_grace). A response that streams
-/// from the bundle should keep the `Served`, and end when that is [lost](deedbook::Served::lost).
+/// from the bundle should end when [`lost`](deedbook::Served::lost) completes. Its body should keep
+/// only that future: with the `Served`, a client that stops reading would delay the handover.
 ///
 /// Other brokers forward the request to the owner's [address](deedbook::channel::Builder::address).
 /// They send it again only if it certainly did not run. If that fails, the status is:

@@ -5,6 +5,7 @@ use crate::failure::{Failure, Retrying};
 use crate::forward::Attempt;
 use crate::headers::FORWARDED;
 use crate::layer::RoutingLayer;
+use crate::read_ahead::read_ahead;
 use crate::{grpc, responses, upgrade};
 use bytes::Bytes;
 use deedbook::channel::NotServed;
@@ -100,7 +101,8 @@ where
                     response.map(Body::new)
                 }
             };
-            if is_http1 && is_forwarded {
+            // Both peers and load balancers send gRPC calls over HTTP/1.1.
+            if is_http1 {
                 response = grpc::declare_trailers(response);
             }
             // A TCP load balancer can send a client to another broker only if it reconnects.
@@ -143,8 +145,14 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
         }
         let decision = match self.channel.route(&topic) {
             Route::Here(served) => Decision::Run(Some(served), body),
-            _ if is_forwarded => Box::pin(self.accept_from_peer(&topic, body)).await,
-            route => Box::pin(self.reach_owner(route, &topic, head, body)).await,
+            _ if is_forwarded => {
+                let accept = |body| self.accept_from_peer(&topic, body);
+                Box::pin(read_ahead(head.version, body, accept)).await
+            }
+            route => {
+                let reach = |body| self.reach_owner(route, &topic, head, body);
+                Box::pin(read_ahead(head.version, body, reach)).await
+            }
         };
         if let Decision::Run(Some(served), _) = &decision {
             head.headers.remove(&FORWARDED);

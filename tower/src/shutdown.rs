@@ -19,6 +19,10 @@ const LINGER: Duration = Duration::from_secs(1);
 /// How long the server keeps listening after a loss of writes. It covers a usual scrape interval.
 const LAST_SCRAPE: Duration = Duration::from_secs(30);
 
+/// The last part of the response timeout, in which forwarded gRPC streams send their status. Ending
+/// them sooner would fail calls that can still finish.
+const LAST_STATUS: Duration = Duration::from_millis(250);
+
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -103,6 +107,7 @@ pub(crate) type InFlight = Arc<()>;
 pub(crate) struct Lifecycle {
     is_stopping: AtomicBool,
     is_stopped: watch::Sender<bool>,
+    is_exiting: watch::Sender<bool>,
     requests: InFlight,
 }
 
@@ -113,6 +118,24 @@ impl Lifecycle {
 
     pub(crate) fn begin_request(&self) -> InFlight {
         Arc::clone(&self.requests)
+    }
+
+    /// Completes just before the shutdown gives up on the remaining responses.
+    pub(crate) async fn exiting(self: Arc<Self>) {
+        let mut is_exiting = self.is_exiting.subscribe();
+        let _ = is_exiting.wait_for(|is_exiting| *is_exiting).await;
+    }
+
+    async fn wait_for_server<R>(&self, mut server: JoinHandle<R>, limit: Duration) {
+        let reserve = LAST_STATUS.min(limit / 2);
+        if timeout(limit - reserve, &mut server).await.is_ok() {
+            return;
+        }
+        self.is_exiting.send_replace(true);
+        // A client that has stopped reading must not keep the process alive.
+        if timeout(reserve, &mut server).await.is_err() {
+            server.abort();
+        }
     }
 
     /// It polls, because a notification would cost every request a lock.
@@ -159,7 +182,8 @@ impl<T> RoutingLayer<T> {
     ///    it keeps answering for the rest of the handover timeout, up to 30 s, so that its metrics
     ///    are scraped once more. A [`delay`](Shutdown::delay) of zero omits that wait.
     /// 3. It completes [`stopped`](Self::stopped), and closes the WebSockets that it forwards. It
-    ///    waits for the requests in flight, and then for the task `server` to finish.
+    ///    waits for the requests in flight, and then for the task `server` to finish. Forwarded
+    ///    gRPC streams that do not finish in time end as `UNAVAILABLE`.
     /// 4. It returns the report of [`close`](deedbook::Channel::close). Check that with
     ///    [`into_result`](CloseReport::into_result).
     ///
@@ -168,7 +192,7 @@ impl<T> RoutingLayer<T> {
     /// If the broker has panicked, and so has released nothing.
     pub async fn shutdown<R>(
         &self,
-        mut server: JoinHandle<R>,
+        server: JoinHandle<R>,
         timing: Shutdown,
     ) -> Result<CloseReport, Abandoned> {
         let grace = self.request_grace();
@@ -199,10 +223,9 @@ impl<T> RoutingLayer<T> {
         let limit = grace.saturating_mul(2).min(time_left());
         self.lifecycle.wait_for_requests(limit).await;
         let close_timeout = close_timeout.saturating_sub(stopped_at.elapsed());
-        // A client that has stopped reading must not keep the process alive.
-        if timeout(timing.response_timeout, &mut server).await.is_err() {
-            server.abort();
-        }
+        self.lifecycle
+            .wait_for_server(server, timing.response_timeout)
+            .await;
         self.channel.close(close_timeout).await
     }
 

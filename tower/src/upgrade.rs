@@ -7,13 +7,20 @@ use http::header::{CONNECTION, UPGRADE};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, StatusCode, Version};
 use hyper::body::Incoming;
-use hyper::upgrade::OnUpgrade;
+use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use tokio::io::copy_bidirectional;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::io::{self, AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
 use tower::BoxError;
 
 /// The value of [`FORWARDED`] in an upgrade. Release 0.6.0 ignores the value.
 const MARK: &str = "upgrade";
+
+/// How long the client of a WebSocket has to close its side after the owner. Closing at once could
+/// reset the connection, and lose the owner's last messages.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The connection of a client that wants to use it for another protocol.
 pub(crate) struct Upgrade(OnUpgrade);
@@ -34,9 +41,11 @@ impl Upgrade {
         end: impl Future<Output = ()> + Send + 'static,
     ) -> Response<Body> {
         let owner = hyper::upgrade::on(&mut response);
-        let copy = async {
+        let is_websocket =
+            protocols(response.headers()).any(|name| name.eq_ignore_ascii_case(b"websocket"));
+        let copy = async move {
             let (client, owner) = tokio::try_join!(self.0, owner)?;
-            copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(owner)).await?;
+            tunnel(client, owner, is_websocket).await?;
             Ok::<_, BoxError>(())
         };
         tokio::spawn(async {
@@ -51,6 +60,36 @@ impl Upgrade {
         copy_protocols(&original, response.headers_mut());
         response.map(|_| Body::default())
     }
+}
+
+async fn tunnel(client: Upgraded, owner: Upgraded, is_websocket: bool) -> io::Result<()> {
+    let (from_client, to_client) = io::split(TokioIo::new(client));
+    let (from_owner, to_owner) = io::split(TokioIo::new(owner));
+    let mut upload = pin!(copy_and_close(from_client, to_owner));
+    let mut download = pin!(copy_and_close(from_owner, to_client));
+    tokio::select! {
+        result = &mut upload => {
+            result?;
+            download.await
+        }
+        result = &mut download => {
+            result?;
+            // Unlike other protocols, a WebSocket is over once its server has closed.
+            if is_websocket {
+                timeout(CLOSE_TIMEOUT, upload).await?
+            } else {
+                upload.await
+            }
+        }
+    }
+}
+
+async fn copy_and_close(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    io::copy(&mut from, &mut to).await?;
+    to.shutdown().await
 }
 
 /// Whether the client wants to use its connection for another protocol.

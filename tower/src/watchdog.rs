@@ -13,6 +13,8 @@ use bytes::Bytes;
 use deedbook::{Route, Topic};
 use http_body::Body as HttpBody;
 use hyper::body::Incoming;
+use std::error::Error;
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -118,6 +120,18 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
     }
 }
 
+/// The error of a response on which the watchdog has given up.
+#[derive(Debug)]
+pub(crate) struct Silent;
+
+impl fmt::Display for Silent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the owner lost the topic and stopped responding")
+    }
+}
+
+impl Error for Silent {}
+
 /// It has no size hint, because the peer's headers state the length. From a hint, axum would add
 /// `Content-Length: 0` to the response to `HEAD`.
 struct Watched<T> {
@@ -148,8 +162,7 @@ impl<T: Send + Sync + 'static> HttpBody for Watched<T> {
         }
         let timer = timer.get_or_insert_with(|| Box::pin(sleep(watchdog.interval())));
         ready!(watchdog.poll_expired(timer.as_mut(), context));
-        let reason = "the owner lost the topic and stopped responding";
-        Poll::Ready(Some(Err(reason.into())))
+        Poll::Ready(Some(Err(Silent.into())))
     }
 
     fn is_end_stream(&self) -> bool {

@@ -17,7 +17,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use tower::service_fn;
 
 // Strings are messages, so no code has to be generated.
-fn codec() -> tonic_prost::ProstCodec<String, String> {
+pub(crate) fn codec() -> tonic_prost::ProstCodec<String, String> {
     tonic_prost::ProstCodec::default()
 }
 
@@ -41,7 +41,7 @@ fn reply(item: &str) -> Result<String, Status> {
     }
 }
 
-async fn carts(request: http::Request<Body>) -> http::Response<tonic::body::Body> {
+pub(crate) async fn carts(request: http::Request<Body>) -> http::Response<tonic::body::Body> {
     let mut grpc = tonic::server::Grpc::new(codec());
     match request.uri().path() {
         "/shop.Carts/Add" => {
@@ -80,8 +80,9 @@ async fn carts(request: http::Request<Body>) -> http::Response<tonic::body::Body
     }
 }
 
-struct Shop {
-    owner: Broker,
+pub(crate) struct Shop {
+    pub(crate) owner: Broker,
+    pub(crate) other: Broker,
     channel: Channel,
 }
 
@@ -90,7 +91,7 @@ impl Shop {
         Self::with(Router::new().fallback(carts), true).await
     }
 
-    async fn with(app: Router, accepts_http1: bool) -> Self {
+    pub(crate) async fn with(app: Router, accepts_http1: bool) -> Self {
         let (owner, other) = pair().await;
         for (broker, app) in [(&owner, app), (&other, Router::new())] {
             let routing = RoutingLayer::new(broker.channel.clone(), |request| {
@@ -108,7 +109,11 @@ impl Shop {
         }
         let endpoint = Endpoint::from_shared(format!("http://{}", other.address)).unwrap();
         let channel = endpoint.connect().await.unwrap();
-        Self { owner, channel }
+        Self {
+            owner,
+            other,
+            channel,
+        }
     }
 
     async fn client(&self) -> tonic::client::Grpc<Channel> {
@@ -123,7 +128,7 @@ impl Shop {
         Ok(in_time(call).await?.into_inner())
     }
 
-    async fn split(&self, items: &str) -> Streaming<String> {
+    pub(crate) async fn split(&self, items: &str) -> Streaming<String> {
         let mut client = self.client().await;
         let call = client.server_streaming(for_ann(items.to_owned()), method("Split"), codec());
         in_time(call).await.unwrap().into_inner()

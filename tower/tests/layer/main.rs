@@ -2,11 +2,15 @@
 #![cfg(test)]
 
 mod chat;
+mod deployment;
 #[cfg(unix)]
 mod example;
 mod forwarding;
 mod grace;
 mod grpc;
+mod grpc_status;
+mod http2;
+mod load_balancer;
 mod log;
 mod monitoring;
 #[cfg(target_os = "linux")]
@@ -15,4 +19,5 @@ mod retries;
 mod routing;
 mod setup;
 mod shutdown;
+mod subscribers;
 mod websockets;

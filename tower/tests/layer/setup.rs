@@ -10,6 +10,7 @@ use deedbook_tower::{RoutingLayer, topic_from_path};
 use http::{Request, Response, request};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use std::convert::Infallible;
 use std::io;
@@ -169,8 +170,27 @@ impl Broker {
 /// A request in flight.
 pub(crate) struct Sent(JoinHandle<Response<Body>>);
 
+type HttpClient = Client<HttpConnector, Body>;
+
+pub(crate) fn http1_client() -> HttpClient {
+    Client::builder(TokioExecutor::new()).build_http()
+}
+
+pub(crate) fn http2_client() -> HttpClient {
+    Client::builder(TokioExecutor::new())
+        .http2_only(true)
+        .build_http()
+}
+
 pub(crate) fn send(request: request::Builder, body: impl Into<Body>) -> Sent {
-    let client = Client::builder(TokioExecutor::new()).build_http::<Body>();
+    send_with(http1_client(), request, body)
+}
+
+pub(crate) fn send_with(
+    client: HttpClient,
+    request: request::Builder,
+    body: impl Into<Body>,
+) -> Sent {
     let response = client.request(request.body(body.into()).unwrap());
     Sent(tokio::spawn(async {
         response.await.unwrap().map(Body::new)

@@ -7,6 +7,7 @@ use axum::extract::WebSocketUpgrade;
 use axum::response::IntoResponse;
 use futures_util::{SinkExt, StreamExt};
 use http::StatusCode;
+use hyper::upgrade::Upgraded;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use std::fmt::Display;
@@ -201,4 +202,38 @@ async fn half_closed_connection_delivers_a_large_reply() {
         assert!(received == data);
     };
     tokio::join!(in_time(server), in_time(client));
+}
+
+/// Returns the owner's and the client's end of a tunnel, ten seconds after the owner's half-close.
+async fn closed_by_owner(protocol: &'static str) -> [TokioIo<Upgraded>; 2] {
+    let (_owner, other, mut calls) = crate::retries::faulty_owner().await;
+    let request = other.request("/carts/ann").method("GET");
+    let sent = send(request.header("upgrade", protocol), "");
+    let (request, respond) = calls.next().await;
+    let response = (StatusCode::SWITCHING_PROTOCOLS, [("upgrade", protocol)]);
+    respond.send(response.into_response()).unwrap();
+    let mut server = TokioIo::new(hyper::upgrade::on(request).await.unwrap());
+    let mut client = TokioIo::new(hyper::upgrade::on(sent.response().await).await.unwrap());
+
+    server.write_all(b"goodbye").await.unwrap();
+    server.shutdown().await.unwrap();
+    let mut received = String::new();
+    in_time(client.read_to_string(&mut received)).await.unwrap();
+    assert_eq!(received, "goodbye");
+    skip_seconds(10).await;
+    [server, client]
+}
+
+#[tokio::test]
+async fn websocket_that_its_owner_has_closed_ends_although_the_client_is_silent() {
+    let [mut server, mut client] = closed_by_owner("WebSocket").await;
+    client.write_u8(7).await.unwrap();
+    assert_eq!(in_time(server.read(&mut [0])).await.unwrap(), 0);
+}
+
+#[tokio::test]
+async fn other_protocol_can_upload_after_the_half_close_of_its_owner() {
+    let [mut server, mut client] = closed_by_owner("game").await;
+    client.write_u8(7).await.unwrap();
+    assert_eq!(in_time(server.read_u8()).await.unwrap(), 7);
 }
