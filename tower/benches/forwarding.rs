@@ -1,29 +1,37 @@
-//! Compares the layer with bare axum, HAProxy and a minimal proxy, and forwards a large body.
+//! Compares the layer with bare axum, HAProxy and a minimal proxy, and forwards a large body. It also
+//! measures the latency of responses that are written in several pieces.
 //!
 //! Run it on Linux with `cargo bench -p deedbook-tower`. It needs wrk and haproxy. Every server
 //! and wrk get one thread each. The handler does nothing, which is the worst case for the layer.
 //! Under `cargo test` it only checks that everything runs.
 
 use axum::body::{Body, Bytes};
-use axum::routing::get;
+use axum::response::IntoResponse;
+use axum::routing::{get, post};
+use axum::serve::ListenerExt;
 use axum::{BoxError, Router};
 use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace, Topic};
 use deedbook_test_support::{Process, TIMEOUT, free_address, output, until};
 use deedbook_tower::{RoutingLayer, topic_from_path};
 use http::uri::{Authority, Scheme};
-use http::{Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use std::future::ready;
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::Arc;
 use std::{env, fs, io, iter, thread};
 use tokio::runtime::{Builder, Runtime};
+use tokio::time::Instant;
 
 const CONNECTIONS: usize = 64;
 const MIB: usize = 1024 * 1024;
+
+/// A gRPC message of five bytes.
+const MESSAGE: &str = "\0\0\0\0\x05hello";
 
 const HAPROXY: &str = r#"
 global
@@ -62,6 +70,15 @@ fn main() -> Result<(), BoxError> {
             "peak memory after forwarding {mib:>4} MiB each way: {}",
             peak_memory()?
         );
+    }
+
+    let calls = if is_full { 2000 } else { 20 };
+    for (name, is_grpc) in [("a gRPC call", true), ("a chunked response", false)] {
+        println!("\nmilliseconds for {name}: median (minimum to maximum) of {calls}");
+        for (place, address) in [("at the owner", &owner), ("forwarded", &other)] {
+            let times = runtime()?.block_on(latencies(address, is_grpc, calls))?;
+            print_row(place, 2, times.into_iter());
+        }
     }
 
     println!(
@@ -123,10 +140,26 @@ fn minimal_proxy(server: Authority) -> Router {
 }
 
 fn app() -> Router {
-    Router::new().route(
-        "/carts/{user}",
-        get(async || "hello").post(async |body: Body| body),
-    )
+    Router::new()
+        .route(
+            "/carts/{user}",
+            get(async || "hello").post(async |body: Body| body),
+        )
+        .route("/carts/{user}/grpc", post(grpc_reply))
+        .route("/carts/{user}/chunks", post(async |_: Bytes| messages(3)))
+}
+
+/// A body of unknown length, with a frame for each message.
+fn messages(count: usize) -> Body {
+    let frames = iter::repeat_n(MESSAGE, count).map(io::Result::Ok);
+    Body::from_stream(futures_util::stream::iter(frames))
+}
+
+async fn grpc_reply(_request: Bytes) -> impl IntoResponse {
+    let mut trailers = HeaderMap::new();
+    trailers.insert("grpc-status", 0.into());
+    let body = messages(1).with_trailers(ready(Some(Ok(trailers))));
+    ([("content-type", "application/grpc")], Body::new(body))
 }
 
 fn url(address: &str) -> String {
@@ -152,6 +185,7 @@ fn runtime() -> io::Result<Runtime> {
 fn serve(address: &str, app: Router) -> io::Result<()> {
     let runtime = runtime()?;
     let listener = runtime.block_on(tokio::net::TcpListener::bind(address))?;
+    let listener = listener.tap_io(|socket| _ = socket.set_nodelay(true));
     thread::spawn(move || runtime.block_on(axum::serve(listener, app).into_future()));
     Ok(())
 }
@@ -172,6 +206,32 @@ fn rate(address: &str, seconds: u32) -> Result<f64, BoxError> {
         Some(rate) if !has_errors => Ok(rate.trim().parse()?),
         _ => Err(report.into()),
     }
+}
+
+/// Sends requests one after another on one connection, and returns the milliseconds of each.
+async fn latencies(address: &str, is_grpc: bool, calls: usize) -> Result<Vec<f64>, BoxError> {
+    let mut connector = HttpConnector::new();
+    connector.set_nodelay(true);
+    let client = Client::builder(TokioExecutor::new())
+        .http2_only(is_grpc)
+        .build(connector);
+    let mut times = Vec::new();
+    for _ in 0..calls {
+        let request = if is_grpc {
+            Request::post(url(address) + "/grpc")
+                .header("content-type", "application/grpc")
+                .header("te", "trailers")
+                .body(messages(1))?
+        } else {
+            Request::post(url(address) + "/chunks").body(Body::empty())?
+        };
+        let start = Instant::now();
+        let body = client.request(request).await?.collect().await?;
+        times.push(start.elapsed().as_secs_f64() * 1000.0);
+        assert_eq!(body.trailers().is_some(), is_grpc);
+        assert!(body.to_bytes().starts_with(MESSAGE.as_bytes()));
+    }
+    Ok(times)
 }
 
 /// Uploads a body, and reads the owner's copy of it.

@@ -1,6 +1,7 @@
 //! Shopping carts in memory. Set `ADDRESS` to the host and port to listen on.
 
 use axum::routing::{get, post};
+use axum::serve::ListenerExt;
 use axum::{Extension, Router};
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError, Served, Topic};
 use deedbook::{Cuts, Namespace, protocol::Config};
@@ -55,6 +56,8 @@ pub(crate) async fn main() -> Result<(), HookError> {
         .route("/carts/{user}", post(add))
         .route("/ready", get(async move || probe.readiness()))
         .layer(routing.clone());
+    // Without TCP_NODELAY, a forwarded response can wait 40 ms for an acknowledgement.
+    let listener = listener.tap_io(|socket| _ = socket.set_nodelay(true));
     let server = axum::serve(listener, app).with_graceful_shutdown(routing.stopped());
     let server = tokio::spawn(server.into_future());
 

@@ -4,6 +4,7 @@
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
 use axum::response::Response;
 use axum::routing::get;
+use axum::serve::ListenerExt;
 use axum::{Extension, Router};
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Fence, HookError, Served, Topic};
 use deedbook::{Cuts, Namespace};
@@ -112,6 +113,8 @@ pub(crate) async fn run(
         .route("/rooms/{name}", get(enter))
         .route("/ready", get(async move || probe.readiness()))
         .layer(routing.clone());
+    // Without TCP_NODELAY, a forwarded response can wait 40 ms for an acknowledgement.
+    let listener = listener.tap_io(|socket| _ = socket.set_nodelay(true));
     let server = axum::serve(listener, app).with_graceful_shutdown(routing.stopped());
     let server = tokio::spawn(server.into_future());
 

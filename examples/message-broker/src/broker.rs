@@ -5,6 +5,7 @@ use super::http::{self, App};
 use super::settings::Settings;
 use super::store::Store;
 use super::topics::Hooks;
+use axum::serve::ListenerExt;
 use deedbook::pending::Pending;
 use deedbook::planner::LoadReport;
 use deedbook::receive::MemoryLimit;
@@ -64,6 +65,8 @@ impl Broker {
             has_started: AtomicBool::new(false),
         });
 
+        // Without TCP_NODELAY, a forwarded response can wait 40 ms for an acknowledgement.
+        let listener = listener.tap_io(|socket| _ = socket.set_nodelay(true));
         // The server starts first, so that it answers probes while the broker joins.
         let server = axum::serve(listener, http::router(app.clone()));
         let server = server.with_graceful_shutdown(app.routing.stopped());
