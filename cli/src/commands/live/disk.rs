@@ -7,9 +7,9 @@ use deedbook::internal::is_log_full;
 use deedbook::log::file::inspect;
 use deedbook::storage::{FsStorage, Storage};
 use deedbook::table::Table;
+use std::fs::Metadata;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 /// None if there is room, or if that is unknown. A read-only mount is no sign of trouble, because
 /// the brokers may have another mount.
@@ -22,11 +22,21 @@ pub(super) fn write_refusal(directory: &Path, table: &Table) -> Option<WriteRefu
     })
 }
 
-/// When the file of a snapshot was written. No entry that it covers is newer, also in a copy.
+/// When the file of a snapshot was written or copied. No entry that it covers is newer.
 pub(super) fn snapshot_time(directory: &Path, horizon: Position) -> Option<UnixTime> {
     let stat = inspect::stat(&FsStorage::existing(directory).ok()?).ok()?;
     let snapshot = stat.snapshots.iter().find(|file| file.horizon == horizon)?;
-    let modified = snapshot.path.metadata().ok()?.modified().ok()?;
-    let seconds = modified.duration_since(UNIX_EPOCH).ok()?.as_secs();
-    Some(UnixTime::new(seconds))
+    changed_seconds(&snapshot.path.metadata().ok()?).map(UnixTime::new)
+}
+
+/// The modification time would not do: an archive can reset it, or shift it to another time zone.
+#[cfg(unix)]
+fn changed_seconds(file: &Metadata) -> Option<u64> {
+    std::os::unix::fs::MetadataExt::ctime(file).try_into().ok()
+}
+
+#[cfg(not(unix))]
+fn changed_seconds(file: &Metadata) -> Option<u64> {
+    let time = file.modified().ok()?.max(file.created().ok()?);
+    Some(time.duration_since(std::time::UNIX_EPOCH).ok()?.as_secs())
 }

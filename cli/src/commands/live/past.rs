@@ -73,7 +73,10 @@ impl Past {
         let from = match (written, first_entry) {
             (Some(written), _) if written <= at => return Ok(()),
             (Some(written), Some(first)) => Some(clock(written.min(first))),
-            (Some(written), None) => Some(format!("its last compaction, at {}", clock(written))),
+            (Some(written), None) => Some(format!(
+                "its last compaction, with a snapshot file dated {}",
+                clock(written)
+            )),
             (None, Some(first)) => Some(clock(first)),
             (None, None) => {
                 horizon.map(|_| "its last compaction, and no bundle has changed since".to_owned())

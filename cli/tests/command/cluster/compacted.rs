@@ -1,6 +1,7 @@
 //! The status of a log in files whose membership records were trimmed. Unknown is not absent.
 
 use super::{Day, LOWER, TWO, afternoon, cluster, release, text};
+use deedbook::clock::UnixTime;
 use deedbook::compactor::{Attempt, Config, End};
 use deedbook::ids::{Epoch, Holder};
 use deedbook::log::Member;
@@ -13,7 +14,12 @@ use std::time::{Duration, UNIX_EPOCH};
 
 /// Trims all records so far, so that the history starts with a heartbeat of `author` at 15:00.
 fn trim(day: &mut Day, author: &Holder, epoch: Epoch) {
-    for after in [1800, 3600] {
+    trim_until(day, author, epoch, 3600);
+}
+
+/// The same, with the heartbeat this many seconds after two o'clock.
+fn trim_until(day: &mut Day, author: &Holder, epoch: Epoch, start: u64) {
+    for after in [1800, start] {
         day.write(after, author, None, Body::Changes(Vec::new()));
         let log = Arc::new(day.log.clone());
         Attempt::new(log, epoch, End::CaughtUp, Config::default())
@@ -80,16 +86,23 @@ fn bundle_in_flight_since_before_the_history_is_a_problem() {
 #[test]
 fn who_answers_between_the_snapshot_and_the_first_retained_entry() {
     let (mut day, _, b, epoch) = afternoon();
+    let tomorrow = UnixTime::now().seconds() + 86_400;
+    trim_until(&mut day, &b, epoch, tomorrow - TWO);
+    let found = cluster(&day.dir(), &["who", LOWER, "--at", "0s"], 0);
+    assert_eq!(found["bundles"][0]["broker"], "b:1");
+}
+
+#[test]
+fn who_is_not_misled_by_a_snapshot_that_an_archive_has_backdated() {
+    let (mut day, _, b, epoch) = afternoon();
     trim(&mut day, &b, epoch);
     let dir = day.dir();
     let stat = inspect::stat(&FsStorage::existing(&dir).unwrap()).unwrap();
     let oldest = File::options().write(true).open(&stat.snapshots[0].path);
-    let half_past_two = UNIX_EPOCH + Duration::from_secs(TWO + 1800);
-    oldest.unwrap().set_modified(half_past_two).unwrap();
+    let two = UNIX_EPOCH + Duration::from_secs(TWO);
+    oldest.unwrap().set_modified(two).unwrap();
 
-    let found = cluster(&dir, &["who", LOWER, "--at", "2025-06-01 14:45"], 0);
-    assert_eq!(found["bundles"][0]["broker"], "b:1");
     // The owner was `a:1` then, which the snapshot cannot show.
     let error = text(&dir, &["who", LOWER, "--at", "2025-06-01 14:03"], 2);
-    assert!(error.contains("starts at 2025-06-01 14:30:00"), "{error}");
+    assert!(error.contains("starts at 2025-06-01 15:00:00"), "{error}");
 }
