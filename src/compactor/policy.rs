@@ -24,7 +24,8 @@ pub struct Policy {
     pub dead_entries_min: u64,
     /// Compact after this interval if there is any entry after the snapshot. Default 1 hour.
     ///
-    /// A leader also trims a quiet log on a server at this interval, without writing a snapshot.
+    /// A leader also trims a quiet log on a server at this interval, but at most once a second. That
+    /// writes no snapshot.
     pub interval_max: Duration,
     /// The minimum time between two attempts, including failed ones. Default 10 seconds.
     ///

@@ -16,6 +16,10 @@ use std::time::Duration;
 /// problem would be listed long after its cause was fixed.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 
+/// The shortest time between two trims of a quiet log. A policy may have intervals of zero, in order
+/// to compact after every entry.
+const PERIOD_MIN: Duration = Duration::from_secs(1);
+
 /// Starts compactions by the policy, one at a time, while this broker leads.
 #[derive(Debug)]
 pub(crate) struct Compaction {
@@ -130,7 +134,7 @@ impl Compaction {
         let period = self.policy.interval_max.max(self.policy.interval_min);
         let periodic_at = self
             .is_on_server
-            .then(|| counters.last_attempt.after(period));
+            .then(|| counters.last_attempt.after(period.max(PERIOD_MIN)));
         let is_due = is_retry_due
             || periodic_at.is_some_and(|at| at <= now)
             || self.policy.due(&counters, due_by).is_some();
@@ -239,6 +243,27 @@ mod tests {
             assert_eq!(attempts(on_server(policy), 200, records), [60, 120, 180]);
         }
         assert_eq!(attempts(in_memory(), 200, records), [60, 150]);
+    }
+
+    #[test]
+    fn intervals_of_zero_do_not_trim_a_quiet_log_continuously() {
+        let mut compaction = on_server(Policy {
+            interval_min: Duration::ZERO,
+            interval_max: Duration::ZERO,
+            ..Policy::default()
+        });
+        let mut begins = |records| {
+            let state = LogState {
+                epoch: Some(Epoch::new(1)),
+                records,
+                rows: 0,
+                snapshot_bytes: 0,
+            };
+            compaction.check(Tick::ZERO, state, &Failures::default());
+            compaction.running.is_some()
+        };
+        assert!(!begins(0));
+        assert!(begins(1));
     }
 
     #[test]
