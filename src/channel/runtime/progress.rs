@@ -30,7 +30,8 @@ impl Progress {
         Position::new(self.next.load(Ordering::Acquire))
     }
 
-    /// How many records were read, including those of the first replay.
+    /// How many records were read, including those of the first replay. On a server, each change of
+    /// that replay counts as a record.
     pub(crate) fn records(&self) -> u64 {
         self.records.load(Ordering::Acquire)
     }

@@ -49,6 +49,8 @@ pub struct Tally {
     pub rejected: u64,
     /// Entries that were not meant to change a row.
     pub notices: u64,
+    /// The changes after the first of each entry.
+    pub(crate) extra_changes: u64,
 }
 
 impl Tally {
@@ -67,6 +69,7 @@ impl Tally {
             let class = EntryClass::of_changes(changes, resolution.as_ref().err());
             self.count_entry(class == EntryClass::Accepted);
             self.notices += u64::from(class == EntryClass::Notice);
+            self.extra_changes += changes.len().saturating_sub(1) as u64;
         }
     }
 

@@ -1,16 +1,32 @@
 //! A cluster that has run for a long time.
 
 use crate::command::run;
+use deedbook::compactor::Policy;
 use deedbook::planner::LoadReport;
+use deedbook::{Channel, Cluster};
 use deedbook_test_support::aging::{self, Leader, YEAR, fill, horizon};
 use deedbook_test_support::etcd::{Etcd, patient};
 use deedbook_test_support::until;
 use etcd_client::GetOptions;
 use std::convert::identity;
+use std::time::Duration;
 
 #[test]
 fn compaction_keeps_the_newest_changes_unless_the_program_has_a_policy() {
     aging::assert_newest_changes_are_kept::<Etcd>();
+}
+
+#[test]
+fn changes_from_before_the_leader_started_make_a_compaction_due() {
+    let etcd = Etcd::one();
+    let cluster: Cluster = etcd.connect(patient()).into();
+    fill(&cluster, 3, 100);
+    let mut policy = Policy::default();
+    policy.entries_max = 300;
+    policy.interval_min = Duration::ZERO;
+    let builder = Channel::join(cluster.clone(), "leader".parse().unwrap());
+    let _leader = builder.compaction(policy).start().unwrap();
+    until("the log is compacted", || horizon(&cluster).get() > 0);
 }
 
 #[test]
