@@ -83,7 +83,7 @@ pub(crate) async fn carts(request: http::Request<Body>) -> http::Response<tonic:
 pub(crate) struct Shop {
     pub(crate) owner: Broker,
     pub(crate) other: Broker,
-    channel: Channel,
+    pub(crate) channel: Channel,
 }
 
 impl Shop {

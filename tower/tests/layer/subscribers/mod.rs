@@ -13,6 +13,7 @@ use futures_util::{FutureExt, Stream, StreamExt, stream};
 use std::future::ready;
 use std::sync::Arc;
 use tokio::sync::Notify;
+use tonic::transport::Endpoint;
 use tonic::{Code, Response};
 use tower::service_fn;
 
@@ -58,7 +59,10 @@ async fn stalled_stream_does_not_delay_a_handover() {
         let mut grpc = tonic::server::Grpc::new(codec());
         grpc.server_streaming(subscribe, request).await
     };
-    let shop = Shop::with(Router::new().fallback(watch), true).await;
+    let mut shop = Shop::with(Router::new().fallback(watch), true).await;
+    // A small window stalls the stream for good, whereas TCP buffers between brokers can still grow.
+    let endpoint = Endpoint::from_shared(format!("http://{}", shop.owner.address)).unwrap();
+    shop.channel = endpoint.initial_stream_window_size(65_535).connect_lazy();
     let mut updates = shop.split("").await;
     flood.until_stalled().await;
     assert_moves_within_the_grace(&shop.owner, &shop.other).await;
