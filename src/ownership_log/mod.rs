@@ -170,7 +170,7 @@ impl OwnershipLog {
         cuts: Option<Cuts>,
     ) -> Result<Vec<BundleId>, Error> {
         names::check_namespace(namespace)?;
-        if self.view().is_ending(namespace) {
+        if self.view().is_being_deleted(namespace) {
             let namespace = namespace.clone();
             return Err(Rejection::NamespaceBeingDeleted { namespace }.into());
         }

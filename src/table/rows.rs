@@ -80,7 +80,7 @@ impl Rows {
 
     /// Whether a namespace is being deleted.
     #[inline]
-    pub(super) fn is_ending(&self, namespace: &Namespace) -> bool {
+    pub(super) fn is_being_deleted(&self, namespace: &Namespace) -> bool {
         self.ending_count > 0 && self.phase(namespace) == Some(Phase::BeingDeleted)
     }
 

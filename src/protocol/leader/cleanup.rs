@@ -202,7 +202,7 @@ impl<'a> Cleanup<'a> {
             Record::Releasing {
                 destination: None, ..
             } => Record::Free,
-            _ if self.view.table.is_ending(bundle.namespace()) => Record::Free,
+            _ if self.view.table.is_being_deleted(bundle.namespace()) => Record::Free,
             Record::Owned { .. } if view.may_have_killed_owner(bundle) => {
                 assigning(view.after_crash(bundle))
             }
@@ -228,7 +228,7 @@ impl<'a> Cleanup<'a> {
     /// hook may hang.
     fn new_source(&mut self, bundle: &BundleId, last: Option<&Holder>) -> Option<Holder> {
         // Any holder can cancel the split, without opening the bundle.
-        if self.view.has_offers() && self.view.table.is_ending(bundle.namespace()) {
+        if self.view.has_offers() && self.view.table.is_being_deleted(bundle.namespace()) {
             return self.view.holder().cloned();
         }
         let mut place = |except| self.choose(bundle, except);

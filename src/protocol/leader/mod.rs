@@ -181,7 +181,7 @@ impl Leadership {
     /// Schedules a round if the bundle's namespace is being deleted: perhaps the next step is
     /// possible. Many bundles change together, so one round a little later serves all of them.
     fn watch_ending(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
-        if !view.table.is_ending(bundle.namespace()) {
+        if !view.table.is_being_deleted(bundle.namespace()) {
             return;
         }
         self.deleting_namespaces.insert(bundle.namespace().clone());
@@ -195,8 +195,10 @@ impl Leadership {
     pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
         let table = &view.table;
         let all = table.facts().namespaces.keys();
-        self.deleting_namespaces
-            .extend(all.filter(|namespace| table.is_ending(namespace)).cloned());
+        self.deleting_namespaces.extend(
+            all.filter(|namespace| table.is_being_deleted(namespace))
+                .cloned(),
+        );
     }
 
     /// Records the holders that a new member list lacks. Only those that the table knew at

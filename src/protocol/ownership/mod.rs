@@ -176,7 +176,7 @@ impl Ownership<'_> {
         match want {
             Want::Nothing => {}
             Want::Take => self.accept_assignment(bundle, row, since),
-            Want::Serve if self.view.table.is_ending(bundle.namespace()) => {
+            Want::Serve if self.view.table.is_being_deleted(bundle.namespace()) => {
                 self.pass_on(bundle, row, None)
             }
             Want::Serve if leaving.hands_over() && !self.has_returned(bundle) => {
@@ -267,7 +267,7 @@ impl Ownership<'_> {
     /// the broker leaves, or if an earlier process of its name may use the same fence.
     fn accept_assignment(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let view = self.view;
-        if view.table.is_ending(bundle.namespace()) {
+        if view.table.is_being_deleted(bundle.namespace()) {
             return self.append_step(bundle, row, Record::Free);
         }
         if view.leaving.refuses_bundles() && !self.is_last_resort(bundle) {
@@ -363,7 +363,8 @@ impl Ownership<'_> {
 
     /// Whether this broker takes bundles of this namespace.
     fn may_take(&self, bundle: &BundleId) -> bool {
-        !self.view.leaving.refuses_bundles() && !self.view.table.is_ending(bundle.namespace())
+        !self.view.leaving.refuses_bundles()
+            && !self.view.table.is_being_deleted(bundle.namespace())
     }
 
     /// Whether this broker may keep trying to serve a bundle that it has.
@@ -404,7 +405,7 @@ impl Ownership<'_> {
         if self.bundles.awaits_release(bundle) {
             return;
         }
-        let is_live = !self.view.table.is_ending(bundle.namespace());
+        let is_live = !self.view.table.is_being_deleted(bundle.namespace());
         let destination = destination.filter(|_| is_live).cloned();
         self.append_step(bundle, row, assigning(destination));
     }

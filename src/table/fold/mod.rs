@@ -442,7 +442,7 @@ impl Table {
     pub(crate) fn stored_digest(&self) -> Digest {
         let phases = self
             .signals()
-            .map(|signal| (signal, self.is_ending(signal)));
+            .map(|signal| (signal, self.is_being_deleted(signal)));
         let rows = self
             .signals()
             .flat_map(|signal| self.stored().rows_in(signal, None));

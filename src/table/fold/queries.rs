@@ -199,8 +199,8 @@ impl Table {
     }
 
     /// Whether a namespace is being deleted. Costs nothing while none is.
-    pub(crate) fn is_ending(&self, namespace: &Namespace) -> bool {
-        self.rows.is_ending(namespace)
+    pub(crate) fn is_being_deleted(&self, namespace: &Namespace) -> bool {
+        self.rows.is_being_deleted(namespace)
     }
 
     fn in_slots<'a>(

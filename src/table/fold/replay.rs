@@ -215,7 +215,7 @@ impl Table {
             position,
             author,
             forced: epoch.is_some(),
-            phase: if self.is_ending(bundle.namespace()) {
+            phase: if self.is_being_deleted(bundle.namespace()) {
                 Phase::BeingDeleted
             } else {
                 Phase::Live

@@ -460,7 +460,7 @@ impl Operations {
     pub(crate) fn on_jump(&mut self, view: &BrokerView, output: &mut Output) {
         let is_over = |operation: &Operation| {
             matches!(&operation.subject, Subject::Deleted(namespace)
-                if operation.accepted && !view.table.is_ending(namespace))
+                if operation.accepted && !view.table.is_being_deleted(namespace))
         };
         let over = self.all.iter();
         let over: BTreeSet<OperationId> = over
