@@ -3,7 +3,7 @@
 use crate::body::Body;
 use crate::failure::Failure;
 use crate::grpc::is_grpc;
-use crate::grpc_stream::GrpcStream;
+use crate::grpc_stream::{GrpcStream, receives_trailers};
 use crate::headers::{self, NOT_OWNER};
 use crate::layer::RoutingLayer;
 use crate::peers::Peer;
@@ -84,8 +84,7 @@ impl<T: Send + Sync + 'static> RoutingLayer<T> {
             }
             Ok(response) => {
                 let mut response = self.pass_on(response, upgrade, watchdog);
-                // A client that gets no trailers would take the end of a cut body for a success.
-                if is_grpc(response.headers()) && headers::accepts_trailers(head) {
+                if is_grpc(response.headers()) && receives_trailers(head) {
                     response = response.map(|body| Body::new(GrpcStream::new(body, self, &peer)));
                 }
                 Attempt::Final(response)

@@ -7,17 +7,27 @@ use crate::body::{Body, NextFrame};
 use crate::failure::Failure;
 use crate::forward::root_cause;
 use crate::grpc;
+use crate::headers::accepts_trailers;
 use crate::layer::RoutingLayer;
 use crate::peers::Peer;
 use crate::watchdog::Silent;
 use bytes::Bytes;
 use deedbook::internal::ForwardOutcome::{self, Broken, TimedOut};
+use http::request::Parts;
 use http_body::{Body as HttpBody, Frame};
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tower::BoxError;
+
+/// Whether trailers reach the client apart from the body. Otherwise a cut body must fail, or the
+/// client could take its end for a success.
+pub(crate) fn receives_trailers(request: &Parts) -> bool {
+    // A gRPC-Web proxy asks for trailers, but appends them to the body. There the client would read
+    // them as the rest of a cut message.
+    accepts_trailers(request) && !request.headers.contains_key("x-grpc-web")
+}
 
 pub(crate) struct GrpcStream<T> {
     /// `None` once the status has been passed on.

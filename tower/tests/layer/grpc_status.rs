@@ -121,6 +121,14 @@ async fn cut_stream_breaks_the_connection_of_a_client_that_accepts_no_trailers()
 }
 
 #[tokio::test]
+async fn cut_message_breaks_the_connection_of_a_grpc_web_proxy() {
+    let (_owner, other, mut calls) = faulty_owner().await;
+    let request = call(&other, "/carts/ann").header("x-grpc-web", "1");
+    let body = break_after(&MESSAGE[..6], send(request, MESSAGE), &mut calls).await;
+    assert!(in_time(body.collect()).await.is_err());
+}
+
+#[tokio::test]
 async fn stream_of_a_silent_former_owner_ends_as_unavailable() {
     let (_owner, other, mut calls) = faulty_owner().await;
     let (_source, body) = open(&other, &mut calls).await;
