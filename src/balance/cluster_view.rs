@@ -8,6 +8,7 @@ use crate::protocol::{Config, MemberHistory, Protocol, WindowState, Windows};
 use crate::state::Scope;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A cluster at one moment. A broker reads it from its protocol, and a scenario supplies its own.
@@ -31,7 +32,7 @@ pub(crate) struct ClusterView<'a> {
 pub(crate) struct Failures {
     pub(super) avoided: BTreeMap<BrokerId, Avoided>,
     /// The bundles that fail on every broker in turn. Their load counts for no broker.
-    pub(super) retried: BTreeSet<BundleId>,
+    pub(super) retried: Arc<BTreeSet<BundleId>>,
     /// The windows that are not open.
     pub(super) windows: BTreeMap<BrokerId, BTreeMap<Scope, WindowState>>,
     pub(super) retry_interval: Duration,
@@ -60,7 +61,7 @@ impl Default for Failures {
     fn default() -> Self {
         Self {
             avoided: BTreeMap::new(),
-            retried: BTreeSet::new(),
+            retried: Arc::default(),
             windows: BTreeMap::new(),
             retry_interval: Config::default().retry_interval,
         }

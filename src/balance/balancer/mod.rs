@@ -129,7 +129,7 @@ impl Balancer {
     ) {
         let failures = Failures {
             avoided,
-            retried,
+            retried: retried.into(),
             ..Failures::default()
         };
         self.track_failures(table, failures);

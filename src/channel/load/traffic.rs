@@ -5,7 +5,7 @@ use super::cpu::CpuSample;
 use crate::balance::LeaderBalancer;
 use crate::channel::routing::counters::{Counts, TrafficCounter, TrafficCounters};
 use crate::clock::Tick;
-use crate::ids::{BundleId, Fence};
+use crate::ids::{BundleId, Fence, KeyRange};
 use crate::planner::avg::{self, AvgShedder, MEASURED_METRIC};
 use crate::planner::{BundleLoad, LoadReport, Resource, Traffic};
 use std::collections::BTreeMap;
@@ -148,10 +148,23 @@ impl TrafficSampler {
 
 /// Sums the traffic of the `bundles` that share keys with one of the `others`.
 fn overlapping_traffic(bundles: &[Omitted<'_>], others: &[Omitted<'_>]) -> Traffic {
+    // Both lists can be long, so the others are counted instead of compared. A range overlaps those
+    // that start before its end, except for those that have ended by its start.
+    let [starts, ends] = [KeyRange::lower, KeyRange::upper].map(|bound| {
+        let others = others.iter().map(|other| other.bundle);
+        let mut keys = Vec::from_iter(others.map(|it| (it.namespace(), bound(it.range()))));
+        keys.sort_unstable();
+        keys
+    });
+    let overlaps = |bundle: &BundleId| {
+        let start = (bundle.namespace(), bundle.range().lower());
+        let end = (bundle.namespace(), bundle.range().upper());
+        starts.partition_point(|key| *key < end) > ends.partition_point(|key| *key <= start)
+    };
     bundles
         .iter()
         .filter(|one| one.traffic != Traffic::default())
-        .filter(|one| others.iter().any(|other| other.bundle.overlaps(one.bundle)))
+        .filter(|one| overlaps(one.bundle))
         .map(|one| one.traffic)
         .sum()
 }
@@ -282,6 +295,25 @@ mod tests {
 
         fn report(&mut self) -> LoadReport {
             self.measure().unwrap().complete(LoadReport::new())
+        }
+    }
+
+    #[test]
+    fn overlaps_are_those_of_a_pairwise_comparison() {
+        let all = [WHOLE, LOWER, UPPER, "acme/other/0x00000000_0xffffffff"].map(id);
+        let traffic = Traffic {
+            message_rate_in: 1.0,
+            ..Traffic::default()
+        };
+        let omitted = |bundle| Omitted { bundle, traffic };
+        for subset in 0..16 {
+            let chosen = (0..4).filter(|index| subset & (1 << index) != 0);
+            let others = Vec::from_iter(chosen.map(|index| omitted(&all[index])));
+            for bundle in &all {
+                let expected = others.iter().any(|other| other.bundle.overlaps(bundle));
+                let found = overlapping_traffic(&[omitted(bundle)], &others) == traffic;
+                assert_eq!(found, expected, "{bundle} and subset {subset}");
+            }
         }
     }
 

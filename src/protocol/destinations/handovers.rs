@@ -15,6 +15,7 @@ use crate::state::{
 };
 use crate::table::{RowChange, Table};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// Which brokers can take bundles, and which bundles are failing.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub struct Handovers {
     members: IdMap<BrokerId, Member>,
     /// The bundles with failed or pending attempts, and those that go to a broker with failures.
     watched: IdMap<BundleId, Watched>,
+    /// Those of them that are unserved. The balancer takes this set after every move.
+    unserved: Arc<BTreeSet<BundleId>>,
     /// Whether a slow `acquire` is unusual in this cluster.
     has_quick_broker: bool,
 }
@@ -44,7 +47,6 @@ struct Watched {
     /// The member whose window the current attempt tests.
     probed: Option<BrokerId>,
     is_opening: bool,
-    is_unserved: bool,
     /// Whether a broker has yet to report how its attempt ends.
     is_pending: bool,
     /// When this reader first saw a failure.
@@ -60,6 +62,7 @@ impl Handovers {
             windows: Windows::new(config.retry_interval),
             members: IdMap::default(),
             watched: IdMap::default(),
+            unserved: Arc::default(),
             has_quick_broker: false,
             config,
         }
@@ -78,17 +81,14 @@ impl Handovers {
     pub fn retried(&self) -> BTreeSet<BundleId> {
         self.watched
             .iter()
-            .filter(|(_, watched)| watched.is_unserved && !watched.is_pending)
+            .filter(|(bundle, watched)| !watched.is_pending && self.unserved.contains(*bundle))
             .map(|(bundle, _)| bundle.clone())
             .collect()
     }
 
-    /// Like [`retried`](Self::retried), in no particular order, and with the bundles whose attempt
-    /// after a crash has been announced.
-    pub(crate) fn unserved(&self) -> impl Iterator<Item = &BundleId> {
-        self.watched
-            .iter()
-            .filter_map(|(bundle, watched)| watched.is_unserved.then_some(bundle))
+    /// Like [`retried`](Self::retried), with the bundles whose attempt after a crash has been announced.
+    pub(crate) const fn unserved(&self) -> &Arc<BTreeSet<BundleId>> {
+        &self.unserved
     }
 
     pub(crate) fn failing_since(&self, bundle: &BundleId) -> Option<Tick> {
@@ -297,6 +297,12 @@ impl Handovers {
             .unwatch(bundle)
             .and_then(|watched| watched.failing_since);
         let record = table.attempts().of(bundle);
+        let is_unserved = record.is_some_and(|record| record.is_unserved(table.get(bundle)));
+        match (self.unserved.contains(bundle), is_unserved) {
+            (false, true) => _ = Arc::make_mut(&mut self.unserved).insert(bundle.clone()),
+            (true, false) => _ = Arc::make_mut(&mut self.unserved).remove(bundle),
+            _ => {}
+        }
         let probed = table
             .get(bundle)
             .and_then(|row| self.probed_member(row, record));
@@ -306,7 +312,6 @@ impl Handovers {
         let watched = Watched {
             probed: probed.cloned(),
             is_opening: record.and_then(|record| record.current) == Some(AttemptState::Opening),
-            is_unserved: record.is_some_and(|record| record.is_unserved(table.get(bundle))),
             is_pending: record.is_some_and(BundleAttempts::is_pending),
             failing_since: record
                 .filter(|record| record.failures > 0)

@@ -58,8 +58,7 @@ impl<'a> Cleanup<'a> {
             return;
         }
         self.update_restart();
-        let deleting = std::mem::take(&mut self.leadership.deleting_namespaces);
-        let early = self.prepare_backlog(&deleting);
+        let early = self.prepare_backlog();
         // Changes beyond the limit are left to the round that runs when one of these completes.
         let in_flight = self.appends.override_count();
         let room = view.config.overrides_max.saturating_sub(in_flight);
@@ -69,7 +68,7 @@ impl<'a> Cleanup<'a> {
         for change in overrides {
             self.append(change);
         }
-        for namespace in deleting {
+        for namespace in std::mem::take(&mut self.leadership.deleting_namespaces) {
             if view.table.namespace(&namespace) == Some(Phase::BeingDeleted) {
                 self.end_namespace(namespace);
             }
@@ -96,16 +95,10 @@ impl<'a> Cleanup<'a> {
     }
 
     /// Completes the backlog for this round. Returns the bundles to try ahead of their backoff.
-    fn prepare_backlog(&mut self, deleting: &BTreeSet<Namespace>) -> BTreeSet<&'a BundleId> {
+    fn prepare_backlog(&mut self) -> BTreeSet<&'a BundleId> {
         let view = self.view;
         if !self.leadership.backlog.is_valid() {
             self.leadership.rebuild_backlog(view);
-        }
-        // A deletion ends the waits of its bundles without changing their rows.
-        for namespace in deleting {
-            for (bundle, row) in view.table.stored().rows_in(namespace, None) {
-                self.leadership.update_backlog(view, bundle, Some(row));
-            }
         }
         let early = self.early_retries();
         for bundle in &early {

@@ -191,6 +191,15 @@ impl Leadership {
         }
     }
 
+    /// Lets the next round look at a namespace that is being deleted.
+    pub(crate) fn watch_namespace(&mut self, view: &BrokerView, namespace: Namespace) {
+        // A deletion ends the waits of its bundles without changing their rows.
+        for (bundle, row) in view.table.stored().rows_in(&namespace, None) {
+            self.update_backlog(view, bundle, Some(row));
+        }
+        self.deleting_namespaces.insert(namespace);
+    }
+
     /// Lets the next round look at all namespaces that are being deleted.
     pub(crate) fn watch_all_namespaces(&mut self, view: &BrokerView) {
         let table = &view.table;

@@ -184,7 +184,7 @@ impl Machine {
     /// Schedules a round for a namespace that is being deleted, if this broker leads.
     fn schedule_namespace_end(&mut self, namespace: Namespace, wait: Duration) {
         if let Some(leadership) = &mut self.leadership {
-            leadership.deleting_namespaces.insert(namespace);
+            leadership.watch_namespace(&self.view, namespace);
         }
         self.schedule_cleanup(wait);
     }
@@ -364,7 +364,9 @@ impl Machine {
     fn on_part_resolved(&mut self, purpose: Purpose, resolution: &Resolution) {
         let fenced = matches!(resolution, Resolution::Refused(AppendRefused::Fenced));
         match purpose {
-            Purpose::Step(_) | Purpose::Notice(_) | Purpose::Operation(_) if fenced => {
+            Purpose::Step(_) | Purpose::Notice(_) | Purpose::Operation(_) | Purpose::Excuse(_)
+                if fenced =>
+            {
                 self.on_session_lost()
             }
             Purpose::Operation(operation) => self.requests().on_entry(operation, resolution),

@@ -276,9 +276,8 @@ impl Protocol {
     }
 
     /// The bundles that have not been served since an attempt to open them failed.
-    pub(crate) fn retried(&self) -> BTreeSet<BundleId> {
-        let tracker = &self.machine.destinations.tracker;
-        tracker.unserved().cloned().collect()
+    pub(crate) fn retried(&self) -> Arc<BTreeSet<BundleId>> {
+        Arc::clone(self.machine.destinations.tracker.unserved())
     }
 
     /// The constraints on placement.
@@ -301,10 +300,10 @@ impl Protocol {
 
     /// Whether [`unserved`](Self::unserved) may list something. Cheap.
     pub(crate) fn may_have_unserved(&self) -> bool {
-        let mut candidates =
+        let candidates =
             unserved::candidates(&self.machine.bundles, &self.machine.destinations.tracker);
         // Finding the first item of a map that once was large takes a scan.
-        candidates.size_hint().0 > 0 || candidates.next().is_some()
+        candidates.size_hint().0 > 0
     }
 
     /// When the broker stops serving unless its lease is renewed, if it may serve at all.

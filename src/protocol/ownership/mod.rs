@@ -378,7 +378,7 @@ impl Ownership<'_> {
     }
 
     /// Whether this broker takes an assignment although it is drained: the bundle has failed
-    /// elsewhere, has come back after this broker declined it, or no other broker is likely to open it.
+    /// elsewhere, this broker did not take it the last time, or no other broker is likely to open it.
     fn is_last_resort(&self, bundle: &BundleId) -> bool {
         let better = || {
             self.destinations

@@ -207,7 +207,8 @@ impl Source {
         self.moving -= 1;
         self.progress_at = now;
         if self.round.ended == self.round.size {
-            if self.round.size > 0 {
+            // The few moves of a mostly cancelled round say little about the others.
+            if self.round.size * 2 >= self.limit {
                 self.adjust_limit();
             }
             self.begin_round();

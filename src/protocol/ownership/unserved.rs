@@ -56,7 +56,7 @@ pub(crate) fn candidates<'a>(
     (bundles.runs.all().map(|run| &run.bundle))
         .chain(bundles.delayed.keys())
         .chain(bundles.failures.keys())
-        .chain(tracker.unserved())
+        .chain(tracker.unserved().iter())
 }
 
 /// Describes a bundle if it is unserved. `released_since` is when its running `release` began.
