@@ -8,6 +8,7 @@ use crate::ids::{BrokerId, BundleId, IdMap, Position};
 use crate::planner::Stall;
 use crate::protocol::io::config::Config;
 use std::collections::BTreeSet;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// A destination has stalled when it takes this many times as long as the slowest recent prepare.
@@ -52,6 +53,9 @@ struct Preparer {
     answered_at: Tick,
     /// Its slowest recent prepare that succeeded.
     slowest_prepare: Option<Duration>,
+    /// Caches [`OpenOffers::oldest_to`]. That is needed only while the broker stalls, but then for
+    /// each bundle that is placed.
+    oldest: OnceLock<Option<BundleId>>,
 }
 
 /// How an offer has ended.
@@ -109,11 +113,15 @@ impl OpenOffers {
 
     /// The oldest offer that a broker is preparing.
     pub(crate) fn oldest_to(&self, broker: &BrokerId) -> Option<(&BundleId, &OpenOffer)> {
-        let preparing = self
-            .offers
-            .iter()
-            .filter(|(_, offer)| offer.to == *broker && !offer.is_queued());
-        preparing.min_by_key(|(bundle, offer)| (offer.order, *bundle))
+        let oldest = self.brokers.get(broker)?.oldest.get_or_init(|| {
+            let preparing = self
+                .offers
+                .iter()
+                .filter(|(_, offer)| offer.to == *broker && !offer.is_queued());
+            let (bundle, _) = preparing.min_by_key(|(bundle, offer)| (offer.order, *bundle))?;
+            Some(bundle.clone())
+        });
+        self.offers.get_key_value(oldest.as_ref()?)
     }
 
     /// Returns how a broker has stalled, if it has answered none of its offers for too long.
@@ -247,6 +255,7 @@ impl OpenOffers {
             return;
         };
         preparer.preparing -= 1;
+        preparer.oldest.take();
         if end != OfferEnd::Unanswered {
             preparer.answered_at = now;
         }
@@ -313,6 +322,7 @@ impl Preparer {
             self.answered_at = now;
         }
         self.preparing += 1;
+        self.oldest.take();
         offer.admitted_at = Some(now);
     }
 }
