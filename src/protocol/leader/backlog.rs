@@ -6,15 +6,18 @@
 //! [invalidate](Backlog::invalidate) the backlog, and the next round rebuilds it from the table.
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, IdMap};
+use crate::ids::{BundleId, IdMap, Position};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A work queue. It may list a bundle twice, or one that needs nothing any more.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     is_valid: bool,
-    /// The bundles for the next round. Most assignments are confirmed before it, and leave again.
+    /// The bundles for the next round.
     added: IdMap<BundleId, ()>,
+    /// More bundles for the next round, by the version of their row. Most assignments are confirmed
+    /// before it, and those of one entry then leave together.
+    in_flight: BTreeMap<Position, Vec<BundleId>>,
     /// The bundles for the current round, or those for which the last one had no room.
     ready: VecDeque<BundleId>,
     delayed: BTreeMap<Tick, Vec<BundleId>>,
@@ -47,11 +50,19 @@ impl Backlog {
         }
     }
 
-    /// Undoes [`add`](Self::add).
-    pub(super) fn remove(&mut self, bundle: &BundleId) {
-        if !self.added.is_empty() {
-            self.added.remove(bundle);
+    /// Like [`add`](Self::add), unless the version is [forgotten](Self::forget_version) first.
+    pub(super) fn add_in_flight(&mut self, bundle: &BundleId, version: Position) {
+        if self.is_valid {
+            self.in_flight
+                .entry(version)
+                .or_default()
+                .push(bundle.clone());
         }
+    }
+
+    /// No row of this version is in flight any more.
+    pub(super) fn forget_version(&mut self, version: Position) {
+        self.in_flight.remove(&version);
     }
 
     /// Makes the first round from `due` on check a bundle.
@@ -62,7 +73,9 @@ impl Backlog {
     pub(super) fn begin_round(&mut self, now: Tick) {
         // These go first, because a client may be waiting. The order of the map is random.
         let mut added = Vec::from_iter(std::mem::take(&mut self.added).into_keys());
+        added.extend(std::mem::take(&mut self.in_flight).into_values().flatten());
         added.sort_unstable();
+        added.dedup();
         for bundle in added.into_iter().rev() {
             self.ready.push_front(bundle);
         }

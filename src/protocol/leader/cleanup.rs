@@ -95,7 +95,7 @@ impl<'a> Cleanup<'a> {
     }
 
     /// Completes the backlog for this round. Returns the bundles to try ahead of their backoff.
-    fn prepare_backlog(&mut self) -> BTreeSet<&'a BundleId> {
+    fn prepare_backlog(&mut self) -> BTreeSet<BundleId> {
         let view = self.view;
         if !self.leadership.backlog.is_valid() {
             self.leadership.rebuild_backlog(view);
@@ -109,28 +109,26 @@ impl<'a> Cleanup<'a> {
     }
 
     /// Checks bundles until `room` of them need a change, and schedules the end of the next wait.
-    fn check_backlog(&mut self, room: usize, early: &BTreeSet<&BundleId>) -> Vec<Override<'a>> {
+    fn check_backlog(&mut self, room: usize, early: &BTreeSet<BundleId>) -> Vec<Override<'a>> {
         let view = self.view;
         let mut orphans = Vec::new();
         let mut stuck = Vec::new();
-        let mut changed = IdMap::default();
-        while changed.len() < room
+        let mut replaced = IdMap::default();
+        while orphans.len() + stuck.len() < room
             && let Some(bundle) = self.leadership.backlog.pop()
         {
             let Some((bundle, row)) = view.table.get_key_value(&bundle) else {
                 continue;
             };
-            if self.appends.overrides(bundle) || changed.contains_key(bundle) {
+            if self.appends.overrides(bundle) || replaced.contains_key(bundle) {
                 continue;
             }
             if self.is_due_orphan(bundle, row) {
                 orphans.push((bundle, row));
             } else if let next @ Some(_) = self.if_stuck(bundle, row, early.contains(bundle)) {
                 stuck.push(Override { bundle, row, next });
-            } else {
-                continue;
+                replaced.insert(bundle, ());
             }
-            changed.insert(bundle, ());
         }
         if let Some(due) = self.leadership.backlog.next_due() {
             self.leadership.schedule_round(view, self.output, due);
@@ -138,6 +136,7 @@ impl<'a> Cleanup<'a> {
 
         // Entries whose bundles are in order cost less to build and to apply.
         orphans.sort_by_key(|(bundle, _)| *bundle);
+        orphans.dedup_by_key(|(bundle, _)| *bundle);
         let orphans = orphans.into_iter().map(|(bundle, row)| {
             let next = Some(self.without_holder(bundle, row));
             Override { bundle, row, next }
@@ -287,7 +286,7 @@ impl<'a> Cleanup<'a> {
             }
             _ => Duration::ZERO,
         };
-        let due = self.leadership.seen_since(row)?.after(wait);
+        let due = self.leadership.seen_since(row.version)?.after(wait);
         if view.now < due {
             self.leadership.backlog.delay(bundle, due);
             return None;
@@ -331,7 +330,7 @@ impl<'a> Cleanup<'a> {
             if overrides.len() == room {
                 return overrides;
             }
-            let Some(since) = self.leadership.seen_since(row) else {
+            let Some(since) = self.leadership.seen_since(row.version) else {
                 continue;
             };
             let due = since.after(view.config.tombstone_delay);

@@ -16,6 +16,7 @@ use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
 use crate::table::{Destination, RowChange};
 use backlog::Backlog;
+use quarantine::Quarantine;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// An election that this broker won, and what it has seen since.
@@ -41,8 +42,8 @@ pub(crate) struct Leadership {
     /// Those of them whose process may still serve, because their lease has not run out.
     unproven: BTreeSet<Holder>,
     pub(crate) backlog: Backlog,
-    /// The bundles that have killed several brokers. Some may have been served since the last round.
-    quarantined: BTreeSet<BundleId>,
+    /// It is rebuilt with the backlog, and is current only while that is valid.
+    quarantine: Quarantine,
     /// The bundles for which a client of another broker waits during a restart.
     pub(crate) requested: BTreeSet<BundleId>,
     /// Whether the backlog may have bundles that wait for brokers that may come back.
@@ -80,7 +81,7 @@ impl Leadership {
             departed: IdMap::default(),
             ended: None,
             backlog: Backlog::default(),
-            quarantined: BTreeSet::new(),
+            quarantine: Quarantine::default(),
             requested: BTreeSet::new(),
             awaits_restart: false,
             has_more: false,
@@ -110,6 +111,7 @@ impl Leadership {
             sighting.rows -= 1;
             if sighting.rows == 0 {
                 self.first_seen.remove(&row.version);
+                self.backlog.forget_version(row.version);
             }
         }
         if let Some(row) = change.after.as_ref().filter(ages) {
@@ -119,23 +121,27 @@ impl Leadership {
         self.watch_ending(view, output, bundle);
         // An invalid backlog is rebuilt from the table anyway.
         if self.backlog.is_valid() {
-            self.update_backlog(view, bundle, change.after.as_ref());
+            self.quarantine.update(&view.table, bundle);
+            if let Some(row) = &change.after {
+                self.update_backlog(bundle, row);
+            }
         }
     }
 
+    /// A notice may have changed the attempts of a bundle.
+    pub(crate) fn on_notice(&mut self, view: &BrokerView, bundle: &BundleId) {
+        self.quarantine.update(&view.table, bundle);
+        self.backlog.add(bundle);
+    }
+
     /// Makes the next round check a bundle if it is wanted and has no live holder.
-    fn update_backlog(&mut self, view: &BrokerView, bundle: &BundleId, row: Option<&Row>) {
-        let lacks_holder = row.is_some_and(|row| match row.record.holder() {
-            Some(holder) => self.dead_since.contains_key(holder),
-            None => row.record.state().is_in_flight(),
-        });
-        if lacks_holder {
-            self.backlog.add(bundle);
-        } else {
-            self.backlog.remove(bundle);
-        }
-        if view.table.crashes(bundle) > 1 {
-            self.quarantined.insert(bundle.clone());
+    fn update_backlog(&mut self, bundle: &BundleId, row: &Row) {
+        match row.record.holder() {
+            Some(holder) if self.dead_since.contains_key(holder) => self.backlog.add(bundle),
+            None if row.record.state().is_in_flight() => {
+                self.backlog.add_in_flight(bundle, row.version)
+            }
+            _ => {}
         }
     }
 
@@ -148,11 +154,7 @@ impl Leadership {
             .filter(|(_, row)| row.record.holder().is_none());
         self.backlog
             .rebuild(orphans.chain(unheld).map(|(bundle, _)| bundle.clone()));
-        let attempts = table.attempts().bundles.iter();
-        self.quarantined = attempts
-            .filter(|(_, attempts)| attempts.crashes > 1)
-            .map(|(bundle, _)| bundle.clone())
-            .collect();
+        self.quarantine = Quarantine::of(table);
         self.awaits_restart = false;
     }
 
@@ -195,7 +197,7 @@ impl Leadership {
     pub(crate) fn watch_namespace(&mut self, view: &BrokerView, namespace: Namespace) {
         // A deletion ends the waits of its bundles without changing their rows.
         for (bundle, row) in view.table.stored().rows_in(&namespace, None) {
-            self.update_backlog(view, bundle, Some(row));
+            self.update_backlog(bundle, row);
         }
         self.deleting_namespaces.insert(namespace);
     }
@@ -245,11 +247,9 @@ impl Leadership {
             .retain(|holder| self.dead_since.contains_key(holder));
     }
 
-    /// When this leader first saw a row that is in flight or deleted.
-    pub(crate) fn seen_since(&self, row: &Row) -> Option<Tick> {
-        self.first_seen
-            .get(&row.version)
-            .map(|sighting| sighting.since)
+    /// When this leader first saw the version of a row that is in flight or deleted.
+    pub(crate) fn seen_since(&self, version: Position) -> Option<Tick> {
+        self.first_seen.get(&version).map(|sighting| sighting.since)
     }
 
     /// Whether a broker that is gone now may have been alive when it was assigned this row. A

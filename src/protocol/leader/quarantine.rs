@@ -3,9 +3,9 @@
 //! Windows cannot answer that: the danger follows the bundle to any broker, however healthy.
 
 use super::cleanup::Cleanup;
-use crate::ids::BundleId;
-use crate::state::{Record, Row};
-use crate::table::Destination;
+use crate::ids::{BundleId, IdMap, Position};
+use crate::state::Record;
+use crate::table::{Destination, Table};
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,31 +16,58 @@ const OUTAGE_PAUSE_TTLS: u32 = 9;
 /// After a rollback, one more bundle is retried at a time for this many that have opened.
 const SUCCESSES_PER_RETRY: usize = 8;
 
-impl<'a> Cleanup<'a> {
+/// The bundles that have killed several brokers. After a single crash there is no backoff to shorten.
+///
+/// After a rollback, each bundle that opens starts a round, so no round may visit all of them.
+#[derive(Debug, Default)]
+pub(super) struct Quarantine {
+    /// The version of each bundle's row.
+    versions: IdMap<BundleId, Position>,
+    /// Those that no broker is trying, the longest waiting first.
+    waiting: BTreeSet<(Position, BundleId)>,
+}
+
+impl Quarantine {
+    pub(super) fn of(table: &Table) -> Self {
+        let mut quarantine = Self::default();
+        for bundle in table.attempts().bundles.keys() {
+            quarantine.update(table, bundle);
+        }
+        quarantine
+    }
+
+    /// Reads the row and the attempts of a bundle again.
+    #[inline]
+    pub(super) fn update(&mut self, table: &Table, bundle: &BundleId) {
+        if !self.versions.is_empty()
+            && let Some((bundle, version)) = self.versions.remove_entry(bundle)
+        {
+            self.waiting.remove(&(version, bundle));
+        }
+        if table.crashes(bundle) > 1
+            && let Some(row) = table.get(bundle)
+        {
+            self.versions.insert(bundle.clone(), row.version);
+            if let Record::Assigning { destination } = &row.record
+                && Destination::from_name(destination).broker().is_none()
+            {
+                self.waiting.insert((row.version, bundle.clone()));
+            }
+        }
+    }
+}
+
+impl Cleanup<'_> {
     /// How long a bundle waits after this many brokers have died while opening it.
     pub(super) fn crash_backoff(&self, bundle: &BundleId, crashes: u32) -> Duration {
         with_jitter(self.view.config.crash_backoff(crashes), bundle, crashes)
     }
 
     /// The bundles to try ahead of their backoff after crashes, the longest waiting first.
-    pub(super) fn early_retries(&mut self) -> BTreeSet<&'a BundleId> {
+    pub(super) fn early_retries(&mut self) -> BTreeSet<BundleId> {
         let table = &self.view.table;
-        let mut waiting = Vec::new();
-        let mut in_flight = 0;
-        // After a single crash there is no backoff to shorten.
-        let quarantined = &mut self.leadership.quarantined;
-        quarantined.retain(|bundle| table.crashes(bundle) > 1);
-        for (bundle, row) in quarantined.iter().filter_map(|it| table.get_key_value(it)) {
-            match &row.record {
-                Record::Assigning { destination }
-                    if Destination::from_name(destination).broker().is_none() =>
-                {
-                    waiting.push((bundle, row))
-                }
-                _ => in_flight += 1,
-            }
-        }
-        waiting.sort_unstable_by_key(|(bundle, row)| (row.version, *bundle));
+        let Quarantine { versions, waiting } = &self.leadership.quarantine;
+        let in_flight = versions.len() - waiting.len();
 
         // The successes may be bystanders of one deadly bundle. If all others were retried at once,
         // they would die with it again, so the number of retries grows slowly.
@@ -53,10 +80,10 @@ impl<'a> Cleanup<'a> {
             .saturating_sub(in_flight);
         let hopeful = waiting
             .iter()
-            .filter(|(bundle, row)| table.attempts().may_have_recovered(bundle, row.version));
-        let mut retries = BTreeSet::from_iter(hopeful.take(room).map(|(bundle, _)| *bundle));
+            .filter(|(version, bundle)| table.attempts().may_have_recovered(bundle, *version));
+        let mut retries = BTreeSet::from_iter(hopeful.take(room).map(|(_, bundle)| bundle.clone()));
         if retries.is_empty() && in_flight == 0 {
-            retries.extend(self.outage_probe(&waiting));
+            retries.extend(self.outage_probe());
         }
         retries
     }
@@ -66,19 +93,16 @@ impl<'a> Cleanup<'a> {
     /// The backoff protects the other bundles of a broker. If most bundles wait, as under a release
     /// that dies in every `acquire`, there are few to protect. They then take turns, so that a
     /// rollback is noticed soon.
-    fn outage_probe(&mut self, waiting: &[(&'a BundleId, &Row)]) -> Option<&'a BundleId> {
+    fn outage_probe(&mut self) -> Option<BundleId> {
         let view = self.view;
-        let &(oldest, _) = waiting.first()?;
-        let &(_, newest) = waiting.last()?;
+        let waiting = &self.leadership.quarantine.waiting;
+        let (_, oldest) = waiting.first()?;
+        let &(newest, _) = waiting.last()?;
         let ttl = view.config.session_ttl;
         let backoff = view.config.crash_backoff(view.table.crashes(oldest));
         let turn = backoff / u32::try_from(waiting.len()).unwrap_or(u32::MAX);
         let longest = ttl.saturating_mul(OUTAGE_PAUSE_TTLS);
-        let held = view
-            .table
-            .holders()
-            .flat_map(|holder| view.table.held_by(holder));
-        let pause = match held.take(waiting.len()).count() {
+        let pause = match view.table.held_count() {
             0 => turn.clamp(ttl.saturating_mul(2), longest),
             at_risk if at_risk < waiting.len() => longest,
             _ => return None,
@@ -88,7 +112,7 @@ impl<'a> Cleanup<'a> {
             self.leadership.schedule_round(view, self.output, due);
             return None;
         }
-        Some(oldest)
+        Some(oldest.clone())
     }
 }
 

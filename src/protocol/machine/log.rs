@@ -76,7 +76,7 @@ impl Machine {
             .watch(view.now, bundle, &view.table);
         self.bundles.on_attempts_changed(view, bundle);
         if let Some(leadership) = &mut self.leadership {
-            leadership.backlog.add(bundle);
+            leadership.on_notice(view, bundle);
         }
 
         let notice = change.next.as_ref().and_then(Notice::from_record);

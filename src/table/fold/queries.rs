@@ -167,6 +167,14 @@ impl Table {
         self.in_slots(self.indexes().by_holder.get(holder))
     }
 
+    /// How many bundles have a holder.
+    pub(crate) fn held_count(&self) -> usize {
+        let by_holder = &self.indexes().by_holder;
+        self.holders()
+            .map(|holder| by_holder.get(holder).len())
+            .sum()
+    }
+
     /// The sessions that hold bundles, in order.
     pub fn holders(&self) -> impl Iterator<Item = &Holder> {
         self.indexes().holders.iter()
