@@ -205,6 +205,10 @@ impl Storage for FsStorage {
         // The answer is about the writer. Another process, such as an operator's command under
         // `sudo`, finds that user as the owner of the lock file.
         let is_writer = self.locked_directory.lock().strong_count() > 0;
+        // Older clients of CephFS always report this, so the writer finds out by creating a file.
+        if !is_writer && volume::lacks_inodes(&self.dir) {
+            return Some(0);
+        }
         let lock_file = (!is_writer).then(|| fs::metadata(self.dir.join(LOCK)));
         let user = match lock_file {
             Some(Ok(lock_file)) => lock_file.uid(),

@@ -20,9 +20,6 @@ static IS_ROOT_REAL: LazyLock<bool> = LazyLock::new(|| {
 pub(super) fn free_bytes(dir: &Path, user: u32) -> Option<u64> {
     let volume = rustix::fs::statfs(dir).ok()?;
     // A file system without a limit reports a total of zero.
-    if volume.f_files > 0 && volume.f_ffree == 0 {
-        return Some(0);
-    }
     if volume.f_blocks == 0 {
         return None;
     }
@@ -32,6 +29,11 @@ pub(super) fn free_bytes(dir: &Path, user: u32) -> Option<u64> {
         volume.f_bavail
     };
     Some(blocks.saturating_mul(volume.f_frsize.try_into().ok()?))
+}
+
+/// Whether the volume reports that it can hold no more files.
+pub(super) fn lacks_inodes(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|volume| volume.f_files > 0 && volume.f_ffree == 0)
 }
 
 /// ext4 keeps 5 % of a volume for root, which can be many gigabytes. But even root gets none of the
