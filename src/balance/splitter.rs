@@ -133,8 +133,6 @@ impl Splitter {
         for (broker, reported) in &mut load.brokers {
             let bundles = &mut reported.bundles;
             bundles.retain(|bundle, _| owned(table, broker, bundle).is_some());
-            // The number of partitions never changes.
-            bundles.retain(|bundle, _| !bundle.namespace().is_fixed());
         }
         let splitting = table.in_flight();
         let splitting = splitting.filter(|(_, row)| matches!(row.record, Record::Splitting { .. }));

@@ -11,6 +11,7 @@ use deedbook::planner::split::{
 };
 use deedbook::planner::{BundleLoad, Resource, Traffic};
 use deedbook::protocol::{Action, Answer, Refused, Request};
+use deedbook::{Cuts, OwnershipLog};
 
 const NONE: [u32; 0] = [];
 
@@ -439,5 +440,33 @@ fn bundle_is_split_by_its_lasting_cpu_usage() {
             !plan.splits.is_empty()
         });
         assert_eq!(has_split, is_split, "{cycle:?}");
+    }
+}
+
+/// The ordinary bundle has a hundredth of the traffic, and so needs less than one point of CPU.
+#[test]
+fn cpu_usage_of_partitions_is_not_charged_to_other_bundles() {
+    let mut log = OwnershipLog::memory();
+    let owner = support::broker("broker-1");
+    let bundles = [("t/jobs~fixed", 990.0), ("t/small", 10.0)].map(|(name, rate)| {
+        let created = log.ensure_namespace(&name.parse().unwrap(), Cuts::bundles(1));
+        let bundle = created.unwrap().remove(0);
+        log.assign(&bundle, &owner).unwrap();
+        let short_term = messages(rate);
+        (
+            bundle,
+            BundleLoad {
+                short_term,
+                ..hot(9)
+            },
+        )
+    });
+    let mut load = cluster(&bundles);
+    load.brokers.get_mut(&owner).unwrap().cpu = Some(Resource::new(80.0, 100.0));
+
+    let mut splitter = Splitter::new(Config::default()).unwrap();
+    for _ in 0..20 {
+        let plan = splitter.round(log.view(), load.clone(), Topics::new());
+        assert!(plan.splits.is_empty(), "{plan:?}");
     }
 }
