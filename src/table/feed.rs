@@ -184,6 +184,9 @@ impl Feed {
 
     /// Reads from the start. The existing entries are delivered as one table, followed by the
     /// membership records since the log was last opened.
+    ///
+    /// The first [`poll`](Self::poll) or [`wait`](Self::wait) blocks until they are read, whatever
+    /// its timeout. If a server sends nothing for 5 s, the rest are delivered one by one.
     #[must_use]
     pub fn gathered(log: Arc<dyn EventLog>) -> Self {
         Self {

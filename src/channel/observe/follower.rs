@@ -86,6 +86,9 @@ impl Follower {
 
     /// Starts following a log.
     ///
+    /// Dropping this follower waits for its thread, which first [reads the existing
+    /// entries](Feed::gathered). For a log on a server, [`open`](Self::open) avoids that wait.
+    ///
     /// # Errors
     ///
     /// As [`Follower::open`].
