@@ -7,9 +7,12 @@
 use deedbook::balance::{ByCount, Schedule, Switch};
 use deedbook::channel::Builder;
 use deedbook::clock::ManualClock;
-use deedbook::ids::LogId;
-use deedbook::log::MemoryLog;
+use deedbook::ids::{Holder, LogId, Position, SessionToken};
+use deedbook::log::{Append, EventLog, Guard, MemoryLog};
 use deedbook::planner::Placement;
+use deedbook::protocol::Config;
+use deedbook::state::{Body, CHANGES_MAX, Change, Entry, Record};
+use deedbook::table::Table;
 use deedbook::{
     BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, Namespace, OwnershipHandler,
 };
@@ -25,12 +28,25 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The destination of a bundle that waits for a broker.
+const UNASSIGNED: &str = "deedbook-signals:unassigned";
+
+/// The same after nine brokers have died while opening it.
+const QUARANTINED: &str = "deedbook-signals:unassigned-9";
+
 fn allocated_bytes() -> usize {
     ALLOCATOR.stats().bytes_allocated
 }
 
+/// The median leaves out work that happens only once, such as the planning of a round.
+fn median(mut costs: [usize; 5]) -> usize {
+    costs.sort_unstable();
+    costs[2]
+}
+
 struct Scene {
     clock: Arc<ManualClock>,
+    log: Arc<MemoryLog>,
     cluster: Cluster,
     /// All tests of a process share the allocator's counter.
     _alone: MutexGuard<'static, ()>,
@@ -42,9 +58,10 @@ impl Scene {
         let _alone = ALONE.lock();
         let clock = Arc::new(ManualClock::default());
         let log = Arc::new(MemoryLog::new(LogId::new(1), clock.clone()));
-        let cluster = Cluster::embedded(log, clock.clone(), Duration::from_secs(3600));
+        let cluster = Cluster::embedded(log.clone(), clock.clone(), Duration::from_secs(3600));
         Self {
             clock,
+            log,
             cluster,
             _alone,
         }
@@ -58,6 +75,45 @@ impl Scene {
         create_and_delete(&channel, 1);
         channel
     }
+
+    /// Creates a namespace whose bundles wait for the leader.
+    fn create_waiting(&self, leader: &Channel, count: u32, destination: &str) -> Namespace {
+        let namespace = Namespace::new("shop/waiting").unwrap();
+        let created = leader.ensure_namespace(&namespace, Cuts::bundles(count));
+        created.wait_result().unwrap();
+        for entry in leader.read(|table| assign_free(table, destination)) {
+            let append = Append {
+                entry: Arc::new(entry),
+                guard: Guard::None,
+            };
+            self.log.append(append).wait().unwrap().unwrap();
+        }
+        create_and_delete(leader, 1);
+        assert_eq!(
+            leader.read(|table| table.in_flight().count()),
+            count as usize
+        );
+        namespace
+    }
+}
+
+/// The entries that assign all free bundles.
+fn assign_free(table: &Table, destination: &str) -> Vec<Entry> {
+    let destination = BrokerId::new(destination).unwrap();
+    let next = Some(Record::Assigning { destination });
+    let free = table.rows().filter(|(_, row)| row.record == Record::Free);
+    let changes = Vec::from_iter(free.map(|(bundle, row)| Change {
+        bundle: bundle.clone(),
+        expected: row.version,
+        next: next.clone(),
+    }));
+    let entries = (1..).zip(changes.chunks(CHANGES_MAX));
+    Vec::from_iter(entries.map(|(counter, changes)| Entry {
+        author: Holder::new("operator".parse().unwrap(), SessionToken::at(table.next())),
+        counter,
+        epoch: None,
+        body: Body::Changes(changes.to_vec()),
+    }))
 }
 
 /// Creates a namespace, and assigns its bundles to a broker, whether or not that can open them.
@@ -117,6 +173,69 @@ fn cleanup_round_does_not_visit_all_waiting_bundles() {
     assert!((WAITING..=8 * WAITING).contains(&calls), "{calls}");
 }
 
+#[test]
+fn cleanup_round_does_not_sort_the_quarantine() {
+    let [few, many] = [10, 2_000].map(|bundles| {
+        let scene = Scene::new();
+        let leader = scene.start("leader", |it| it);
+        scene.create_waiting(&leader, bundles, QUARANTINED);
+        median([(); 5].map(|()| {
+            let before = allocated_bytes();
+            create_and_delete(&leader, 5);
+            allocated_bytes() - before
+        }))
+    });
+    assert!(many < 2 * few, "{few} and {many} bytes");
+}
+
+#[test]
+fn cleanup_round_does_not_queue_a_deleted_namespace_again() {
+    let [few, many] = [40, 800].map(|bundles| {
+        let scene = Scene::new();
+        // The deletion takes a round for every few bundles.
+        let mut config = Config::default();
+        config.overrides_max = 8;
+        let leader = scene.start("leader", |it| {
+            it.config(config).placement(Nowhere::default())
+        });
+        let namespace = scene.create_waiting(&leader, bundles, UNASSIGNED);
+        let before = allocated_bytes();
+        leader.delete_namespace(&namespace).wait_result().unwrap();
+        (allocated_bytes() - before) / bundles as usize
+    });
+    assert!(many < 2 * few, "{few} and {many} bytes for each bundle");
+}
+
+/// Sends the end of the log at each placement.
+#[derive(Clone, Debug)]
+struct LogEnds(Arc<MemoryLog>, mpsc::Sender<Position>);
+
+impl Placement for LogEnds {
+    fn place(&mut self, _: &BundleId, brokers: &[BrokerId]) -> Option<BrokerId> {
+        let _ = self.1.send(self.0.end());
+        brokers.first().cloned()
+    }
+}
+
+/// If the other brokers close too, each queued offer has to be written and withdrawn.
+#[test]
+fn closing_broker_queues_one_entry_of_offers_at_a_time() {
+    const BUNDLES: usize = CHANGES_MAX + 200;
+    let scene = Scene::new();
+    let _leader = scene.start("leader", |it| it);
+    let (sender, ends) = mpsc::channel();
+    let owner = scene.start("owner", |it| {
+        it.placement(LogEnds(scene.log.clone(), sender))
+    });
+    create_at(&owner, "shop/orders", BUNDLES as u32, "owner");
+    owner.close(TIMEOUT).wait().unwrap().into_result().unwrap();
+
+    let ends = Vec::from_iter(ends.try_iter());
+    assert_eq!(ends.len(), BUNDLES);
+    let queued = ends.chunk_by(Position::eq).map(<[_]>::len).max().unwrap();
+    assert!(queued <= CHANGES_MAX, "{queued} offers");
+}
+
 struct Broken;
 
 impl OwnershipHandler for Broken {
@@ -159,29 +278,41 @@ impl OwnershipHandler for Meter {
     }
 }
 
+/// The bytes that 20 moves to a new broker allocate.
+fn cost_of_moves(served: u32, failing: u32) -> usize {
+    let scene = Scene::new();
+    let schedule = Schedule::default();
+    let leader = scene.start("leader", |it| it.balance(ByCount { schedule }));
+    leader.switch_balancing(Switch::Off);
+    create_at(&leader, "shop/orders", served, "leader");
+    scene.create_waiting(&leader, failing, QUARANTINED);
+    let (sender, readings) = mpsc::channel();
+    let _new = scene.start("new", |it| it.handler(Meter(sender)));
+    // The leader assigns a bundle only to a broker that it knows.
+    create_at(&leader, "shop/first", 1, "new");
+    readings.recv_timeout(TIMEOUT).unwrap();
+
+    let has_planned = (0..30).any(|_| {
+        scene.clock.advance(Duration::from_secs(3));
+        leader.switch_balancing(Switch::On);
+        // The balancer's thread gets to this request only after the round that is due.
+        let _ = leader.plan_balancing().wait();
+        let last = leader.balancing().unwrap().last;
+        last.is_some_and(|round| round.plan.departures().next().is_some())
+    });
+    assert!(has_planned);
+    let readings = [(); 101].map(|()| readings.recv_timeout(TIMEOUT).unwrap());
+    median([0, 20, 40, 60, 80].map(|first| readings[first + 20] - readings[first]))
+}
+
 #[test]
 fn move_does_not_copy_the_plan() {
-    let [few, many] = [240, 4_000].map(|bundles| {
-        let scene = Scene::new();
-        let schedule = Schedule::default();
-        let leader = scene.start("leader", |it| it.balance(ByCount { schedule }));
-        leader.switch_balancing(Switch::Off);
-        create_at(&leader, "shop/orders", bundles, "leader");
-        let (sender, readings) = mpsc::channel();
-        let _new = scene.start("new", |it| it.handler(Meter(sender)));
+    let [few, many] = [240, 4_000].map(|served| cost_of_moves(served, 1));
+    assert!(many < 2 * few, "{few} and {many} bytes");
+}
 
-        // The balancer notices the new broker on its own thread, and plans some time after that.
-        let mut rounds = (0..30).map(|_| {
-            scene.clock.advance(Duration::from_secs(3));
-            leader.switch_balancing(Switch::On);
-            readings.recv_timeout(Duration::from_secs(1)).ok()
-        });
-        assert!(rounds.any(|reading| reading.is_some()));
-        let readings = [(); 101].map(|()| readings.recv_timeout(TIMEOUT).unwrap());
-        // The median leaves out a round that is planned meanwhile.
-        let mut costs = [0, 20, 40, 60, 80].map(|first| readings[first + 20] - readings[first]);
-        costs.sort_unstable();
-        costs[2]
-    });
+#[test]
+fn move_does_not_copy_the_failing_bundles() {
+    let [few, many] = [1, 1_000].map(|failing| cost_of_moves(240, failing));
     assert!(many < 2 * few, "{few} and {many} bytes");
 }
