@@ -28,6 +28,11 @@ impl Backlog {
         self.is_valid
     }
 
+    /// Whether the last round has left bundles unchecked.
+    pub(super) fn has_ready(&self) -> bool {
+        !self.ready.is_empty()
+    }
+
     /// When the first wait ends.
     pub(super) fn next_due(&self) -> Option<Tick> {
         self.delayed.keys().next().copied()

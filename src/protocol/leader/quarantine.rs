@@ -18,7 +18,7 @@ const SUCCESSES_PER_RETRY: usize = 8;
 
 /// The bundles that have killed several brokers. After a single crash there is no backoff to shorten.
 ///
-/// After a rollback, each bundle that opens starts a round, so no round may visit all of them.
+/// After a rollback, each bundle that opens starts a round, so they are kept in order between rounds.
 #[derive(Debug, Default)]
 pub(super) struct Quarantine {
     /// The version of each bundle's row.
