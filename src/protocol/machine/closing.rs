@@ -72,7 +72,13 @@ impl Machine {
         if self.bundles.has_queued_commands() {
             return;
         }
-        if view.is_ready() && !std::mem::replace(&mut self.has_excused, true) {
+        if view.is_ready() && !self.has_excused {
+            // Only a current list shows that an assignment is not for a new process of that name.
+            let is_assigned = |broker| view.table.destined_to(broker).next().is_some();
+            if !view.members.is_current() && view.members.closed().any(is_assigned) {
+                return;
+            }
+            self.has_excused = true;
             self.excuse_closed_brokers();
         }
         if !self.appends.has_excuses() {
@@ -86,9 +92,7 @@ impl Machine {
         let view = &self.view;
         for broker in view.members.closed() {
             for (bundle, row) in view.table.destined_to(broker) {
-                // A later assignment may be for a new process of that name.
-                let is_known = view.members.is_current() || view.members.is_newer_than(row.version);
-                if is_known && row.record.state() == State::Assigning {
+                if row.record.state() == State::Assigning {
                     self.appends.excuse(view, bundle, row);
                 }
             }
