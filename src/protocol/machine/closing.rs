@@ -73,7 +73,7 @@ impl Machine {
             return;
         }
         if view.is_ready() && !self.has_excused {
-            // Only a current list shows that an assignment is not for a new process of that name.
+            // An assignment may be for a new process of that name, which the next list would show.
             let is_assigned = |broker| view.table.destined_to(broker).next().is_some();
             if !view.members.is_current() && view.members.closed().any(is_assigned) {
                 return;
