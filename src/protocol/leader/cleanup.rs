@@ -64,6 +64,7 @@ impl<'a> Cleanup<'a> {
         let room = view.config.overrides_max.saturating_sub(in_flight);
         let mut overrides = self.check_backlog(room, &early);
         overrides.extend(self.expired_tombstones(room.saturating_sub(overrides.len())));
+        // An orphan that was listed twice has taken room without adding a change.
         self.leadership.has_more = overrides.len() >= room || self.leadership.backlog.has_ready();
         for change in overrides {
             self.append(change);
