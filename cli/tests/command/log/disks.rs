@@ -1,5 +1,6 @@
 //! Real disks: full, read-only, and owned by another user.
 
+use deedbook::storage::{FsStorage, Storage};
 use std::path::Path;
 use std::process::Command;
 
@@ -83,6 +84,29 @@ fn mount_point_is_restored_and_repaired_and_keeps_the_damaged_files() {
     );
     let output = on_a_small_disk(&script);
     assert_eq!(output, "restore 0\nrepair 0\nrepaired 0\noriginal 1\n");
+}
+
+/// Some file systems always report no free inodes. A writer that believed them would refuse all
+/// writes.
+#[test]
+#[ignore = "mounts a file system; part of scripts/verify disks"]
+fn only_the_writer_ignores_a_lack_of_inodes() {
+    let Some(volume) = std::env::var_os("SMALL_VOLUME") else {
+        // The volume is visible only in its namespace, so this test runs itself there.
+        let output = on_a_small_disk(&format!(
+            r#"mount -t tmpfs -o size=4m,nr_inodes=16 tmpfs "$2" || exit 99
+            SMALL_VOLUME="$2" "{}" --ignored only_the_writer_ignores_a_lack_of_inodes"#,
+            std::env::current_exe().unwrap().display()
+        ));
+        assert!(output.contains("1 passed"), "{output}");
+        return;
+    };
+    let volume = Path::new(&volume);
+    let [writer, reader] = [(); 2].map(|()| FsStorage::existing(volume).unwrap());
+    let _lock = writer.lock().unwrap();
+    assert!((0..16).any(|name| std::fs::write(volume.join(name.to_string()), "").is_err()));
+    assert!(writer.free_bytes() > Some(3 << 20));
+    assert_eq!(reader.free_bytes(), Some(0));
 }
 
 /// Runs a script in which `$1` is the command and `$2` an empty directory.
