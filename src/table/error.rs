@@ -78,6 +78,17 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// Whether the same read may succeed later.
+    pub(crate) const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::Log(ReadError::Unavailable { .. })
+                | Self::Snapshot(snapshot::Error::Log(SnapshotError::Unavailable { .. }))
+        )
+    }
+}
+
 impl From<SnapshotError> for Error {
     fn from(error: SnapshotError) -> Self {
         Self::Snapshot(error.into())

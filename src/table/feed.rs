@@ -8,7 +8,7 @@
 use super::error::Error;
 use super::fold::{OnChange, ReplayState, Table, Tally};
 use super::rows::SlotHints;
-use crate::clock::Tick;
+use crate::clock::{BootClock, Clock, Tick};
 use crate::ids::{BundleId, Position};
 use crate::log::{
     EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotError, SnapshotSink, Tail,
@@ -21,10 +21,6 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
-
-/// How long to wait for a server to send more of the existing entries. After that, the remaining
-/// ones are delivered one by one.
-const GATHER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How many snapshots one read tries to load, if each is replaced before it is complete.
 const LOAD_ATTEMPTS_MAX: usize = 4;
@@ -125,8 +121,8 @@ pub struct Feed {
     next: Position,
     /// None until it is opened, and after it fell behind.
     tail: Option<Box<dyn Tail>>,
-    /// Whether the existing entries must still be gathered into one table.
-    must_gather: bool,
+    /// Present while the existing entries must still be gathered into one table.
+    gathering: Option<Box<Gathering>>,
     /// The gathered items that were not returned yet.
     gathered: VecDeque<FeedItem>,
     hints: SlotHints,
@@ -147,6 +143,13 @@ pub enum Replay {
     Nothing,
     /// The table has applied everything in the log.
     CaughtUp,
+}
+
+/// The existing entries that were read so far.
+#[derive(Debug, Default)]
+struct Gathering {
+    table: Table,
+    members: Vec<TailItem>,
 }
 
 /// What was read: the table of a snapshot, or an item of the tail.
@@ -173,7 +176,7 @@ impl Feed {
             log,
             next,
             tail: None,
-            must_gather: false,
+            gathering: None,
             gathered: VecDeque::new(),
             hints: SlotHints::default(),
             read_ahead: ReadAhead::default(),
@@ -185,12 +188,12 @@ impl Feed {
     /// Reads from the start. The existing entries are delivered as one table, followed by the
     /// membership records since the log was last opened.
     ///
-    /// The first [`poll`](Self::poll) or [`wait`](Self::wait) blocks until they are read, whatever
-    /// its timeout. If a server sends nothing for 5 s, the rest are delivered one by one.
+    /// On a [server](EventLog::is_on_server), the table is available only once all of them have
+    /// arrived, which can take several calls of [`poll`](Self::poll) or [`wait`](Self::wait).
     #[must_use]
     pub fn gathered(log: Arc<dyn EventLog>) -> Self {
         Self {
-            must_gather: true,
+            gathering: Some(Box::default()),
             ..Self::new(log, Position::ZERO.next())
         }
     }
@@ -202,7 +205,7 @@ impl Feed {
     /// [`Error`] if the log or its snapshot cannot be read. Nothing is skipped, and a later call
     /// tries again.
     pub fn poll(&mut self) -> Result<Option<FeedItem>, Error> {
-        self.next_item(|tail| tail.poll())
+        self.next_item(Duration::ZERO, |tail| tail.poll())
     }
 
     /// Waits for the next item, with the timeout `limit`.
@@ -211,13 +214,14 @@ impl Feed {
     ///
     /// As [`Feed::poll`].
     pub fn wait(&mut self, limit: Duration) -> Result<Option<FeedItem>, Error> {
-        self.next_item(|tail| tail.next(limit))
+        self.next_item(limit, |tail| tail.next(limit))
     }
 
     /// As [`Tail::poll_ready`].
     pub(crate) fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
         // Gathered items come before those of the tail.
-        let tail = self.tail.as_mut().filter(|_| self.gathered.is_empty());
+        let is_following = self.gathering.is_none() && self.gathered.is_empty();
+        let tail = self.tail.as_mut().filter(|_| is_following);
         let item = tail.map_or(Poll::Ready(None), |tail| tail.poll_ready(waker));
         if let Poll::Ready(Some(TailItem::Payload { position, .. })) = &item {
             self.next = position.next();
@@ -276,6 +280,10 @@ impl Feed {
         on_change: Option<OnChange<'_>>,
         on_member: &mut dyn FnMut(Position, &Member),
     ) -> Result<Replay, Error> {
+        if self.gathering.is_some() {
+            // The caller's table has none of the entries that were gathered so far.
+            *self = Self::new(Arc::clone(&self.log), Position::ZERO.next());
+        }
         let mut entries = 0;
         let mut read_to = table.next();
         let mut applied = Ok(());
@@ -349,19 +357,12 @@ impl Feed {
         outcome
     }
 
-    /// Folds the existing entries into one table. An error is dropped here, and recurs at the next
-    /// read.
-    fn gather(&mut self) {
-        let mut table = Table::default();
-        let mut members = Vec::new();
-        let start = table.next();
-        // A server's entries can be weeks old. Delivered one by one, they would reach listeners and
-        // metrics, and start cool-downs, as if they had just been written.
-        let timeout = if self.log.is_on_server() {
-            GATHER_TIMEOUT
-        } else {
-            Duration::ZERO
-        };
+    /// Folds the existing entries into one table, and queues it unless a server has more to send.
+    /// An error that ends the gathering is dropped here, and recurs at the next read.
+    fn gather(&mut self, mut gathering: Box<Gathering>, limit: Duration) -> Result<(), Error> {
+        let is_on_server = self.log.is_on_server();
+        let deadline = is_on_server.then(|| BootClock.now().after(limit));
+        let Gathering { table, members } = &mut *gathering;
         let last = loop {
             let end = Position::new(u64::MAX);
             let mut on_member = |position, member: &Member| {
@@ -372,20 +373,33 @@ impl Feed {
                 let payload = Payload::Member(member.clone());
                 members.push(TailItem::Payload { position, payload });
             };
-            match self.replay_with(&mut table, end, timeout, None, &mut on_member) {
+            let timeout = deadline.map_or(Duration::ZERO, |at| at.since(BootClock.now()));
+            match self.replay_with(table, end, timeout, None, &mut on_member) {
                 // The snapshot may cover later records that supersede these.
                 Ok(Replay::Jumped) => members.clear(),
                 Ok(Replay::Read(_)) => {}
                 last => break last,
             }
         };
+        let is_interrupted = match &last {
+            Ok(replay) => *replay == Replay::Nothing,
+            Err(error) => error.is_transient(),
+        };
+        // A server's entries can be weeks old. Delivered one by one, the rest would reach listeners
+        // and metrics, and start cool-downs, as if they had just been written.
+        if is_on_server && is_interrupted {
+            self.gathering = Some(gathering);
+            return last.map(drop);
+        }
+        let Gathering { table, members } = *gathering;
         let next = table.next();
-        if next > start {
+        if next > Position::ZERO.next() {
             self.gathered.push_back(FeedItem::Jump(Box::new(table)));
         }
         let caught_up = (last == Ok(Replay::CaughtUp)).then_some(TailItem::CaughtUp { next });
         let items = members.into_iter().chain(caught_up);
         self.gathered.extend(items.map(FeedItem::Tail));
+        Ok(())
     }
 
     /// When its connection to the log was last confirmed, by the log's clock. `None` before the
@@ -397,10 +411,14 @@ impl Feed {
 
     fn next_item(
         &mut self,
+        limit: Duration,
         read_next: impl FnOnce(&mut dyn Tail) -> Result<Option<TailItem>, ReadError>,
     ) -> Result<Option<FeedItem>, Error> {
-        if std::mem::take(&mut self.must_gather) {
-            self.gather();
+        if let Some(gathering) = self.gathering.take() {
+            self.gather(gathering, limit)?;
+            if self.gathering.is_some() {
+                return Ok(None);
+            }
         }
         if let Some(item) = self.gathered.pop_front() {
             return Ok(Some(item));

@@ -15,6 +15,7 @@ mod faults;
 mod file_log;
 mod followers;
 mod format_doc;
+mod gathering;
 mod golden;
 mod golden_files;
 mod growth;

@@ -4,7 +4,7 @@ use super::subscription::{Subscription, SubscriptionConfig};
 use crate::channel::cluster::{Cluster, LogUse};
 use crate::channel::runtime::listeners::Interest;
 use crate::channel::runtime::listeners::Listeners;
-use crate::channel::runtime::progress::{STOP_CHECK_INTERVAL, is_transient};
+use crate::channel::runtime::progress::STOP_CHECK_INTERVAL;
 use crate::channel::runtime::replies::Replies;
 use crate::clock::{BootClock, Clock, Tick};
 use crate::ids::{BundleId, Position, Topic};
@@ -85,9 +85,6 @@ impl Follower {
     }
 
     /// Starts following a log.
-    ///
-    /// Dropping this follower waits for its thread, which first [reads the existing
-    /// entries](Feed::gathered). For a log on a server, [`open`](Self::open) avoids that wait.
     ///
     /// # Errors
     ///
@@ -244,7 +241,7 @@ impl Shared {
             let applied = match read {
                 Ok(None) => continue,
                 Ok(Some(item)) => self.apply(item),
-                Err(error) if is_transient(&error) => {
+                Err(error) if error.is_transient() => {
                     thread::park_timeout(STOP_CHECK_INTERVAL);
                     continue;
                 }

@@ -2,8 +2,6 @@
 
 use crate::clock::Tick;
 use crate::ids::Position;
-use crate::log::{ReadError, SnapshotError};
-use crate::snapshot;
 use crate::sync::Mutex;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::table::Error;
@@ -63,13 +61,4 @@ impl Progress {
     pub(crate) fn fail(&self, error: Error) {
         *self.error.lock() = Some(error);
     }
-}
-
-/// Whether the same read may succeed later.
-pub(crate) fn is_transient(error: &Error) -> bool {
-    matches!(
-        error,
-        Error::Log(ReadError::Unavailable { .. })
-            | Error::Snapshot(snapshot::Error::Log(SnapshotError::Unavailable { .. }))
-    )
 }

@@ -6,7 +6,7 @@
 //! [`Tail::poll_ready`]: crate::log::Tail::poll_ready
 
 use super::core::Core;
-use super::progress::{STOP_CHECK_INTERVAL, is_transient};
+use super::progress::STOP_CHECK_INTERVAL;
 use super::queue::Message;
 use crate::log::{EventLog, TailItem};
 use crate::protocol::Event;
@@ -68,7 +68,7 @@ pub(crate) fn run(
             None | Some(Poll::Pending) => _ = sync::recv_with_timeout(&woken, STOP_CHECK_INTERVAL),
             Some(Poll::Ready(Ok(()))) => {}
             // The feed continues where it stopped.
-            Some(Poll::Ready(Err(error))) if is_transient(&error) => {
+            Some(Poll::Ready(Err(error))) if error.is_transient() => {
                 thread::park_timeout(STOP_CHECK_INTERVAL)
             }
             Some(Poll::Ready(Err(error))) => {
@@ -132,7 +132,7 @@ impl Reader {
             }
         };
         match &result {
-            Err(error) if is_transient(error) => self.core.failures.record_attempt(READ, &result),
+            Err(error) if error.is_transient() => self.core.failures.record_attempt(READ, &result),
             // A wait that times out between two failed attempts is not a success.
             Ok(()) if self.batch.is_empty() && self.feed.live_at() == live_at => {}
             _ => self.core.failures.clear(READ),
