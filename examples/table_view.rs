@@ -18,7 +18,10 @@ pub(crate) fn main() -> Result<(), Box<dyn std::error::Error>> {
     let brokers = ["red".parse()?, "green".parse()?, "blue".parse()?];
     let mut log = OwnershipLog::memory();
     for bundle in log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(4))? {
-        log.assign(&bundle, &brokers[0])?;
+        // A log on disk still has the owners of the previous run.
+        if log.view().owner(&bundle).is_none() {
+            log.assign(&bundle, &brokers[0])?;
+        }
     }
 
     let mut splitter = SplitStrategy::new(split::Config {
