@@ -188,8 +188,11 @@ impl Feed {
     /// Reads from the start. The existing entries are delivered as one table, followed by the
     /// membership records since the log was last opened.
     ///
-    /// On a [server](EventLog::is_on_server), the table is available only once all of them have
-    /// arrived, which can take several calls of [`poll`](Self::poll) or [`wait`](Self::wait).
+    /// A [server](EventLog::is_on_server) may take a while to send them. [`wait`](Self::wait)
+    /// returns the table once all have arrived, which can take several calls. [`poll`](Self::poll)
+    /// or a timeout of zero returns what has arrived, and the rest follow one by one.
+    ///
+    /// A call can exceed its timeout while it opens the log, loads a snapshot or reads a backlog.
     #[must_use]
     pub fn gathered(log: Arc<dyn EventLog>) -> Self {
         Self {
@@ -349,7 +352,9 @@ impl Feed {
             self.read_ahead = read_ahead;
         }
         self.next = table.next();
-        if read_to > self.next || outcome.is_err() {
+        // A server's tail reconnects by itself, and remembers enough to detect a restored backup.
+        let has_failed = outcome.is_err() && !self.log.is_on_server();
+        if read_to > self.next || has_failed {
             // Some records were read but not applied. A later call reads them again.
             self.tail = None;
         }
@@ -360,8 +365,8 @@ impl Feed {
     /// Folds the existing entries into one table, and queues it unless a server has more to send.
     /// An error that ends the gathering is dropped here, and recurs at the next read.
     fn gather(&mut self, mut gathering: Box<Gathering>, limit: Duration) -> Result<(), Error> {
-        let is_on_server = self.log.is_on_server();
-        let deadline = is_on_server.then(|| BootClock.now().after(limit));
+        let awaits_server = self.log.is_on_server() && !limit.is_zero();
+        let deadline = awaits_server.then(|| BootClock.now().after(limit));
         let Gathering { table, members } = &mut *gathering;
         let last = loop {
             let end = Position::new(u64::MAX);
@@ -387,7 +392,7 @@ impl Feed {
         };
         // A server's entries can be weeks old. Delivered one by one, the rest would reach listeners
         // and metrics, and start cool-downs, as if they had just been written.
-        if is_on_server && is_interrupted {
+        if awaits_server && is_interrupted {
             self.gathering = Some(gathering);
             return last.map(drop);
         }

@@ -228,11 +228,13 @@ impl Drop for Follower {
 impl Shared {
     fn run(&self, log: Arc<dyn EventLog>) {
         let mut feed = Feed::gathered(log);
-        let mut confirmed = None;
+        // The log may have another clock, so only a change of its time is meaningful here. Records
+        // that are still being gathered show contact too.
+        let progress = |feed: &Feed| (feed.live_at(), feed.tally().records);
+        let mut confirmed = progress(&feed);
         while !self.stop.load(Ordering::Acquire) {
             let read = feed.wait(STOP_CHECK_INTERVAL);
-            // The log may have another clock, so only a change of its time is meaningful here.
-            let confirmed_before = mem::replace(&mut confirmed, feed.live_at());
+            let confirmed_before = mem::replace(&mut confirmed, progress(&feed));
             match &read {
                 Ok(None) if confirmed == confirmed_before => {}
                 Ok(_) => *self.last_contact.lock() = Some(BootClock.now()),
