@@ -352,7 +352,7 @@ impl Feed {
             self.read_ahead = read_ahead;
         }
         self.next = table.next();
-        // A server's tail reconnects by itself, and remembers enough to detect a restored backup.
+        // A server's tail reconnects by itself, and etcd's would miss a restore if it were new.
         let has_failed = outcome.is_err() && !self.log.is_on_server();
         if read_to > self.next || has_failed {
             // Some records were read but not applied. A later call reads them again.

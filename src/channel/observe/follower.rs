@@ -86,6 +86,9 @@ impl Follower {
 
     /// Starts following a log.
     ///
+    /// Dropping this follower waits for its current read, which can last until a server's timeout.
+    /// [`open`](Self::open) avoids that wait.
+    ///
     /// # Errors
     ///
     /// As [`Follower::open`].
