@@ -352,7 +352,8 @@ impl Feed {
             self.read_ahead = read_ahead;
         }
         self.next = table.next();
-        // A server's tail reconnects by itself, and etcd's would miss a restore if it were new.
+        // A server's tail reconnects by itself, so it is kept. Opening a new one blocks during an
+        // outage, and on etcd it could not detect that the server was restored from a backup.
         let has_failed = outcome.is_err() && !self.log.is_on_server();
         if read_to > self.next || has_failed {
             // Some records were read but not applied. A later call reads them again.
@@ -365,6 +366,7 @@ impl Feed {
     /// Folds the existing entries into one table, and queues it unless a server has more to send.
     /// An error that ends the gathering is dropped here, and recurs at the next read.
     fn gather(&mut self, mut gathering: Box<Gathering>, limit: Duration) -> Result<(), Error> {
+        // Callers rely on the first `poll` of a compacted log to return a table.
         let awaits_server = self.log.is_on_server() && !limit.is_zero();
         let deadline = awaits_server.then(|| BootClock.now().after(limit));
         let Gathering { table, members } = &mut *gathering;
