@@ -50,7 +50,7 @@ impl Restarts {
         // The list may name a new leader, which has to be told again.
         self.requested.clear();
         self.arrivals
-            .retain(|_, arrival| view.now < after_intervals(view, arrival.at, WAIT_INTERVALS_MAX));
+            .retain(|_, arrival| view.now < longest_wait_from(view, arrival.at));
 
         let Some(list) = view.members.list() else {
             return;
@@ -128,7 +128,7 @@ impl Destinations {
         }
 
         let quiet_at = after_intervals(view, *arrivals.iter().max()?, WAIT_INTERVALS);
-        let deadline = after_intervals(view, *arrivals.iter().min()?, WAIT_INTERVALS_MAX);
+        let deadline = longest_wait_from(view, *arrivals.iter().min()?);
         let end = quiet_at.min(deadline);
         (view.now < end).then_some(end)
     }
@@ -159,6 +159,11 @@ impl Destinations {
         let is_first = self.restarts.requested.insert(bundle.clone());
         is_first.then(|| Notice::Requested.to_change(bundle, &view.me, Position::ZERO))
     }
+}
+
+/// When the longest wait for more brokers ends.
+pub(crate) fn longest_wait_from(view: &BrokerView, start: Tick) -> Tick {
+    after_intervals(view, start, WAIT_INTERVALS_MAX)
 }
 
 fn after_intervals(view: &BrokerView, since: Tick, count: u32) -> Tick {

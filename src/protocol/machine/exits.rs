@@ -36,7 +36,7 @@ impl Machine {
     }
 
     pub(super) fn on_exit_reported(&mut self, session: SessionToken) {
-        self.view.outage.gone.insert(session);
+        self.view.outage.on_exit_reported(session);
         self.schedule_full_cleanup();
     }
 }

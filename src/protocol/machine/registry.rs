@@ -48,6 +48,7 @@ impl Machine {
     fn on_registered(&mut self, sent_at: Tick, result: Result<SessionToken, Error>) {
         if let Err(Error::Unavailable(AppendError::Refused(refusal))) = &result {
             self.view.log.record_refusal(self.view.now, refusal);
+            self.view.outage.on_session_refused(self.view.now);
         }
         let Ok(token) = result else {
             let wait = self.view.config.retry_interval;

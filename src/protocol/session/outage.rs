@@ -3,10 +3,14 @@
 //! Brokers do not reconnect together: a cached DNS record can keep one away for longer than its lease.
 //! A takeover would then fence its cached writes. So after an outage the leader leaves the bundles of
 //! ended sessions alone for a while. A late owner flushes them, and reclaims them in a new session.
+//!
+//! A recovery of PostgreSQL ends all sessions and refuses new ones, but may list the members
+//! throughout. It has fenced all flushes, so the leader waits only as long as in a restart.
 
 use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
 use crate::log::SessionEnd;
+use crate::protocol::destinations::restarts::longest_wait_from;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeSet;
@@ -23,10 +27,25 @@ pub(crate) struct Outage {
     pub(crate) witnessed_exits: BTreeSet<SessionToken>,
     /// The holders that are not merely late: some broker has reported their exit in the log, or no
     /// outage explains the end of their session.
-    pub(crate) gone: BTreeSet<SessionToken>,
+    gone: BTreeSet<SessionToken>,
+    /// The sessions in the last member list that had this broker's own.
+    peers: BTreeSet<SessionToken>,
+    /// When this broker was last refused a session, and its peers then, who may have been refused too.
+    refused: Option<(Tick, BTreeSet<SessionToken>)>,
 }
 
 impl Outage {
+    pub(crate) fn on_session_refused(&mut self, now: Tick) {
+        self.refused = Some((now, self.peers.clone()));
+    }
+
+    pub(crate) fn on_exit_reported(&mut self, session: SessionToken) {
+        self.gone.insert(session);
+        if let Some((_, peers)) = &mut self.refused {
+            peers.remove(&session);
+        }
+    }
+
     /// The log or a member list shows that a session has ended.
     pub(crate) fn on_session_end(&mut self, now: Tick, config: &Config, session: SessionToken) {
         // A live broker always has this much of its lease left when an outage begins.
@@ -53,6 +72,9 @@ impl BrokerView {
                 outage.on_session_end(self.now, &self.config, holder.session);
             }
         }
+        if self.session.token().is_some_and(|own| list.is_alive(own)) {
+            outage.peers = list.sessions().keys().copied().collect();
+        }
         outage.listed_at = self.now;
         if ends_outage {
             outage.ended_at = Some(self.now);
@@ -73,12 +95,23 @@ impl BrokerView {
         holder: &Holder,
         dead_since: Tick,
     ) -> Option<Tick> {
-        let ended_at = self.outage.ended_at?;
-        let is_gone = self.members.list()?.end_of(holder) == SessionEnd::Closed
-            || holder.session < self.gone_below
-            || self.outage.gone.contains(&holder.session);
+        let Outage {
+            ended_at,
+            gone,
+            refused,
+            ..
+        } = &self.outage;
         // Later outages do not extend the wait, or a flaky connection would prevent the takeover.
-        let until = ended_at.min(dead_since).after(self.config.in_flight_limit);
-        (!is_gone).then_some(until)
+        let after_outage = ended_at
+            .filter(|_| !gone.contains(&holder.session))
+            .map(|at| at.min(dead_since).after(self.config.in_flight_limit));
+        let after_refusal = refused
+            .as_ref()
+            .filter(|(_, peers)| peers.contains(&holder.session))
+            .map(|(at, _)| longest_wait_from(self, *at));
+        let until = after_outage.max(after_refusal)?;
+        let has_left = self.members.list()?.end_of(holder) == SessionEnd::Closed
+            || holder.session < self.gone_below;
+        (!has_left).then_some(until)
     }
 }

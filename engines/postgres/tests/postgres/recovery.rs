@@ -6,7 +6,7 @@ use deedbook::ids::Position;
 use deedbook::log::ReadError;
 use deedbook::state::View;
 use deedbook::testing::conformance::broker;
-use deedbook::{Fence, Follower};
+use deedbook::{BundleId, Channel, Fence, Follower, KeyRange, Namespace};
 use deedbook_postgres::{Error, PostgresCluster};
 use deedbook_test_support::postgres::{Postgres, connect, options, url};
 use deedbook_test_support::{TIMEOUT, eventually, free_port, sleep, until};
@@ -178,4 +178,38 @@ fn follower_reports_a_stopped_server_and_its_return() {
     server.run();
     until("it has reconnected", || follower.is_connected());
     assert_eq!(follower.error(), None);
+}
+
+#[test]
+fn owner_that_joins_a_moment_later_after_a_recovery_keeps_its_requested_bundle() {
+    let server = Postgres::start();
+    let [early, late] = [1, 2].map(|number| {
+        let cluster = server.connect(options().session_ttl(TTL));
+        let channel = Channel::join(cluster, broker(number)).start().unwrap();
+        assert!(channel.wait_ready(TIMEOUT));
+        channel
+    });
+    let namespace: Namespace = "a/b".parse().unwrap();
+    let bundle = BundleId::new(namespace.clone(), KeyRange::FULL);
+    late.ensure_namespace(&namespace, None)
+        .wait_result()
+        .unwrap();
+    late.on(&bundle).assign(broker(2)).wait_result().unwrap();
+    let before = late.served()[0].fence();
+
+    server.script(&format!(
+        "create sequence attempts;
+         create function refuse_twice() returns trigger language plpgsql as
+             $$ begin assert nextval('attempts') > 2; return new; end $$;
+         create trigger refuse_twice before insert on deedbook.sessions
+             for each row when (new.broker = '{}') execute function refuse_twice();
+         select deedbook.declare_loss()",
+        broker(2)
+    ));
+    let serves = |channel: &Channel| channel.served().iter().any(|it| it.fence() > before);
+    until("the bundle is served again", || {
+        let _ = early.route_key_within(&namespace, 0, TTL).wait();
+        serves(&early) || serves(&late)
+    });
+    assert!(serves(&late));
 }
