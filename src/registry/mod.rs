@@ -16,7 +16,7 @@ pub use log_registry::LogRegistry;
 pub(crate) use witness::WitnessRegistry;
 
 use crate::ids::{BrokerId, Epoch, SessionToken};
-use crate::log::{AppendError, AppendRefused, Members};
+use crate::log::{AppendError, AppendRefused, Indeterminate, Members};
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -48,9 +48,17 @@ pub enum Error {
     },
 }
 
-/// The request may have been a read, so an outage is not described as a refused entry.
+/// The request may have been a read or a heartbeat, and its caller has no entry to append again.
 fn cause(error: &AppendError) -> String {
     match error {
+        AppendError::Unknown(Indeterminate::NoAnswer) => "no response".to_owned(),
+        AppendError::Unknown(Indeterminate::Unsynced { path, kind }) => {
+            let cause = crate::storage::cause(path, *kind);
+            format!(
+                "{} could not be made durable ({cause}); reopen the log",
+                path.display()
+            )
+        }
         AppendError::Refused(AppendRefused::Unavailable { path, kind }) => {
             format!("{}: {}", path.display(), crate::storage::cause(path, *kind))
         }
