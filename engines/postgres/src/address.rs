@@ -52,6 +52,8 @@ pub struct Address {
     pub(crate) passfile: Option<PathBuf>,
     pub(crate) tls: Tls,
     pub(crate) target: Target,
+    /// Whether `tcp_user_timeout` was given, and is not our default.
+    pub(crate) has_user_timeout: bool,
     /// A quoted identifier.
     pub(crate) schema: String,
     redacted: String,
@@ -114,9 +116,14 @@ impl Address {
             passfile: passfile.or_else(|| in_home(environment, ".pgpass")),
             tls,
             target,
+            has_user_timeout: parameters.get("tcp_user_timeout").is_some(),
             schema: quote(parameters.bytes("schema").unwrap_or(b"deedbook"))?,
             redacted,
         })
+    }
+
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.hosts.first()?.get_user()
     }
 }
 

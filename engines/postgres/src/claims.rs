@@ -7,11 +7,13 @@
 //! only inside its hooks, and the broker claims before it calls those.
 
 use crate::address::Address;
+use crate::connection::Connection;
 use crate::connector::Connector;
 use crate::error::{Error, code};
 use crate::link::Thread;
 use crate::options::Options;
-use crate::pool::{Connection, Pool};
+use crate::pool::Pool;
+use crate::reaper::Reaper;
 use crate::recovery::without_server_timeouts;
 use crate::supply::Purpose;
 use crate::{schema, sql};
@@ -22,6 +24,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, oneshot};
 
 /// The most claims in a transaction. Each takes one or two entries of the server's lock table,
@@ -37,7 +40,7 @@ const CONNECTIONS_MAX: usize = 4;
 /// The queue of a store's claims.
 #[derive(Debug)]
 pub(crate) struct Claims {
-    pool: Arc<Pool>,
+    pub(crate) pool: Arc<Pool>,
     pub(crate) thread: Thread,
     /// Guards the claims that are in no batch yet.
     queue: Mutex<VecDeque<Queued>>,
@@ -69,6 +72,7 @@ impl Claims {
         let connect = async move {
             let connector = Connector::new(address, &options);
             let pool = Pool::new(&connector, Purpose::Store, CONNECTIONS_MAX);
+            Reaper::start(&connector, &pool, &Handle::current());
             let log = schema::open(&pool, &options.existing()).await?;
             Ok((pool, log))
         };

@@ -1,11 +1,14 @@
 //! Opens connections: finds the right host, and logs in with the current credentials.
 
 use crate::address::{Address, Target};
+use crate::backend::Backend;
 use crate::cancel::Canceller;
 use crate::error::{Error, code};
+use crate::greeting::Greeting;
 use crate::hints::Hints;
 use crate::options::{Options, PasswordSource};
 use crate::primary::{Primary, SILENCE};
+use crate::reaper::Reaper;
 use crate::{passfile, sql};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -28,17 +31,17 @@ const HEAD_START: Duration = Duration::from_millis(250);
 /// and then its transaction can still finish.
 const GRACE: Duration = Duration::from_millis(250);
 
-const IDENTIFY: &str = "select (extract(epoch from pg_postmaster_start_time()) * 1e6)::bigint, \
-    current_setting('transaction_read_only')::boolean";
-
 /// Connects to one address, on the runtime of the caller.
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) address: Address,
     pub(crate) timeout: Duration,
     pub(crate) primary: Arc<Primary>,
+    pub(crate) reaper: Arc<Reaper>,
     password: Option<PasswordSource>,
     only_reads: bool,
+    /// Whether the server gets the `tcp_user_timeout` of the address.
+    sets_user_timeout: bool,
     /// The host that was reached last, which is tried first.
     preferred: Arc<AtomicUsize>,
     /// Receives the notifications, if the connections listen.
@@ -48,6 +51,7 @@ pub(crate) struct Connector {
 /// An open connection.
 pub(crate) struct Open {
     pub(crate) client: Client,
+    pub(crate) backend: Backend,
     /// The generation of the primary in which it may be reused.
     pub(crate) generation: AtomicU64,
     /// Dropping them closes the socket, even if the server does not answer.
@@ -75,9 +79,20 @@ impl Connector {
             address,
             timeout: options.timeout,
             password: options.password.clone(),
+            reaper: Arc::default(),
             only_reads: options.only_reads,
+            sets_user_timeout: true,
             preferred: Arc::default(),
             hints: None,
+        })
+    }
+
+    /// The application may pause while it reads a large result, and `tcp_user_timeout` on the server
+    /// would disconnect it for that. So it has to ask for that setting.
+    pub(crate) fn for_application(&self) -> Arc<Self> {
+        Arc::new(Self {
+            sets_user_timeout: self.address.has_user_timeout,
+            ..self.clone()
         })
     }
 
@@ -243,15 +258,19 @@ impl Connector {
             }
         });
 
-        let row = sql::rows(client.simple_query(IDENTIFY).await.map_err(failed)?).pop();
-        let is_read_only = row.as_ref().is_some_and(|row| row.is_true(1));
+        let greeting = Greeting::exchange(&client, host, self.sets_user_timeout);
+        let Greeting {
+            server,
+            is_read_only,
+            backend,
+        } = greeting.await.map_err(failed)?;
         if target == Target::Writable && is_read_only {
             return Err(Error::read_only(&self.address));
         } else if target == Target::ReadOnly && !is_read_only {
             return Err(self.refused(ErrorKind::NotConnected, "the server is not read-only"));
         }
         let mut identities = self.primary.identity.subscribe();
-        let own = row.and_then(|row| row.number(0)).filter(|_| !is_read_only);
+        let own = server.filter(|_| !is_read_only);
         own.inspect(|own| self.primary.note_writable(*own));
         let own = own.unwrap_or_else(|| *identities.borrow());
         tasks.spawn(async move {
@@ -268,6 +287,7 @@ impl Connector {
         let host = host.clone();
         Ok(Open {
             client,
+            backend,
             generation: self.primary.generation().into(),
             _tasks: tasks,
             canceller: Canceller { token, host, tls },

@@ -126,6 +126,13 @@ impl Error {
         }
     }
 
+    pub(crate) fn timed_out(address: &impl ToString) -> Self {
+        Self::Unknown {
+            address: address.to_string(),
+            message: "timed out".to_owned(),
+        }
+    }
+
     /// A failure before anything was sent.
     pub(crate) fn of_connect(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
         let cause = std::error::Error::source(error);

@@ -3,8 +3,8 @@
 //! On a direct connection the guard is a prepared statement, which saves the server a quarter of
 //! its cost. Everywhere else it is a call of the function `guard`.
 
+use crate::connection::Connection;
 use crate::error::{Error, code};
-use crate::pool::Connection;
 use crate::sql;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
@@ -15,11 +15,12 @@ pub(crate) async fn begin(
     arguments: &str,
 ) -> Result<(), Error> {
     let mut begin = "begin";
+    let mark = connection.open.backend.mark();
     // A pooler that passes for a direct connection may give the session to another cluster.
     let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(schema);
     let name = format!("deedbook_guard_{hash:x}");
     if is_prepared(connection, schema, &name).await? {
-        let execute = format!("begin; execute {name}({arguments})");
+        let execute = format!("begin;{mark} execute {name}({arguments})");
         match connection.send(&execute).await {
             // The application has deallocated it, or an earlier schema was restored.
             Err(error) if matches!(error.code(), Some(code::NO_STATEMENT | code::NO_FUNCTION)) => {
@@ -30,7 +31,7 @@ pub(crate) async fn begin(
         }
     }
     // In this form the server prepares no column and sends no row.
-    let call = format!("{begin}; select where {schema}.guard({arguments}) is null");
+    let call = format!("{begin};{mark} select where {schema}.guard({arguments}) is null");
     connection.send(&call).await.map(drop)
 }
 

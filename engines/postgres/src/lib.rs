@@ -13,17 +13,20 @@
 #![deny(missing_docs)]
 
 mod address;
+mod backend;
 mod caller;
 mod caller_kind;
 mod cancel;
 mod claims;
 mod cluster;
+mod connection;
 mod connector;
 mod conninfo;
 mod error;
 mod expiry;
 #[doc(hidden)]
 pub mod fuzzing;
+mod greeting;
 mod guard;
 mod hints;
 mod link;
@@ -36,6 +39,7 @@ mod passfile;
 mod pool;
 mod primary;
 mod queue;
+mod reaper;
 mod recovery;
 mod registry;
 mod schema;
@@ -50,9 +54,9 @@ mod transaction;
 
 pub use address::Address;
 pub use cluster::PostgresCluster;
+pub use connection::Connection;
 pub use error::Error;
 pub use options::Options;
-pub use pool::Connection;
 pub use store::FencedStore;
 pub use tokio_postgres;
 pub use transaction::Transaction;

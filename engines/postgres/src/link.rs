@@ -6,6 +6,7 @@ use crate::error::{Error, code};
 use crate::hints::Hints;
 use crate::options::Options;
 use crate::pool::Pool;
+use crate::reaper::Reaper;
 use crate::recovery::without_server_timeouts;
 use crate::schema;
 use crate::sql::{self, Row};
@@ -74,6 +75,7 @@ pub(crate) struct Database {
 impl Database {
     pub(crate) async fn open(connector: &Arc<Connector>, options: &Options) -> Result<Self, Error> {
         let pool = Pool::new(connector, Purpose::Log, 1 + WRITES_MAX);
+        Reaper::start(connector, &pool, &Handle::current());
         let log = schema::open(&pool, options).await?;
         let hints = Hints::new(log);
         let heartbeats = Pool::new(&connector.listening(&hints), Purpose::Heartbeats, 1);

@@ -83,8 +83,9 @@ impl Options {
     }
 
     /// The most connections that a [`FencedStore`](crate::FencedStore) opens for your statements, at
-    /// least 1. It opens up to 4 more for claims, and 1 while the server is silent. One for your
-    /// statements and one for claims stay open. Default: 10.
+    /// least 1. It opens up to 4 more for claims, and up to 3 while the server is silent or
+    /// after connections have broken. One for your statements and one for claims stay open.
+    /// Default: 10.
     #[must_use]
     pub fn connections(mut self, count: u16) -> Self {
         self.connections = usize::from(count.max(1));

@@ -1,7 +1,7 @@
 //! Starts a recovery, and explains the fences that one has revoked.
 
+use crate::connection::Connection;
 use crate::error::Error;
-use crate::pool::Connection;
 use crate::sql;
 use deedbook::{BundleId, Fence};
 
@@ -47,8 +47,9 @@ pub(crate) async fn find_hint(
 ) -> Option<&'static str> {
     let namespace = sql::text(bundle.namespace().as_str());
     let first_key = bundle.range().lower();
+    let mark = connection.open.backend.mark();
     let query = format!(
-        "rollback; begin; set local jit = off; select exists (select from {schema}.fences \
+        "rollback; begin;{mark} set local jit = off; select exists (select from {schema}.fences \
          where namespace = {namespace} and first_key = {first_key} and ~fence = {fence}), \
          exists (select from {schema}.lossless)"
     );

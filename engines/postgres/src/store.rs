@@ -4,11 +4,13 @@ use crate::address::Address;
 use crate::caller::Caller;
 use crate::claims::Claims;
 use crate::cluster::PostgresCluster;
+use crate::connection::Connection;
 use crate::connector::Connector;
 use crate::error::{Error, code};
 use crate::options::Options;
 use crate::ownerships::Ownerships;
-use crate::pool::{Connection, Pool};
+use crate::pool::Pool;
+use crate::reaper::Reaper;
 use crate::supply::Purpose;
 use crate::transaction::Transaction;
 use crate::{guard, recovery, schema, sql};
@@ -75,11 +77,8 @@ impl FencedStore {
     pub async fn connect(url: &str, options: Options) -> Result<Self, Error> {
         let address: Address = url.parse()?;
         let engine = options.engine_address.as_ref().unwrap_or(&address).clone();
-        let pool = Pool::new(
-            &Connector::new(address, &options),
-            Purpose::Store,
-            options.connections,
-        );
+        let connector = Connector::new(address, &options).for_application();
+        let pool = Pool::new(&connector, Purpose::Store, options.connections);
         let log = schema::open(&pool, &options).await?;
         let (claims, engine_log) = Claims::connect(engine, options.clone()).await?;
         if engine_log != log {
@@ -87,6 +86,8 @@ impl FencedStore {
                 "the engine's address must lead to the same database and schema",
             ));
         }
+        // The application's runtime may be idle, and its pool full of calls that wait for an orphan.
+        Reaper::start(&connector, &claims.pool, &claims.thread.handle);
         Ok(Self {
             ownerships: pool.connector.primary.ownerships(log),
             pool,

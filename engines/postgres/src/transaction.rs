@@ -1,8 +1,8 @@
 //! A guarded transaction, and a commit that outlives its caller.
 
+use crate::connection::Connection;
 use crate::error::Error;
 use crate::ownerships::Ownerships;
-use crate::pool::Connection;
 use deedbook::{BundleId, Fence};
 use std::ops::Deref;
 use std::pin::Pin;

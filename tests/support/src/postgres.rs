@@ -325,10 +325,17 @@ impl Postgres {
 
     /// PgBouncer in transaction mode before this server, and its URL.
     pub fn pooler(&self) -> (Process, String) {
+        let (process, port) = self.pooler_with("");
+        (process, url(&[port]))
+    }
+
+    /// PgBouncer with further parameters for its connections to this server, and its port.
+    pub fn pooler_with(&self, parameters: &str) -> (Process, u16) {
         let port = free_port();
         let users = self.write("users", format!("\"app\" \"{PASSWORD}\"\n").as_bytes());
         let settings = format!(
-            "[databases]\npostgres = host={LOOPBACK} port={}\n[pgbouncer]\npool_mode = transaction\n\
+            "[databases]\npostgres = host={LOOPBACK} port={} {parameters}\n\
+             [pgbouncer]\npool_mode = transaction\n\
              listen_addr = {LOOPBACK}\nlisten_port = {port}\nunix_socket_dir =\n\
              default_pool_size = 4\nserver_round_robin = 1\nserver_login_retry = 1\n\
              auth_type = scram-sha-256\nauth_file = {}\n",
@@ -341,7 +348,7 @@ impl Postgres {
             let log = fs::read_to_string(self.path("pooler-log")).unwrap();
             log.contains("process up")
         });
-        (process, url(&[port]))
+        (process, port)
     }
 }
 

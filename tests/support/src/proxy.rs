@@ -101,6 +101,23 @@ impl Proxy {
             .update(|state| state.requests.filter = Some(Box::new(filter)));
     }
 
+    /// Like a NAT that has lost its table: on the open connections, neither side ever gets data or an
+    /// error again. New ones work.
+    pub fn forget_all(&self) {
+        self.shared.update(|state| state.forgotten = state.accepted);
+    }
+
+    /// Like [`forget_all`](Self::forget_all), but the clients get an error, as they do when their TCP
+    /// timeout expires.
+    pub fn disconnect_clients(&self) {
+        self.shared.update(|state| {
+            state.forgotten = state.accepted;
+            for sockets in state.open.values() {
+                let _ = sockets.0[0].shutdown(Shutdown::Both);
+            }
+        });
+    }
+
     /// Closes all connections. New ones work.
     pub fn disconnect_all(&self) {
         self.shared.update(|state| state.open.clear());
@@ -139,6 +156,8 @@ struct State {
     requests: Flow,
     responses: Flow,
     accepted: usize,
+    /// The connections up to this ID forward nothing.
+    forgotten: usize,
     /// Removing a connection from here closes it.
     open: BTreeMap<usize, Sockets>,
     is_stopped: bool,
@@ -168,7 +187,8 @@ enum Direction {
     Response,
 }
 
-/// The sockets of a connection. Dropping this also wakes the threads that are blocked on them.
+/// The sockets of a connection, the client's first. Dropping this also wakes the threads that are
+/// blocked on them.
 struct Sockets(Vec<Arc<TcpStream>>);
 
 impl Drop for Sockets {
@@ -283,8 +303,9 @@ impl Connection {
     fn take_budget(&self, direction: Direction, wanted: usize) -> io::Result<usize> {
         let mut state = self.shared.state.lock();
         while state.open.contains_key(&self.id) {
+            let is_forgotten = self.id <= state.forgotten;
             let flow = state.flow(direction);
-            if flow.budget > 0 {
+            if flow.budget > 0 && !is_forgotten {
                 let count = flow.budget.min(wanted as u64);
                 flow.budget -= count;
                 flow.forwarded += count;

@@ -1,13 +1,13 @@
-//! How long takeovers take. docs/performance.md has the commands and their results.
+//! How long takeovers and calls take. docs/performance.md has the commands and their results.
 
 use crate::counter::Program;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::testing::conformance::broker;
-use deedbook::{Channel, Cuts, KeyRange};
+use deedbook::{BundleId, Channel, Cuts, KeyRange, Namespace};
 use deedbook_postgres::FencedStore;
 use deedbook_test_support::cluster::{BROKERS, Counter, CounterService, ProcessCluster};
-use deedbook_test_support::postgres::{Postgres, connect, options};
-use deedbook_test_support::{TIMEOUT, until};
+use deedbook_test_support::postgres::{Postgres, connect, options, url};
+use deedbook_test_support::{Proxy, TIMEOUT, until};
 use std::time::Duration;
 
 fn median(mut times: Vec<Duration>) -> Duration {
@@ -117,5 +117,62 @@ fn takeover_compared_with_a_release() {
             median(current),
             median(released)
         );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "a measurement; docs/performance.md has the command"]
+async fn cost_in_round_trips() {
+    const ROUND_TRIP: Duration = Duration::from_millis(200);
+
+    async fn count<T>(what: &str, work: impl Future<Output = T>) -> T {
+        let began = BootClock.now();
+        let result = work.await;
+        let round_trips = BootClock.now().since(began).div_duration_f64(ROUND_TRIP);
+        println!("| {what} | {round_trips:.1} |");
+        result
+    }
+
+    let server = Postgres::start();
+    server.write("data/pg_hba.conf", b"host all all all trust\n");
+    server.admin("select pg_reload_conf()");
+    let proxy = Proxy::start(server.port);
+    let url = url(&[proxy.port()]);
+    let start = async |number| {
+        let store = FencedStore::connect(&url, options()).await.unwrap();
+        let channel = store
+            .join::<()>(broker(number))
+            .await
+            .unwrap()
+            .start()
+            .unwrap();
+        channel.ready().await.unwrap();
+        (store, channel)
+    };
+    let (store, first) = start(1).await;
+    let namespace: Namespace = "a/b".parse().unwrap();
+    first
+        .ensure_namespace(&namespace, None)
+        .result()
+        .await
+        .unwrap();
+    let bundle = BundleId::new(namespace, KeyRange::FULL);
+    first.on(&bundle).assign(broker(1)).result().await.unwrap();
+
+    proxy.set_round_trip(ROUND_TRIP);
+    let _second = count("start", start(2)).await;
+    for to in [2, 1, 2, 1] {
+        count("move", first.on(&bundle).transfer(broker(to)).result())
+            .await
+            .unwrap();
+    }
+    let served = first.served().remove(0);
+    for _ in 0..3 {
+        let write = async {
+            let transaction = store.begin(&served).await.unwrap();
+            transaction.execute("select $1::int", &[&1]).await.unwrap();
+            transaction.commit().await.unwrap();
+        };
+        count("fenced write", write).await;
     }
 }

@@ -1,0 +1,221 @@
+//! One use of a pooled connection, and the cleanup after it.
+
+use crate::connector::Open;
+use crate::error::{Error, code};
+use crate::pool::Pool;
+use crate::queue::Ticket;
+use crate::reaper::{Orphan, Place};
+use crate::sql::{self, Row};
+use std::fmt;
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+use tokio_postgres::Client;
+use tokio_postgres::error::Severity;
+
+/// How long a rollback may take before the statement ahead of it is cancelled.
+const CANCEL_AFTER: Duration = Duration::from_millis(250);
+
+/// How long a cancellation may take to have an effect, in multiples of the wait before it.
+const CANCEL_WAITS: u32 = 4;
+
+/// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
+/// transaction BEGIN fails, and a plain ROLLBACK follows.
+pub(crate) const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
+
+/// A pooled connection. It dereferences to a [`tokio_postgres::Client`], and returns to the pool
+/// when it is dropped. A statement that is still running then is cancelled, and an open transaction
+/// is rolled back. If the server does not confirm that, another connection terminates it.
+pub struct Connection {
+    pub(crate) open: Arc<Open>,
+    pool: Arc<Pool>,
+    state: State,
+    /// Where and how to roll back, if a transaction may be open.
+    pub(crate) cleanup: Option<(Handle, &'static str)>,
+    ticket: Arc<Ticket>,
+}
+
+/// What the last call has shown of a connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Reusable,
+    /// It has ended, but the server refuses writes.
+    ReadOnly,
+    /// It is in flight, was dropped, or its connection broke.
+    Unanswered,
+    TimedOut,
+    /// It is a rollback that has not succeeded.
+    RollingBack,
+}
+
+impl Connection {
+    pub(crate) fn new(open: Arc<Open>, pool: Arc<Pool>, ticket: Ticket) -> Self {
+        Self {
+            open,
+            pool,
+            state: State::Reusable,
+            cleanup: None,
+            ticket: Arc::new(ticket),
+        }
+    }
+
+    /// See [`Pool::run`].
+    pub(crate) async fn run(&mut self, statements: &str) -> Result<Vec<Row>, Error> {
+        let limit = (self.pool.connector.timeout.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
+        let mark = self.open.backend.mark();
+        let message = format!(
+            "set transaction isolation level read committed; set local jit = off; \
+             set local statement_timeout = {limit};{mark} {statements}"
+        );
+        self.send(&message).await
+    }
+
+    /// As [`Pool::run`], but a call that times out or is dropped is also cancelled, and holds its
+    /// place in the pool until it ends. The server's timeout does not cover the commit.
+    pub(crate) async fn run_or_cancel(mut self, statements: &str) -> Result<(), Error> {
+        self.cleanup = Some((Handle::current(), ROLL_BACK_IF_OPEN));
+        let answer = self.run(statements).await;
+        if !matches!(answer, Err(Error::Unknown { .. })) {
+            self.cleanup = None;
+        }
+        answer.map(drop)
+    }
+
+    /// Sends one message, and returns the rows of its last query.
+    pub(crate) async fn send(&mut self, message: &str) -> Result<Vec<Row>, Error> {
+        self.state = State::Unanswered;
+        let connector = &self.pool.connector;
+        let address = &connector.address;
+        let primary = &connector.primary;
+        let call = connector.watch(self.open.client.simple_query(message));
+        let Ok(answer) = timeout(connector.timeout, call).await else {
+            if primary.is_silent() {
+                primary.suspect();
+            }
+            self.state = State::TimedOut;
+            return Err(Error::timed_out(address));
+        };
+        self.state = match answer.as_ref().map_err(tokio_postgres::Error::as_db_error) {
+            Ok(_) => State::Reusable,
+            Err(Some(error)) if error.code().code() == code::READ_ONLY => State::ReadOnly,
+            Err(Some(error)) if error.parsed_severity() == Some(Severity::Error) => State::Reusable,
+            Err(_) => State::Unanswered,
+        };
+        // After a failover the other connections also lead to a server that is gone or demoted. If
+        // this one is outdated, that is known already.
+        if self.state == State::Reusable {
+            primary.note_answer();
+        } else if self.open.is_current(primary) {
+            primary.suspect();
+        }
+        answer
+            .map(sql::rows)
+            .map_err(|error| Error::of_call(address, &error))
+    }
+
+    /// Ends what the application has left running. The connection counts towards the size of the
+    /// pool until the server has done so.
+    async fn roll_back(mut self, rollback: &str, has_timed_out: bool) {
+        // A cancellation costs a new connection. On a slow network or a busy host, a fixed limit
+        // would replace the connection after every use.
+        let patience = CANCEL_AFTER.max(self.pool.supply.connect_time());
+        let connector = &self.pool.connector;
+        let mut limit = patience * CANCEL_WAITS;
+        if !has_timed_out {
+            limit = limit.max(connector.timeout);
+        }
+        let answer = async {
+            match self.send_rollback(rollback, patience).await {
+                // The transaction had failed, or the cancellation has hit the rollback itself.
+                None => self.send_rollback("rollback", patience).await,
+                row => row,
+            }
+        };
+        let answer = timeout(limit, connector.watch(answer)).await;
+        match answer {
+            Ok(Some(row)) if row.text(0) == Some("off") => self.state = State::Reusable,
+            Ok(Some(_)) => {
+                self.state = State::ReadOnly;
+                connector.primary.suspect();
+            }
+            _ => {}
+        }
+    }
+
+    /// Cancels the statement ahead if necessary. The row says whether the server is read-only,
+    /// because the pool does not see the errors of the application. `None` if it fails.
+    async fn send_rollback(&self, rollback: &str, mut patience: Duration) -> Option<Row> {
+        let message = format!("{rollback}; show transaction_read_only");
+        let mut call = pin!(self.open.client.simple_query(&message));
+        loop {
+            if let Ok(answer) = timeout(patience, &mut call).await {
+                return sql::rows(answer.ok()?).pop();
+            }
+            // Through a pooler, a late cancellation could fail the next statement.
+            self.open.mark_suspect();
+            self.open.canceller.cancel().await;
+            patience = CANCEL_AFTER * CANCEL_WAITS;
+        }
+    }
+}
+
+impl Deref for Connection {
+    type Target = Client;
+
+    fn deref(&self) -> &Client {
+        &self.open.client
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if let Some((runtime, rollback)) = self.cleanup.take() {
+            // Otherwise the next write would run inside that transaction, and succeed uncommitted.
+            let connection = Self {
+                open: Arc::clone(&self.open),
+                pool: Arc::clone(&self.pool),
+                state: State::RollingBack,
+                cleanup: None,
+                ticket: Arc::clone(&self.ticket),
+            };
+            runtime.spawn(connection.roll_back(rollback, self.state == State::TimedOut));
+            return;
+        }
+        let supply = &self.pool.supply;
+        let reaper = &self.pool.connector.reaper;
+        let backend = self.open.backend;
+        match self.state {
+            State::Reusable => supply.give_back(Some(Arc::clone(&self.open))),
+            State::ReadOnly => supply.give_back(None),
+            State::Unanswered | State::TimedOut => {
+                // The next heartbeat or read of the log must not wait for a slow commit.
+                supply.give_back(None);
+                reaper.add(Orphan {
+                    backend,
+                    may_interrupt: false,
+                    place: None,
+                });
+            }
+            State::RollingBack => {
+                let place = Some(Place {
+                    supply: Arc::clone(supply),
+                    _ticket: Arc::clone(&self.ticket),
+                });
+                reaper.add(Orphan {
+                    backend,
+                    may_interrupt: true,
+                    place,
+                });
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Connection").field(&self.pool).finish()
+    }
+}

@@ -1,0 +1,170 @@
+//! Terminates the backends of connections that were closed without a confirmed end of their
+//! transaction.
+//!
+//! The server may never hear that such a connection was closed, and would keep its locks for hours.
+
+use crate::backend::Backend;
+use crate::connector::{Connector, Open};
+use crate::error::{Error, code};
+use crate::pool::Pool;
+use crate::queue::Ticket;
+use crate::sql::{self, Row};
+use crate::supply::Supply;
+use deedbook::pending::Abandoned;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::time::{sleep, timeout};
+
+/// The first and the longest pause between two rounds.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// A backend whose connection has been closed.
+pub(crate) struct Orphan {
+    pub(crate) backend: Backend,
+    /// Whether it may be terminated while it works. Otherwise it must be waiting for its client: a
+    /// recovery has to finish, and a commit of the log must not be visible before a standby has it.
+    pub(crate) may_interrupt: bool,
+    pub(crate) place: Option<Place>,
+}
+
+/// Counts an orphan towards the size of its pool, so that a stalled server gets no further
+/// connection for it.
+pub(crate) struct Place {
+    pub(crate) supply: Arc<Supply>,
+    pub(crate) _ticket: Arc<Ticket>,
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        self.supply.give_back(None);
+    }
+}
+
+/// Where the connections of one connector leave their orphans.
+#[derive(Default)]
+pub(crate) struct Reaper {
+    /// The queue of the task. Each orphan has cost a login, so it cannot grow during an outage.
+    queue: OnceLock<UnboundedSender<Orphan>>,
+}
+
+impl Reaper {
+    /// Starts the task. If that cannot connect, as on a full server, it uses the pool `fallback`.
+    pub(crate) fn start(connector: &Arc<Connector>, fallback: &Arc<Pool>, runtime: &Handle) {
+        let (sender, mut queue) = unbounded_channel();
+        let _ = connector.reaper.queue.set(sender);
+        // Another role might not see the orphans, and so take them for gone.
+        let fallback = if fallback.address().user() == connector.address.user() {
+            Arc::downgrade(fallback)
+        } else {
+            Weak::new()
+        };
+        let connector = Arc::downgrade(connector);
+        runtime.spawn(async move {
+            while let Some(first) = queue.recv().await
+                && let Some(connector) = connector.upgrade()
+            {
+                let sweep = Sweep {
+                    connector,
+                    fallback: Weak::clone(&fallback),
+                    open: None,
+                    orphans: vec![first],
+                };
+                sweep.finish(&mut queue).await;
+            }
+        });
+    }
+
+    pub(crate) fn add(&self, orphan: Orphan) {
+        if let Some(queue) = self.queue.get() {
+            let _ = queue.send(orphan);
+        }
+    }
+}
+
+/// The work from the first orphan until none is left.
+struct Sweep {
+    connector: Arc<Connector>,
+    fallback: Weak<Pool>,
+    /// A new connection, because the idle ones have often died together with the orphan's.
+    open: Option<Open>,
+    orphans: Vec<Orphan>,
+}
+
+impl Sweep {
+    async fn finish(mut self, queue: &mut UnboundedReceiver<Orphan>) {
+        let mut pause = PAUSE_MIN;
+        loop {
+            self.orphans
+                .extend(std::iter::from_fn(|| queue.try_recv().ok()));
+            match self.terminate().await {
+                Ok(found) => {
+                    let found = Vec::from_iter(found.iter().map(|row| row.number(0)));
+                    let mut indexes = 0..;
+                    self.orphans.retain(|_| found.contains(&indexes.next()));
+                }
+                // A hardened server has only its keepalive probes.
+                Err(error) if error.has_code(code::DENIED) => self.orphans.clear(),
+                Err(_) => pause = PAUSE_MAX,
+            }
+            if self.orphans.is_empty() && queue.is_empty() {
+                return;
+            }
+            sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
+    }
+
+    /// Returns the indexes of the orphans that still existed.
+    async fn terminate(&mut self) -> Result<Vec<Row>, Error> {
+        let statements = self.statements();
+        let open = match self.open.take() {
+            Some(open) => Ok(open),
+            None => {
+                // In a task of its own, a panic in the application's `password_from` fails one round.
+                let connector = Arc::clone(&self.connector);
+                let attempt = tokio::spawn(async move { connector.connect().await });
+                attempt.await.unwrap_or(Err(Abandoned.into()))
+            }
+        };
+        let address = &self.connector.address;
+        let call = async {
+            match open {
+                Ok(open) => {
+                    let answer = open.client.simple_query(&statements).await;
+                    self.open = answer.is_ok().then_some(open);
+                    answer
+                        .map(sql::rows)
+                        .map_err(|error| Error::of_call(address, &error))
+                }
+                Err(error) => {
+                    // The pool cannot connect either. Its callers should see why, and not a full pool.
+                    for orphan in &mut self.orphans {
+                        orphan.place = None;
+                    }
+                    let fallback = self.fallback.upgrade().ok_or(error)?;
+                    fallback.run(&statements).await
+                }
+            }
+        };
+        let answer = timeout(self.connector.timeout, call).await;
+        answer.unwrap_or_else(|_| Err(Error::timed_out(address)))
+    }
+
+    fn statements(&self) -> String {
+        let queries = self.orphans.iter().enumerate().map(|(index, orphan)| {
+            let is_orphan = orphan.backend.condition();
+            let may_interrupt = orphan.may_interrupt;
+            format!(
+                "select {index}, case when {may_interrupt} or wait_event_type = 'Client' \
+                 then pg_terminate_backend(pid) end \
+                 from pg_stat_get_activity(null) where {is_orphan}"
+            )
+        });
+        // After SET ROLE, only the role that logged in may see and end its own connections.
+        let query = Vec::from_iter(queries).join(" union all ");
+        format!("set local role none; {query}")
+    }
+}
