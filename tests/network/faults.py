@@ -1,0 +1,80 @@
+"""Draws silent faults from a seed, and injects them."""
+import math
+import random
+import sched
+import time
+from dataclasses import dataclass
+
+from hosts import Host
+
+OUTAGES = ["outage", "outage of sent packets", "outage of received packets"]
+
+
+@dataclass
+class Fault:
+    kind: str
+    host: Host
+    start: float
+    seconds: float
+    # The share of the packets or connections that it affects.
+    percent: int = 100
+
+    def __str__(self):
+        return f"{self.kind} ({self.percent} %) at {self.host.name}, from {self.start:.0f} s for {self.seconds:.0f} s"
+
+    @property
+    def end(self):
+        """A fault that never heals counts as over when it has begun."""
+        return self.start + (self.seconds if self.seconds < math.inf else 0)
+
+    def matches(self):
+        sent, received = self.host.sent, self.host.received
+        match self.kind:
+            case "outage" | "lost host":
+                return [sent, received]
+            case "outage of sent packets":
+                return [sent]
+            case "outage of received packets":
+                return [received]
+            case "packet loss":
+                return [f"{packets} numgen random mod 100 < {self.percent}" for packets in (sent, received)]
+            case "forgotten connections":
+                connections = self.host.connections()
+                chosen = random.Random(self.start).sample(connections, len(connections) * self.percent // 100)
+                return [f"{packets} tcp sport {source} tcp dport {destination}" for own, other in chosen
+                        for packets, source, destination in ((sent, own, other), (received, other, own))]
+
+
+def draw_faults(seed, brokers, servers):
+    """Two to four faults, which may overlap. At most one broker is lost."""
+    draw = random.Random(seed)
+    kinds = [*OUTAGES, "outage", "lost host", "packet loss", "forgotten connections", "forgotten connections"]
+    faults = []
+    for kind in draw.sample(kinds, draw.randint(2, 4)):
+        host = draw.choice(draw.choice([brokers, servers]))
+        fault = Fault(kind, host, start=draw.uniform(2, 70), seconds=draw.uniform(3, 60))
+        if kind == "lost host":
+            fault.host = draw.choice(brokers)
+            fault.seconds = math.inf
+        elif kind == "forgotten connections":
+            fault.percent = draw.choice([50, 100])
+            fault.seconds = math.inf
+        elif kind == "packet loss":
+            fault.percent = draw.randint(1, 20)
+        faults.append(fault)
+    return sorted(faults, key=lambda fault: fault.start)
+
+
+def inject(network, faults):
+    """Returns at the end of the last fault."""
+    schedule = sched.scheduler()
+
+    def begin(fault):
+        print(time.strftime("%T", time.gmtime()), fault)
+        heal = network.drop(*fault.matches())
+        if fault.seconds < math.inf:
+            schedule.enter(fault.seconds, 0, heal)
+
+    for fault in faults:
+        schedule.enter(fault.start, 0, begin, [fault])
+    schedule.run()
