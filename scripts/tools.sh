@@ -22,6 +22,7 @@ RELEASES=(
     cd462000 # 0.5.0
     2fe83f47 # 0.6.0
     47b773ba # 0.7.0
+    9fc36b17 # 0.8.0
 )
 
 # require_commit COMMIT: fails, and says what to do, if this copy of the sources lacks a released commit.
