@@ -6,13 +6,10 @@ use deedbook::balance::{LoadStore, MemoryLoadStore, Reported};
 use deedbook::channel::{Channel, Cluster, Follower, Route};
 use deedbook::clock::BootClock;
 use deedbook::ids::{BrokerId, BundleId, Epoch, KeyRange, LogId, Position, SessionToken, Topic};
-use deedbook::log::{
-    Append, AppendResult, EventLog, Limits, Members, MemoryLog, ReadError, SnapshotError,
-    SnapshotSink, SnapshotSource, Tail, TrimError,
-};
-use deedbook::pending::Pending;
+use deedbook::log::{EventLog, Members, MemoryLog, ReadError};
 use deedbook::planner::{BrokerLoad, ClusterLoad, Placement, Strategy};
 use deedbook::registry::{Error, LogRegistry, Registry};
+use deedbook_test_support::fixtures::faulty_log::{Faults, FaultyLog, TailResult};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -41,7 +38,8 @@ impl RuntimeEngine {
             loads: Arc::new(MemoryLoadStore::new(clock.clone())),
             runtime,
         });
-        Cluster::on(engine.clone(), engine.clone(), clock).loads_in(engine)
+        let log = FaultyLog::new(Arc::new(engine.log.clone()), Self::clone(&engine));
+        Cluster::on(log, engine.clone(), clock).loads_in(engine)
     }
 
     /// Runs a request as a task. `None` once the runtime has ended.
@@ -67,38 +65,10 @@ impl RuntimeEngine {
     }
 }
 
-impl EventLog for RuntimeEngine {
-    fn id(&self) -> LogId {
-        self.log.id()
-    }
-
-    fn limits(&self) -> Limits {
-        self.log.limits()
-    }
-
-    fn append(&self, append: Append) -> Pending<AppendResult> {
-        self.log.append(append)
-    }
-
-    fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
+impl Faults for RuntimeEngine {
+    fn tail(&self, _: &dyn EventLog, from: Position) -> TailResult {
         let opened = self.call(move |engine| engine.log.tail(from));
         opened.unwrap_or(Err(ReadError::Closed))
-    }
-
-    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        self.log.snapshot()
-    }
-
-    fn put_snapshot(
-        &self,
-        horizon: Position,
-        epoch: Epoch,
-    ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-        self.log.put_snapshot(horizon, epoch)
-    }
-
-    fn trim(&self, horizon: Position) -> Result<(), TrimError> {
-        self.log.trim(horizon)
     }
 }
 

@@ -1,21 +1,19 @@
-//! A broker that falls behind the log, and continues from a snapshot.
+//! A broker that falls behind the log, and catches up or continues from a snapshot.
 
-use deedbook::clock::{ManualClock, Tick};
+use crate::setup::{LIMIT, manual_cluster, name, start, wait_until_leader, whole};
+use deedbook::clock::ManualClock;
 use deedbook::compactor::{Attempt, Config, End};
-use deedbook::ids::{Epoch, LogId, Position};
-use deedbook::log::{
-    Append, AppendResult, EventLog, Limits, ReadError, SnapshotError, SnapshotSink, SnapshotSource,
-    Tail, TailItem, TrimError,
-};
-use deedbook::pending::Pending;
-use deedbook::{Channel, Cluster};
+use deedbook::ids::Position;
+use deedbook::log::EventLog;
+use deedbook::{Channel, Cluster, Cuts};
+use deedbook_test_support::fixtures::faulty_log::{Faults, FaultyLog, TailResult, intercept_reads};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The same cluster, for a broker that reads nothing while the test holds `gate`.
 pub(crate) fn gated(cluster: &Cluster, clock: Arc<ManualClock>, gate: &Arc<Mutex<()>>) -> Cluster {
-    let log = Arc::new(Gated(Arc::clone(cluster.log()), Arc::clone(gate)));
+    let log = FaultyLog::new(Arc::clone(cluster.log()), Gate(Arc::clone(gate)));
     Cluster::on(log, Arc::clone(cluster.registry()), clock)
 }
 
@@ -28,56 +26,41 @@ pub(crate) fn compact(cluster: &Cluster, leader: &Channel) {
         .unwrap();
 }
 
-/// A log or its tail. Nothing is read while the test holds the lock.
+/// Nothing is read while the test holds the lock.
 #[derive(Debug)]
-struct Gated<T>(T, Arc<Mutex<()>>);
+struct Gate(Arc<Mutex<()>>);
 
-impl EventLog for Gated<Arc<dyn EventLog>> {
-    fn id(&self) -> LogId {
-        self.0.id()
-    }
-
-    fn limits(&self) -> Limits {
-        self.0.limits()
-    }
-
-    fn append(&self, append: Append) -> Pending<AppendResult> {
-        self.0.append(append)
-    }
-
-    fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        Ok(Box::new(Gated(self.0.tail(from)?, Arc::clone(&self.1))))
-    }
-
-    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        self.0.snapshot()
-    }
-
-    fn put_snapshot(
-        &self,
-        horizon: Position,
-        epoch: Epoch,
-    ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-        self.0.put_snapshot(horizon, epoch)
-    }
-
-    fn trim(&self, horizon: Position) -> Result<(), TrimError> {
-        self.0.trim(horizon)
+impl Faults for Gate {
+    fn tail(&self, log: &dyn EventLog, from: Position) -> TailResult {
+        let gate = Arc::clone(&self.0);
+        Ok(intercept_reads(log.tail(from)?, move |tail, timeout| {
+            let _open = gate.lock();
+            tail.next(timeout.min(Duration::from_millis(1)))
+        }))
     }
 }
 
-impl Tail for Gated<Box<dyn Tail>> {
-    fn poll(&mut self) -> Result<Option<TailItem>, ReadError> {
-        let _open = self.1.lock();
-        self.0.poll()
-    }
+/// The recipe of docs/embedding.md for successive commands through different brokers.
+#[test]
+fn refresh_lets_a_lagging_broker_take_the_next_command() {
+    let ((cluster, clock), gate) = (manual_cluster(), Arc::default());
+    let owner = start(Channel::join(cluster.clone(), name("a")));
+    wait_until_leader(&owner);
+    let lagging = start(Channel::guest(gated(&cluster, clock, &gate), name("b")));
+    let split = || {
+        lagging
+            .split(&whole(), Cuts::bundles(2).unwrap())
+            .wait_result()
+    };
 
-    fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError> {
-        let _open = self.1.lock();
-        self.0.next(limit.min(Duration::from_millis(1)))
-    }
+    let closed = gate.lock();
+    let completed = owner.place(&whole()).wait_result().unwrap();
+    let refused = split().unwrap_err().to_string();
+    assert_eq!(refused, format!("nothing was written: {} is Free", whole()));
+    let refreshed = lagging.refresh(completed.position);
+    assert!(refreshed.get().is_none());
 
-    fn live_at(&self) -> Tick {
-        self.0.live_at()
-    }
+    drop(closed);
+    refreshed.wait_for(LIMIT).unwrap().unwrap();
+    split().unwrap();
 }

@@ -2,14 +2,12 @@
 //! stopped, so every step must happen without a timeout.
 
 use super::{explore, explore_with};
+use crate::support::faulty_log::{Faults, FaultyLog};
 use crate::support::manual_broker::ManualBroker;
 use deedbook::channel::{Channel, Cluster, CommandError, Completion, OwnershipHandler, Route};
 use deedbook::clock::{ManualClock, Tick};
-use deedbook::ids::{BrokerId, BundleId, Cuts, Epoch, Fence, KeyRange, LogId, Position};
-use deedbook::log::{
-    Append, AppendResult, EventLog, Limits, MemoryLog, ReadError, Refusal, SnapshotError,
-    SnapshotSink, SnapshotSource, Tail, TrimError,
-};
+use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, LogId};
+use deedbook::log::{Append, AppendResult, EventLog, MemoryLog, Refusal};
 use deedbook::pending::{self, Completer, Pending};
 use deedbook::planner::AtRandom;
 use deedbook::protocol::{Action, Mine, Refused, Request};
@@ -200,53 +198,24 @@ fn blocking_hook_delays_no_earlier_hook_or_command() {
     );
 }
 
-/// A log that delays its responses: once `held` is set, it holds back changes of bundles, and the
+/// Delays the responses of a log: once `held` is set, it holds back changes of bundles, and the
 /// test completes them.
 #[derive(Debug)]
-struct DelayedLog {
-    inner: MemoryLog,
+struct DelayedAppends {
     /// Appends that wait for an answer of the test.
     held: Mutex<Option<Vec<Completer<AppendResult>>>>,
 }
 
-impl EventLog for DelayedLog {
-    fn id(&self) -> LogId {
-        self.inner.id()
-    }
-
-    fn limits(&self) -> Limits {
-        self.inner.limits()
-    }
-
-    fn append(&self, append: Append) -> Pending<AppendResult> {
+impl Faults for DelayedAppends {
+    fn append(&self, log: &dyn EventLog, append: Append) -> Pending<AppendResult> {
         match &mut *self.held.lock().unwrap() {
             Some(held) if !append.entry.changes().is_empty() => {
                 let (completer, pending) = pending::channel();
                 held.push(completer);
                 pending
             }
-            _ => self.inner.append(append),
+            _ => log.append(append),
         }
-    }
-
-    fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
-        self.inner.tail(from)
-    }
-
-    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        self.inner.snapshot()
-    }
-
-    fn put_snapshot(
-        &self,
-        horizon: Position,
-        epoch: Epoch,
-    ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-        self.inner.put_snapshot(horizon, epoch)
-    }
-
-    fn trim(&self, horizon: Position) -> Result<(), TrimError> {
-        self.inner.trim(horizon)
     }
 }
 
@@ -260,7 +229,7 @@ fn append_result_does_not_wait_for_a_later_one() {
             let members = Arc::new(inner.clone());
             let registry = LogRegistry::new(members, clock.clone(), Duration::from_secs(10));
             let held = Mutex::new(None);
-            let log = Arc::new(DelayedLog { inner, held });
+            let log = FaultyLog::new(Arc::new(inner), DelayedAppends { held });
             let a = start(&Cluster::on(log.clone(), Arc::new(registry), clock), "a");
             let bundles = ["acme/orders", "acme/bills"].map(|namespace| {
                 let bundle = BundleId::new(namespace.parse().unwrap(), KeyRange::FULL);
@@ -268,8 +237,8 @@ fn append_result_does_not_wait_for_a_later_one() {
                 created.wait().unwrap().unwrap();
                 bundle
             });
-            *log.held.lock().unwrap() = Some(Vec::new());
-            let on_their_way = || log.held.lock().unwrap().as_ref().map_or(0, Vec::len);
+            *log.faults.held.lock().unwrap() = Some(Vec::new());
+            let on_their_way = || log.faults.held.lock().unwrap().as_ref().map_or(0, Vec::len);
             // One after the other, or they may share an entry.
             let [first, second] = bundles.map(|bundle| {
                 let before = on_their_way();
@@ -279,7 +248,7 @@ fn append_result_does_not_wait_for_a_later_one() {
                 }
                 assigned
             });
-            let answer = log.held.lock().unwrap().as_mut().unwrap().remove(0);
+            let answer = log.faults.held.lock().unwrap().as_mut().unwrap().remove(0);
             let refusal = Refusal::TooLarge { bytes: 2, max: 1 };
             answer.complete(Err(refusal.clone().into()));
             let answer = first.wait().unwrap();
@@ -287,7 +256,7 @@ fn append_result_does_not_wait_for_a_later_one() {
             assert_eq!(answer, Err(expected));
             assert_eq!(second.get(), None);
             // Without an answer the second one would wait for ever.
-            let left = log.held.lock().unwrap().take();
+            let left = log.faults.held.lock().unwrap().take();
             drop(left);
         },
         SCHEDULES,

@@ -3,23 +3,23 @@
 
 use super::cluster::{Cluster, smallest_steps};
 use crate::support::at;
-use deedbook::compactor::{Attempt, End, Error};
-use deedbook::ids::{Epoch, LogId, Position};
-use deedbook::log::{
-    Append, AppendResult, EventLog, Limits, MemoryLog, ReadError, SnapshotError, SnapshotSink,
-    SnapshotSource, Tail, TailItem, TrimError, codec,
+use crate::support::faulty_log::{
+    Faults, FaultyLog, SinkResult, SourceResult, TailResult, intercept_reads,
 };
-use deedbook::pending::Pending;
+use deedbook::compactor::{Attempt, End, Error};
+use deedbook::ids::{Epoch, Position};
+use deedbook::log::{
+    Append, EventLog, ReadError, SnapshotError, SnapshotSink, TailItem, TrimError, codec,
+};
 use deedbook::state::Body;
 use deedbook::table::{self, Reader};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// A log with a fault.
+/// A fault that lasts until the test repairs it.
 #[derive(Debug)]
-pub(crate) struct FaultyLog {
-    inner: MemoryLog,
+pub(crate) struct Repairable {
     fault: Fault,
     /// Whether the fault is active.
     broken: AtomicBool,
@@ -37,15 +37,12 @@ pub(crate) enum Fault {
     Panic,
 }
 
-impl FaultyLog {
-    pub(crate) fn new(inner: &MemoryLog, fault: Fault) -> Arc<Self> {
-        Arc::new(Self {
-            inner: inner.clone(),
-            fault,
-            broken: AtomicBool::new(true),
-        })
-    }
+pub(crate) fn faulty_log(cluster: &Cluster, fault: Fault) -> Arc<FaultyLog<Repairable>> {
+    let broken = AtomicBool::new(true);
+    FaultyLog::new(cluster.dyn_log(), Repairable { fault, broken })
+}
 
+impl Repairable {
     fn has(&self, fault: Fault) -> bool {
         self.fault == fault && self.broken.load(Ordering::SeqCst)
     }
@@ -55,55 +52,49 @@ impl FaultyLog {
     }
 }
 
-impl EventLog for FaultyLog {
-    fn id(&self) -> LogId {
-        self.inner.id()
-    }
-
-    fn limits(&self) -> Limits {
-        self.inner.limits()
-    }
-
-    fn append(&self, append: Append) -> Pending<AppendResult> {
-        self.inner.append(append)
-    }
-
-    fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError> {
+impl Faults for Repairable {
+    fn tail(&self, log: &dyn EventLog, from: Position) -> TailResult {
         assert!(!self.has(Fault::Panic), "a bug of an engine");
         if self.has(Fault::Unreadable) {
             return Err(ReadError::Closed);
         }
-        let inner = self.inner.tail(from)?;
-        Ok(match self.fault {
-            Fault::Undecodable(position) => Box::new(FaultyTail { inner, position }),
-            _ => inner,
-        })
+        let tail = log.tail(from)?;
+        let Fault::Undecodable(undecodable) = self.fault else {
+            return Ok(tail);
+        };
+        Ok(intercept_reads(tail, move |tail, timeout| {
+            match tail.next(timeout)? {
+                Some(TailItem::Payload { position, .. }) if position >= undecodable => {
+                    Err(ReadError::Codec {
+                        position: undecodable,
+                        source: codec::Error::Malformed,
+                    })
+                }
+                item => Ok(item),
+            }
+        }))
     }
 
-    fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
+    fn snapshot(&self, log: &dyn EventLog) -> SourceResult {
         if self.has(Fault::NoSnapshot) {
             return Ok(None);
         }
-        self.inner.snapshot()
+        log.snapshot()
     }
 
-    fn put_snapshot(
-        &self,
-        horizon: Position,
-        epoch: Epoch,
-    ) -> Result<Box<dyn SnapshotSink>, SnapshotError> {
-        let inner = self.inner.put_snapshot(horizon, epoch)?;
+    fn put_snapshot(&self, log: &dyn EventLog, horizon: Position, epoch: Epoch) -> SinkResult {
+        let inner = log.put_snapshot(horizon, epoch)?;
         if self.has(Fault::NoWrite) {
             return Ok(Box::new(FullSink));
         }
         Ok(inner)
     }
 
-    fn trim(&self, horizon: Position) -> Result<(), TrimError> {
+    fn trim(&self, log: &dyn EventLog, horizon: Position) -> Result<(), TrimError> {
         if self.has(Fault::NoTrim) {
             return Err(TrimError::Closed);
         }
-        self.inner.trim(horizon)
+        log.trim(horizon)
     }
 }
 
@@ -121,43 +112,7 @@ impl SnapshotSink for FullSink {
     }
 }
 
-#[derive(Debug)]
-struct FaultyTail {
-    inner: Box<dyn Tail>,
-    position: Position,
-}
-
-impl FaultyTail {
-    fn check(&self, item: Option<TailItem>) -> Result<Option<TailItem>, ReadError> {
-        match item {
-            Some(TailItem::Payload { position, .. }) if position >= self.position => {
-                Err(ReadError::Codec {
-                    position: self.position,
-                    source: codec::Error::Malformed,
-                })
-            }
-            item => Ok(item),
-        }
-    }
-}
-
-impl Tail for FaultyTail {
-    fn poll(&mut self) -> Result<Option<TailItem>, ReadError> {
-        let item = self.inner.poll()?;
-        self.check(item)
-    }
-
-    fn next(&mut self, limit: Duration) -> Result<Option<TailItem>, ReadError> {
-        let item = self.inner.next(limit)?;
-        self.check(item)
-    }
-
-    fn live_at(&self) -> deedbook::clock::Tick {
-        self.inner.live_at()
-    }
-}
-
-fn attempt(log: Arc<FaultyLog>, cluster: &Cluster) -> Attempt {
+fn attempt(log: Arc<dyn EventLog>, cluster: &Cluster) -> Attempt {
     Attempt::new(log, cluster.epoch, End::CaughtUp, smallest_steps())
 }
 
@@ -170,7 +125,7 @@ fn undecodable_entry_prevents_compaction() {
     cluster.create("t/lost", 1);
     cluster.create("t/later", 1);
     let fault = Fault::Undecodable(snapshot);
-    let mut attempt = attempt(FaultyLog::new(&cluster.log, fault), &cluster);
+    let mut attempt = attempt(faulty_log(&cluster, fault), &cluster);
     let expected = Error::Replay(table::Error::Log(ReadError::Codec {
         position: snapshot,
         source: codec::Error::Malformed,
@@ -220,7 +175,7 @@ fn gap_between_snapshot_and_log_is_an_error() {
     cluster.create("t/n", 1);
     let trimmed = cluster.compact().horizon_after;
     cluster.create("t/later", 1);
-    let log = FaultyLog::new(&cluster.log, Fault::NoSnapshot);
+    let log = faulty_log(&cluster, Fault::NoSnapshot);
     let behind = table::Error::SnapshotBehind {
         horizon: at(1),
         trimmed,
@@ -238,7 +193,7 @@ fn gap_between_snapshot_and_log_is_an_error() {
         Err(Error::Replay(behind))
     );
     // Once they are restored, the same reader continues.
-    log.repair();
+    log.faults.repair();
     while reader.poll().unwrap().is_some() {}
     super::cluster::assert_same(reader.table(), &cluster.table);
 }
@@ -247,14 +202,14 @@ fn gap_between_snapshot_and_log_is_an_error() {
 fn failed_trim_keeps_the_snapshot_and_is_retried() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
-    let log = FaultyLog::new(&cluster.log, Fault::NoTrim);
+    let log = faulty_log(&cluster, Fault::NoTrim);
     let failed = attempt(log.clone(), &cluster).run();
     let horizon = cluster.table.next();
     let source = TrimError::Closed;
     assert_eq!(failed, Err(Error::Trim { horizon, source }));
     assert_eq!(cluster.horizon(), horizon);
     assert_eq!(cluster.first_retained(), at(1));
-    log.repair();
+    log.faults.repair();
     let report = attempt(log, &cluster).run().unwrap();
     assert_eq!(report.horizon_after, horizon);
     assert_eq!(cluster.first_retained(), horizon);
@@ -266,12 +221,12 @@ fn failed_write_does_not_affect_the_next_attempt() {
     let mut cluster = Cluster::new();
     cluster.create("t/kept", 1);
     cluster.create("t/removed", 1);
-    let log = FaultyLog::new(&cluster.log, Fault::NoWrite);
+    let log = faulty_log(&cluster, Fault::NoWrite);
     let failed = attempt(log.clone(), &cluster).run();
     assert!(matches!(failed, Err(Error::Write(_))), "{failed:?}");
     assert!(cluster.snapshot().is_none());
     cluster.remove("t/removed");
-    log.repair();
+    log.faults.repair();
     assert_eq!(attempt(log, &cluster).run().unwrap().rows_after, 1);
     cluster.check_snapshot();
 }
@@ -281,12 +236,12 @@ fn failed_write_does_not_affect_the_next_attempt() {
 fn reader_resumes_after_an_error() {
     let mut cluster = Cluster::new();
     cluster.create("t/n", 1);
-    let log = FaultyLog::new(&cluster.log, Fault::Unreadable);
+    let log = faulty_log(&cluster, Fault::Unreadable);
     let mut reader = Reader::new(log.clone());
     for _ in 0..2 {
         assert!(reader.poll().is_err());
     }
-    log.repair();
+    log.faults.repair();
     cluster.create("t/m", 1);
     while reader.poll().unwrap().is_some() {}
     super::cluster::assert_same(reader.table(), &cluster.table);

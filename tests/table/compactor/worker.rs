@@ -1,7 +1,7 @@
 //! The thread that compacts.
 
 use super::cluster::{Cluster, smallest_steps};
-use super::refusals::{Fault, FaultyLog};
+use super::refusals::{Fault, faulty_log};
 use crate::support::at;
 use deedbook::compactor::{Compactor, Config, End, Error};
 use deedbook::log::SnapshotError;
@@ -62,12 +62,12 @@ fn stopping_fails_pending_requests() {
 #[test]
 fn compactor_refuses_requests_after_a_panic() {
     let cluster = Cluster::new();
-    let log = FaultyLog::new(&cluster.log, Fault::Panic);
+    let log = faulty_log(&cluster, Fault::Panic);
     let compactor = Compactor::start(log.clone(), Config::default()).unwrap();
     for _ in 0..3 {
         let request = compactor.request(cluster.epoch, End::CaughtUp);
         assert_eq!(request.wait().unwrap(), Err(Error::Panicked));
-        log.repair();
+        log.faults.repair();
     }
     compactor.stop();
     assert_eq!(cluster.horizon(), at(0));
