@@ -143,6 +143,13 @@ impl Cluster {
         table
     }
 
+    /// The positions of the membership records from `first` on.
+    pub(crate) fn members_since(&self, first: Position) -> impl Iterator<Item = Position> {
+        self.history.iter().filter_map(move |(position, payload)| {
+            (*position >= first && matches!(payload, Payload::Member(_))).then_some(*position)
+        })
+    }
+
     pub(crate) fn dyn_log(&self) -> Arc<dyn EventLog> {
         Arc::new(self.log.clone())
     }

@@ -1,7 +1,10 @@
-//! Random histories that are compacted, abandoned and read at any time.
+//! Random histories that are compacted, abandoned and read at any time. One reader gets them from a
+//! server that stalls and fails.
 
 use super::cluster::{BROKERS, CheckedReader, Cluster, session};
+use super::server_reader::ServerReader;
 use crate::support::cases::case_count;
+use crate::support::remote::outage;
 use crate::support::{broker, namespace};
 use deedbook::compactor::{Attempt, End, Error, Progress};
 use deedbook::ids::{BundleId, Cuts, Holder, Position};
@@ -67,6 +70,29 @@ enum Op {
     ReplaceReader {
         reader: usize,
     },
+    /// Changes the condition of the server, and then reads from it.
+    ReadFromServer {
+        /// Whether a new reader replaces the current one first.
+        restart: bool,
+        server: Server,
+        items: usize,
+    },
+}
+
+/// The condition of the server. A fault begins after this many more reads.
+#[derive(Clone, Copy, Debug)]
+enum Server {
+    Healthy,
+    Stall(usize),
+    Outage(usize),
+}
+
+fn server() -> impl Strategy<Value = Server> {
+    prop_oneof![
+        Just(Server::Healthy),
+        (0..6_usize).prop_map(Server::Stall),
+        (0..6_usize).prop_map(Server::Outage),
+    ]
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -92,6 +118,8 @@ fn op() -> impl Strategy<Value = Op> {
         1 => Just(Op::Compact),
         4 => (0..READERS, 1..8_usize).prop_map(|(reader, events)| Op::Read { reader, events }),
         1 => (0..READERS).prop_map(|reader| Op::ReplaceReader { reader }),
+        6 => (prop::bool::weighted(0.25), server(), 1..8_usize)
+            .prop_map(|(restart, server, items)| Op::ReadFromServer { restart, server, items }),
     ]
 }
 
@@ -99,6 +127,7 @@ struct World {
     cluster: Cluster,
     attempts: Vec<Option<Attempt>>,
     readers: Vec<CheckedReader>,
+    server_reader: ServerReader,
     horizon: Position,
     published: usize,
 }
@@ -111,6 +140,7 @@ impl World {
             readers: (0..READERS)
                 .map(|_| CheckedReader::new(cluster.dyn_log()))
                 .collect(),
+            server_reader: ServerReader::new(&cluster),
             cluster,
             horizon: Position::ZERO,
             published: 0,
@@ -195,6 +225,23 @@ impl World {
                 );
                 ended.check(cluster);
             }
+            Op::ReadFromServer {
+                restart,
+                server,
+                items,
+            } => {
+                let reader = &mut self.server_reader;
+                if restart {
+                    reader.check(cluster);
+                    *reader = ServerReader::new(cluster);
+                }
+                match server {
+                    Server::Healthy => reader.server().recover(),
+                    Server::Stall(reads) => reader.server().interrupt_after(reads, Ok(None)),
+                    Server::Outage(reads) => reader.server().interrupt_after(reads, Err(outage())),
+                }
+                reader.read(cluster, items);
+            }
         }
         self.check_horizon();
     }
@@ -238,6 +285,7 @@ impl World {
         for reader in &mut self.readers {
             reader.check(&self.cluster);
         }
+        self.server_reader.check(&self.cluster);
         self.cluster.compact();
         self.check_horizon();
         self.readers
@@ -354,7 +402,8 @@ proptest! {
 
     /// Compares random operations with a copy of the whole history. After each one the snapshot is
     /// the fold of everything below its horizon. At the end every reader, from any position, has
-    /// the state of the whole log and has reported each change.
+    /// the state of the whole log and has reported each change. The reader of the server gets all
+    /// existing entries as one table, however often it is interrupted.
     #[test]
     fn snapshot_and_tail_equal_the_whole_log(
         ops in prop::collection::vec(op(), 1..150)

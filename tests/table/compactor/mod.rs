@@ -8,4 +8,5 @@ mod histories;
 mod keys;
 mod readers;
 mod refusals;
+mod server_reader;
 mod worker;
