@@ -8,7 +8,6 @@ use deedbook::planner::{
 use deedbook::sim::scenario::Scenario;
 use deedbook::sim::{ClusterRun, FastRun};
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -104,11 +103,7 @@ fn cpu(report: &BrokerLoad) -> f64 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig {
-        cases: 16,
-        rng_seed: RngSeed::Fixed(1),
-        ..ProptestConfig::default()
-    })]
+    #![proptest_config(ProptestConfig::with_cases(16))]
 
     #[test]
     fn simulation_without_moves_reproduces_each_export(steps in steps()) {

@@ -10,7 +10,6 @@ use deedbook::storage::MemoryStorage;
 use deedbook::table::{Destination, Feed, Notice, Table};
 use proptest::collection::vec;
 use proptest::prelude::*;
-use proptest::test_runner::RngSeed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -146,7 +145,7 @@ impl History {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::with_cases(case_count(64)) })]
+    #![proptest_config(ProptestConfig::with_cases(case_count(64)))]
 
     #[test]
     fn snapshot_at_every_position_gives_the_same_attempts(steps in steps()) {
