@@ -21,7 +21,7 @@ pub(super) fn repair(
     for planned in &plan.moves {
         forecast.shift(&planned.bundle, (&planned.from, &planned.to));
         if let Some(proposed) = reported_move(load, planned) {
-            legality.note(proposed);
+            legality.record_move(proposed);
         }
     }
     let moving: BTreeSet<BundleId> = plan
@@ -38,12 +38,12 @@ pub(super) fn repair(
             let Some(rule) = legality.misplaced(bundle, topics, from) else {
                 continue;
             };
-            if moving.contains(bundle) || legality.keep(bundle).is_some() {
+            if moving.contains(bundle) || legality.keep_reason(bundle).is_some() {
                 continue;
             }
             let candidates = load.brokers.keys().filter(|to| {
                 legality
-                    .bar(ProposedMove::new(bundle, topics, from, to))
+                    .deny_reason(ProposedMove::new(bundle, topics, from, to))
                     .is_none()
                     && !context.is_barred(bundle, to)
                     && placement.is_none_or(|own| own.deny(bundle, to).is_none())
@@ -53,7 +53,7 @@ pub(super) fn repair(
             let Some((to, _)) = chosen.and_then(|to| load.brokers.get_key_value(&to)) else {
                 continue;
             };
-            legality.note(ProposedMove::new(bundle, topics, from, to));
+            legality.record_move(ProposedMove::new(bundle, topics, from, to));
             forecast.shift(bundle, (from, to));
             plan.moves.push(Move {
                 bundle: bundle.clone(),

@@ -187,8 +187,8 @@ fn add_probe(
             let proposed = ProposedMove::new(bundle, topics, from, to);
             let denied = placement.as_ref().and_then(|own| own.deny(bundle, to));
             !moving.contains(bundle)
-                && legality.keep(bundle).is_none()
-                && denied.or_else(|| legality.bar(proposed)).is_none()
+                && legality.keep_reason(bundle).is_none()
+                && denied.or_else(|| legality.deny_reason(proposed)).is_none()
         });
         movable.sort_by_cached_key(|(bundle, _)| forecast.points(bundle, from).map(f64::to_bits));
         let (bundle, of) = movable.get(turn % movable.len().clamp(1, PROBE_CHOICES))?;

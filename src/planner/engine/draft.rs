@@ -193,7 +193,7 @@ impl<'a> Draft<'a> {
         bundle: &'a BundleId,
         load: Option<&'b BundleLoad>,
     ) -> Result<&'b BundleLoad, KeepReason> {
-        if let Some(kept) = self.guard.legality.keep(bundle) {
+        if let Some(kept) = self.guard.legality.keep_reason(bundle) {
             return Err(kept);
         }
         self.offer(way, bundle, load)
@@ -217,8 +217,8 @@ impl<'a> Draft<'a> {
         let proposed = |to| ProposedMove::new(bundle, topics, from, to);
         let legality = &mut self.guard.legality;
         let barred = match to {
-            Some(to) => legality.bar(proposed(to)),
-            None => legality.bar_everywhere(proposed(from)),
+            Some(to) => legality.deny_reason(proposed(to)),
+            None => legality.deny_reason_everywhere(proposed(from)),
         };
         match barred {
             Some(barred) => Err(KeepReason::NoLegalDestination { barred }),

@@ -147,7 +147,7 @@ impl<'a> Guard<'a> {
 
     /// Returns the rule that keeps a bundle of this load on its broker, whatever the destination.
     pub(crate) fn keep(&self, bundle: &'a BundleId, load: &BundleLoad) -> Option<KeepReason> {
-        if let Some(rule) = self.legality.keep(bundle) {
+        if let Some(rule) = self.legality.keep_reason(bundle) {
             Some(rule)
         } else if !load.short_term.is_sound() {
             Some(KeepReason::UnsoundTraffic)
@@ -227,7 +227,7 @@ impl<'a> Guard<'a> {
     ) -> Result<(), KeepReason> {
         if self.legality.is_cooling_down_for(movable.bundle, to.id) {
             Err(KeepReason::RecentlyMoved)
-        } else if let Some(barred) = self.legality.bar(movable.proposed(from.id, to.id)) {
+        } else if let Some(barred) = self.legality.deny_reason(movable.proposed(from.id, to.id)) {
             Err(KeepReason::NoLegalDestination { barred })
         } else if to.load.bundles.contains_key(movable.bundle) || self.is_moving(movable.bundle) {
             Err(KeepReason::Disputed)
@@ -260,7 +260,7 @@ impl<'a> Guard<'a> {
     ) {
         if let Some(to) = to {
             self.legality
-                .note(ProposedMove::new(bundle, topics, from, to));
+                .record_move(ProposedMove::new(bundle, topics, from, to));
         }
         if self.moving.is_empty() {
             // With many moves, growing step by step would take longer than everything else.
@@ -282,7 +282,7 @@ impl<'a> Guard<'a> {
         from: &'a BrokerId,
         to: &'a BrokerId,
     ) {
-        self.legality.note(movable.proposed(to, from));
+        self.legality.record_move(movable.proposed(to, from));
         self.moving.remove(movable.bundle);
     }
 }

@@ -62,7 +62,7 @@ impl<'a> Legality<'a> {
 
     /// Returns the rule that keeps a bundle on its broker, whatever the destination.
     #[inline]
-    pub(crate) fn keep(&self, bundle: &'a BundleId) -> Option<KeepReason> {
+    pub(crate) fn keep_reason(&self, bundle: &'a BundleId) -> Option<KeepReason> {
         if self.constraints.pinned.contains(bundle) {
             Some(KeepReason::Pinned)
         } else if self.excludes(bundle.namespace()) {
@@ -96,7 +96,7 @@ impl<'a> Legality<'a> {
     }
 
     /// Returns the rule that bars a bundle from a broker, if there is one.
-    pub(crate) fn bar(&mut self, proposed: ProposedMove<'a>) -> Option<DenyReason> {
+    pub(crate) fn deny_reason(&mut self, proposed: ProposedMove<'a>) -> Option<DenyReason> {
         let ProposedMove {
             bundle, from, to, ..
         } = proposed;
@@ -143,13 +143,16 @@ impl<'a> Legality<'a> {
     }
 
     /// Returns the rule that bars a bundle from the first broker, if every broker is barred.
-    pub(crate) fn bar_everywhere(&mut self, proposed: ProposedMove<'a>) -> Option<DenyReason> {
+    pub(crate) fn deny_reason_everywhere(
+        &mut self,
+        proposed: ProposedMove<'a>,
+    ) -> Option<DenyReason> {
         if self.is_free() {
             return None;
         }
         let mut first = None;
         for to in self.load.brokers.keys().filter(|to| *to != proposed.from) {
-            let barred = self.bar(ProposedMove { to, ..proposed })?;
+            let barred = self.deny_reason(ProposedMove { to, ..proposed })?;
             first = first.or(Some(barred));
         }
         first
@@ -177,7 +180,7 @@ impl<'a> Legality<'a> {
     }
 
     /// Records a planned move.
-    pub(crate) fn note(&mut self, proposed: ProposedMove<'a>) {
+    pub(crate) fn record_move(&mut self, proposed: ProposedMove<'a>) {
         let namespace = proposed.bundle.namespace();
         if !self.rules.is_counted(namespace) {
             return;

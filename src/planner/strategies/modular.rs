@@ -239,7 +239,7 @@ impl<'a> Review<'a> {
         let (from, report) = source.ok_or(KeepReason::NoData)?;
         let owned = report.bundles.get_key_value(&unload.bundle);
         let (bundle, stats) = owned.ok_or(KeepReason::NoData)?;
-        if let Some(reason) = self.legality.keep(bundle) {
+        if let Some(reason) = self.legality.keep_reason(bundle) {
             return Err(reason);
         }
         let topics = stats.map_or(0, |stats| stats.topics);
@@ -247,7 +247,7 @@ impl<'a> Review<'a> {
         let mut allowed = Vec::new();
         let mut first_rule = None;
         for broker in self.load.brokers.keys() {
-            match self.legality.bar(proposed(broker)) {
+            match self.legality.deny_reason(proposed(broker)) {
                 None => allowed.push(broker),
                 Some(DenyReason::Owner) if self.may_stay(bundle, from) => allowed.push(broker),
                 Some(DenyReason::Owner) => {}
@@ -260,7 +260,7 @@ impl<'a> Review<'a> {
             chosen = self.choose(unload, planned, &allowed);
         }
         if let Some(to) = chosen.filter(|chosen| *chosen != from) {
-            self.legality.note(proposed(to));
+            self.legality.record_move(proposed(to));
             return Ok(to);
         }
         let barred = match first_rule {

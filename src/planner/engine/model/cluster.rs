@@ -263,7 +263,7 @@ impl<'a> Model<'a> {
     pub(in crate::planner) fn keep(&self, item: &Item<'a>) -> Option<KeepReason> {
         let is_unsound = item.load.is_some_and(|load| !load.short_term.is_sound());
         self.legality
-            .keep(item.bundle)
+            .keep_reason(item.bundle)
             .or(is_unsound.then_some(KeepReason::UnsoundTraffic))
     }
 
@@ -355,7 +355,7 @@ impl<'a> Model<'a> {
             Err(KeepReason::Disputed)
         } else if let Some(barred) = self
             .legality
-            .bar(self.proposed(&step.item, step.from, step.to))
+            .deny_reason(self.proposed(&step.item, step.from, step.to))
         {
             Err(KeepReason::NoLegalDestination { barred })
         } else {
@@ -366,7 +366,7 @@ impl<'a> Model<'a> {
     /// Makes a move that is [permitted](Self::permit).
     pub(in crate::planner) fn make(&mut self, step: Step<'a>) {
         self.legality
-            .note(self.proposed(&step.item, step.from, step.to));
+            .record_move(self.proposed(&step.item, step.from, step.to));
         self.moving.insert(step.item.bundle, ());
         self.update_movable(&step);
         self.shift(&step, 1);
@@ -392,7 +392,7 @@ impl<'a> Model<'a> {
         let step = self.steps.pop()?;
         self.plan.moves.pop();
         self.legality
-            .note(self.proposed(&step.item, step.to, step.from));
+            .record_move(self.proposed(&step.item, step.to, step.from));
         self.moving.remove(step.item.bundle);
         self.update_movable(&step);
         self.shift(&step, -1);

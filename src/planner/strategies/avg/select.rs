@@ -141,7 +141,7 @@ impl<'a> Selection<'_, 'a> {
     /// Returns the rule that keeps a bundle, whatever the colder broker is.
     fn keep(&self, candidate: &Candidate<'a>, remaining: f64) -> Option<KeepReason> {
         let traffic = candidate.traffic;
-        if let Some(rule) = self.draft.guard.legality.keep(candidate.bundle) {
+        if let Some(rule) = self.draft.guard.legality.keep_reason(candidate.bundle) {
             Some(rule)
         } else if self.mode == Mode::Safe && !candidate.is_sound {
             Some(KeepReason::UnsoundTraffic)

@@ -155,10 +155,12 @@ impl<'a> Spread<'a, '_> {
                 to,
                 ..partition.route
             };
-            if self.legality.keep(step.bundle).is_some() || self.legality.bar(step).is_some() {
+            if self.legality.keep_reason(step.bundle).is_some()
+                || self.legality.deny_reason(step).is_some()
+            {
                 continue;
             }
-            self.legality.note(step);
+            self.legality.record_move(step);
             partition.route.to = to;
             for weights in [&mut job.weights, &mut self.totals] {
                 weights.add(from, -partition.weight);

@@ -163,7 +163,7 @@ impl<'a> Tally<'a> {
             for bundle in broker_load.bundles.keys() {
                 let namespace = bundle.namespace();
                 *tally.counts.entry((broker, namespace)).or_default() += 1;
-                if namespace.job().is_none() && tally.legality.keep(bundle).is_none() {
+                if namespace.job().is_none() && tally.legality.keep_reason(bundle).is_none() {
                     movable.entry(namespace).or_default().push(bundle);
                 }
             }
@@ -216,7 +216,7 @@ impl<'a> Tally<'a> {
             }
             let topics = reported(self.load, from, bundle).topics;
             let proposed = ProposedMove::new(bundle, topics, from, to);
-            if self.legality.bar(proposed).is_none() {
+            if self.legality.deny_reason(proposed).is_none() {
                 leads.heap.push((recorded, Reverse(namespace)));
                 return Some(proposed);
             }
@@ -226,7 +226,7 @@ impl<'a> Tally<'a> {
     fn make(&mut self, proposed: ProposedMove<'a>, most: usize, fewest: usize) {
         let ProposedMove { from, to, .. } = proposed;
         let namespace = proposed.bundle.namespace();
-        self.legality.note(proposed);
+        self.legality.record_move(proposed);
         self.last_moved = Some(namespace);
         let movable = self.movable.entry(from).or_default();
         if let Some(bundles) = movable.get_mut(namespace) {
