@@ -21,11 +21,27 @@ const RATES: [u32; 5] = [1, 10, 100, 1_000, 10_000];
 /// The name of the runs at a fixed rate.
 const RATE: &str = "rate";
 
-/// Apache Pulsar's published results for one queue at those rates.
-const PUBLISHED: [usize; 5] = [2, 2, 4, 32, 512];
-
-/// The rate of the published run over three partitions.
+/// A further rate for three partitions: the highest with published sizes.
 const RATE_OF_THREE: u32 = 40_000;
+
+/// The sizes that Apache Pulsar's queues reached at the rates that are simulated here: messages a
+/// second, the consumer's queue, and the queues of its partitions if it has several.
+///
+/// Source: "\[PIP-74\] Support auto scaled consumer receiver queue",
+/// <https://github.com/apache/pulsar/pull/14494>.
+const PUBLISHED: [(u32, usize, &[usize]); 11] = [
+    (1, 2, &[]),
+    (10, 2, &[]),
+    (100, 4, &[]),
+    (1_000, 32, &[]),
+    (10_000, 512, &[]),
+    (1, 3, &[1, 1, 1]),
+    (10, 3, &[1, 1, 1]),
+    (100, 6, &[2, 1, 1]),
+    (1_000, 12, &[16, 32, 16]),
+    (10_000, 96, &[1_024, 512, 512]),
+    (40_000, 384, &[1_024, 1_024, 1_024]),
+];
 
 const LIMIT_BYTES: u64 = 64 << 20;
 const LARGE_BYTES: usize = 5_000_000;
@@ -245,17 +261,12 @@ impl Experiment {
 /// The published results of a comparable run.
 fn published(what: &str, setup: &Setup) -> Option<Published> {
     let rate = setup.rate_per_s.filter(|_| what == RATE)?;
-    if (setup.parts, rate) == (3, RATE_OF_THREE) {
-        return Some(Published {
-            size: 384,
-            partition_sizes: vec![1_024, 1_024, 384],
-        });
-    }
-    let mut known = RATES.into_iter().zip(PUBLISHED);
-    let (_, size) = known.find(|(known, _)| setup.parts == 1 && *known == rate)?;
+    let (_, size, partitions) = PUBLISHED
+        .into_iter()
+        .find(|(known, _, partitions)| *known == rate && partitions.len().max(1) == setup.parts)?;
     Some(Published {
         size,
-        partition_sizes: Vec::new(),
+        partition_sizes: partitions.to_vec(),
     })
 }
 

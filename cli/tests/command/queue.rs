@@ -2,7 +2,7 @@
 
 use crate::deedbook;
 use crate::keys::{documented, keys};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 fn play() -> Value {
@@ -26,6 +26,33 @@ fn sizes_follow_the_rate_and_every_key_is_documented() {
     let mut printed = BTreeSet::new();
     keys(&found, "", &mut printed);
     assert_eq!(printed, documented("simulate --queue"));
+}
+
+/// The expected sizes are from <https://github.com/apache/pulsar/pull/14494>.
+#[test]
+#[ignore = "slow; part of scripts/verify slow"]
+fn every_rate_quotes_the_sizes_that_pulsar_published() {
+    let found = play();
+    let runs = found["rates"].as_array().unwrap();
+    assert!(runs.iter().all(|run| run["published"].is_object()));
+    let of_three = runs.iter().filter(|run| run["partitions"] == 3);
+    let quoted = of_three.map(|run| {
+        let sizes = &run["published"];
+        json!([
+            run["offered_per_s"],
+            sizes["size"],
+            sizes["partition_sizes"]
+        ])
+    });
+    let expected = json!([
+        [1, 3, [1, 1, 1]],
+        [10, 3, [1, 1, 1]],
+        [100, 6, [2, 1, 1]],
+        [1_000, 12, [16, 32, 16]],
+        [10_000, 96, [1_024, 512, 512]],
+        [40_000, 384, [1_024, 1_024, 1_024]],
+    ]);
+    assert_eq!(Value::from_iter(quoted), expected);
 }
 
 #[test]
