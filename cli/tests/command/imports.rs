@@ -70,6 +70,24 @@ fn text_shows_owners_dropped_events_and_other_rules() {
 }
 
 #[test]
+fn command_of_the_manual_shows_the_revived_bundle() {
+    let page = fs::read_to_string(root().join("docs/pulsar.md")).unwrap();
+    let (_, section) = page
+        .split_once("\n## A split bundle that returns\n")
+        .unwrap();
+    let mut lines = section.lines();
+    let command = lines.find_map(|line| line.strip_prefix("$ deedbook "));
+    let run = deedbook()
+        .args(command.unwrap().split(' '))
+        .assert()
+        .code(1);
+    let output = String::from_utf8_lossy(&run.get_output().stdout);
+    for line in lines.take_while(|line| *line != "```") {
+        assert!(line == "..." || output.contains(line), "{line}\n{output}");
+    }
+}
+
+#[test]
 fn all_keys_are_documented() {
     let (_directory, log) = directory();
     let mut known = BTreeSet::new();
