@@ -177,4 +177,7 @@ mod manual {
 
     #[doc = include_str!("../docs/planner.md")]
     struct Balancing;
+
+    #[doc = include_str!("../docs/settings.md")]
+    struct Settings;
 }

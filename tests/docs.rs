@@ -6,7 +6,7 @@ use deedbook::log::file;
 use deedbook::planner::{Constraints, Mode, Strategy, split};
 use deedbook::protocol::signals;
 use deedbook::table::Destination;
-use deedbook::{balance, ids, log, protocol, receive, reports, state};
+use deedbook::{balance, compactor, ids, log, protocol, receive, reports, state};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -308,7 +308,11 @@ fn every_setting_is_listed_with_its_default() {
     let sections = [
         ("\n## Brokers\n", fields(&protocol::Config::default())),
         ("\n## Moves\n", fields(&balance::Config::default())),
-        ("\n## Rounds\n", fields(&balance::Schedule::default())),
+        ("\n## Rounds\n", fields(&balance::Schedule::with_pause())),
+        (
+            "\n## Compaction\n",
+            fields(&compactor::Policy::with_history()),
+        ),
     ];
     for (heading, defaults) in sections {
         let mut listed = BTreeMap::new();
@@ -322,6 +326,24 @@ fn every_setting_is_listed_with_its_default() {
         }
         assert_eq!(listed, defaults);
     }
+}
+
+/// Released programs build on these values.
+#[test]
+fn default_policy_and_schedule_differ_only_as_documented() {
+    let mut policy = compactor::Policy::with_history();
+    policy.changes_kept = 0;
+    assert_eq!(policy, compactor::Policy::default());
+    let mut schedule = balance::Schedule::with_pause();
+    schedule.roll_out_pause = std::time::Duration::ZERO;
+    assert_eq!(schedule, balance::Schedule::default());
+}
+
+#[test]
+fn concepts_list_every_state() {
+    let rows = rows_of("docs/concepts.md", "\n## The life of a bundle\n");
+    let listed = Vec::from_iter(rows.iter().filter_map(|row| quoted(&row[0])));
+    assert_eq!(listed, state::State::ALL.map(|state| state.to_string()));
 }
 
 /// Directories whose files documents name in backticks.

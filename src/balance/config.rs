@@ -56,7 +56,8 @@ pub struct Schedule {
     /// [`ByCount`](super::ByCount) takes the whole pause only in a deploy with surge, or from the
     /// second restart on. For the same time, new brokers that may be the surge of a deploy get only
     /// a tenth of all bundles.
-    /// Default: none; 60 s if a strategy is given without a schedule.
+    /// Default: none; 60 s in [`with_pause`](Self::with_pause), and if a strategy is given without
+    /// a schedule.
     #[doc(alias = "rollout_pause")]
     pub roll_out_pause: Duration,
 }
@@ -73,8 +74,11 @@ impl Default for Schedule {
 }
 
 impl Schedule {
-    /// The default, with a pause for rolling restarts.
-    pub(crate) fn with_pause() -> Self {
+    /// The schedule of a broker that is given only a strategy: the default, with a
+    /// [`roll_out_pause`](Self::roll_out_pause) of 60 s. Start from it to change one setting of a
+    /// broker and keep the others.
+    #[must_use]
+    pub fn with_pause() -> Self {
         Self {
             roll_out_pause: Duration::from_secs(60),
             ..Self::default()

@@ -223,9 +223,9 @@ impl<T> Builder<T> {
         self
     }
 
-    /// Sets when this broker compacts the log while it is the leader. Default: [`Policy::default`],
-    /// but with `changes_kept` at 10,000. Set that field in your own policy to keep a history on
-    /// PostgreSQL or etcd.
+    /// Sets when this broker compacts the log while it is the leader. Default:
+    /// [`Policy::with_history`]. Start your own policy from that, because [`Policy::default`] keeps
+    /// no history on PostgreSQL or etcd. A broker ignores [`Policy::bytes_max`].
     pub fn compaction(mut self, policy: Policy) -> Self {
         self.settings.policy = policy;
         self
@@ -356,6 +356,8 @@ impl<T> Builder<T> {
     /// starts a round; with [`balance_by_traffic`](Self::balance_by_traffic), every second
     /// measurement does. If reports include the load of individual topics, it can cut between them,
     /// which a [splitting leader](LeaderBalancer::splitting) cannot. Default: off.
+    ///
+    /// It does not measure the load. Without reports, nothing is split.
     ///
     /// # Examples
     ///

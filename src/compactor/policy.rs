@@ -16,6 +16,9 @@ pub struct Policy {
     /// them in a fraction of a second. A channel counts each change as an entry.
     pub entries_max: u64,
     /// Compact once the entries after the snapshot take this many bytes. Default 64 MiB.
+    ///
+    /// It applies only to your own calls of [`due`](Policy::due). Brokers and an `OwnershipLog` do
+    /// not count bytes, so they ignore it.
     pub bytes_max: u64,
     /// Compact once this percentage of what a new reader reads (the snapshot's rows and the entries
     /// after it) is obsolete. Default 50.
@@ -36,7 +39,8 @@ pub struct Policy {
     /// `deedbook` command can explain them. Every new reader replays them. They do not count
     /// towards the thresholds above. Logs in files and in memory ignore this field.
     ///
-    /// Default 0, but **a broker that is given no policy keeps 10,000**.
+    /// Default 0, but **a broker that is given no policy keeps 10,000**, as does
+    /// [`with_history`](Policy::with_history).
     pub changes_kept: u64,
 }
 
@@ -85,9 +89,13 @@ pub enum Reason {
 }
 
 impl Policy {
-    /// The policy of a broker that is given none. It differs from the default, from which programs
-    /// derive policies that are expected to empty the log.
-    pub(crate) fn with_history() -> Self {
+    /// The policy of a broker that is given none: the default, with
+    /// [`changes_kept`](Self::changes_kept) at 10,000. Start from it to change one setting of a
+    /// broker and keep the others.
+    // The default keeps no history, because released programs derive policies from it that are
+    // expected to empty the log.
+    #[must_use]
+    pub fn with_history() -> Self {
         Self {
             changes_kept: 10_000,
             ..Self::default()
