@@ -52,6 +52,9 @@ impl ExclusiveLog {
     }
 }
 
+// `is_on_server` is not forwarded, because this wrapper makes a server behave like an embedded log:
+// its tails already wait for what was written, and no live cluster needs a history from it. Neither
+// engine implements `prepare_snapshot`.
 impl EventLog for ExclusiveLog {
     fn id(&self) -> LogId {
         self.log.id()

@@ -215,9 +215,15 @@ pub trait EventLog: Send + Sync + Debug {
     fn limits(&self) -> Limits;
 
     /// Whether the log is on a server that keeps nothing below the horizon, as on PostgreSQL and
-    /// etcd. A leader then leaves the [newest changes](crate::compactor::Policy::changes_kept)
-    /// after its snapshots, and also calls [`trim`](Self::trim) while the log is quiet. A new
-    /// broker waits for the existing entries, so that it does not take them for current events.
+    /// etcd. It has these effects:
+    ///
+    /// - A leader leaves the [newest changes](crate::compactor::Policy::changes_kept) after its
+    ///   snapshots.
+    /// - A leader also calls [`trim`](Self::trim) while the log is quiet.
+    /// - A new broker waits for the existing entries, so that it does not take them for current
+    ///   events.
+    /// - A replay keeps its [`Tail`] after a failed read, instead of opening another. So after
+    ///   [`ReadError::Unavailable`], the tail must reconnect by itself and continue where it was.
     ///
     /// The default is `false`. A wrapper around another log should forward the call.
     fn is_on_server(&self) -> bool {
@@ -297,7 +303,8 @@ pub trait Tail: Send + Debug {
     ///
     /// # Errors
     ///
-    /// [`ReadError`]. Nothing is skipped: a later call fails in the same way.
+    /// [`ReadError`]. Nothing is skipped: a later call fails in the same way, unless a
+    /// [server](EventLog::is_on_server) has become available again.
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError>;
 
     /// Waits for the next item, with the timeout `limit`.

@@ -17,7 +17,8 @@ pub(crate) struct LogMembers {
     logged: Members,
     /// The ended sessions, with the position of their end.
     ended_sessions: BTreeMap<SessionToken, Position>,
-    /// Sessions that began to drain. `from_records` ignores that if their beginning was compacted.
+    /// Sessions that began to drain. `Members::apply` ignores that if their beginning was
+    /// compacted.
     leaving: BTreeSet<SessionToken>,
     /// All sessions before this one have ended.
     ended_below: SessionToken,

@@ -52,6 +52,8 @@ impl DiskLog {
     }
 }
 
+// `is_on_server` and `prepare_snapshot` need no forwarding. A log in files is not on a server, and
+// with this disk's fixed segment size, it never ends a segment for a snapshot.
 impl EventLog for DiskLog {
     fn id(&self) -> LogId {
         self.current().id()
