@@ -5,6 +5,9 @@
 //! bundles, and in a new session they would reclaim those with new fencing tokens. So each of them
 //! follows the signal with an empty entry. It is rejected, but restores the session for readers and
 //! writers of every release.
+//!
+//! A write removes the names once 500 to 1,000 of them hold no bundle. That changes no row and no
+//! verdict, but takes a few more positions in the log.
 
 use crate::ids::{Holder, SessionToken};
 use crate::table::Table;
