@@ -61,8 +61,11 @@ def check_owners(brokers):
 
 def may_be_fenced(write, faults, began):
     """Whether a fault may have cost the write's broker its session, while the others kept theirs."""
-    return any(fault.host.name == write.broker and write.sent_at - began < fault.end + SESSION_TTL for fault in faults
-               if fault.kind != "forgotten connections")
+    def cuts_off(fault):
+        return fault.kind != "forgotten connections" and fault.seconds > SESSION_TTL / 2 and fault.percent >= 10
+
+    return any(fault.host.name == write.broker and write.sent_at - began < fault.end + SESSION_TTL
+               for fault in filter(cuts_off, faults))
 
 
 def run_seed(seed, service, logs):

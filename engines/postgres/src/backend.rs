@@ -40,16 +40,28 @@ impl Backend {
         }
     }
 
-    /// The condition for its row in `pg_stat_activity`.
-    pub(crate) fn condition(self) -> String {
+    pub(crate) const fn is_pooled(self) -> bool {
+        matches!(self, Self::Pooled { .. })
+    }
+
+    /// Its name in the result of [`names_query`].
+    pub(crate) fn name(self) -> String {
         match self {
-            Self::Dedicated { pid, started } => format!("pid = {pid} and {STARTED} = {started}"),
-            Self::Pooled { keys: [high, low] } => format!(
-                "pid in (select pid from pg_locks \
-                 where (locktype, classid, objid, objsubid) = ('advisory', {high}, {low}, 2))"
-            ),
+            Self::Dedicated { pid, started } => format!("{pid}@{started}"),
+            Self::Pooled { keys: [high, low] } => format!("{high}/{low}"),
         }
     }
+}
+
+/// A query for the `pid` and the `name` of all backends. Pooled ones cost a scan of all locks.
+pub(crate) fn names_query(includes_pooled: bool) -> String {
+    let mut query =
+        format!("select pid, concat(pid, '@', {STARTED}) as name from pg_stat_get_activity(null)");
+    if includes_pooled {
+        query += " union all select pid, concat(classid, '/', objid) from pg_locks \
+            where locktype = 'advisory' and objsubid = 2";
+    }
+    query
 }
 
 /// The process ID that was announced at the login. A pooler makes one up, because it has to route

@@ -7,12 +7,14 @@ use crate::queue::Ticket;
 use crate::reaper::{Orphan, Place};
 use crate::sql::{self, Row};
 use std::fmt;
+use std::future::poll_fn;
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 use tokio_postgres::error::Severity;
 
@@ -21,6 +23,9 @@ const CANCEL_AFTER: Duration = Duration::from_millis(250);
 
 /// How long a cancellation may take to have an effect, in multiples of the wait before it.
 const CANCEL_WAITS: u32 = 4;
+
+/// How long a rollback may take while the server accepts no new connection.
+const ROLLBACK_MAX: Duration = Duration::from_secs(30);
 
 /// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
 /// transaction BEGIN fails, and a plain ROLLBACK follows.
@@ -64,13 +69,9 @@ impl Connection {
 
     /// See [`Pool::run`].
     pub(crate) async fn run(&mut self, statements: &str) -> Result<Vec<Row>, Error> {
-        let limit = (self.pool.connector.timeout.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
+        let settings = sql::call_settings(self.pool.connector.timeout);
         let mark = self.open.backend.mark();
-        let message = format!(
-            "set transaction isolation level read committed; set local jit = off; \
-             set local statement_timeout = {limit};{mark} {statements}"
-        );
-        self.send(&message).await
+        self.send(&format!("{settings}{mark} {statements}")).await
     }
 
     /// As [`Pool::run`], but a call that times out or is dropped is also cancelled, and holds its
@@ -128,13 +129,25 @@ impl Connection {
             limit = limit.max(connector.timeout);
         }
         let answer = async {
-            match self.send_rollback(rollback, patience).await {
-                // The transaction had failed, or the cancellation has hit the rollback itself.
-                None => self.send_rollback("rollback", patience).await,
+            let mut answer = pin!(async {
+                match self.send_rollback(rollback, patience).await {
+                    // The transaction had failed, or the cancellation has hit the rollback itself.
+                    None => self.send_rollback("rollback", patience).await,
+                    row => row,
+                }
+            });
+            // It may only be slow, so it is given up early only if it can be replaced.
+            let mut is_replaceable = pin!(async {
+                sleep(limit).await;
+                connector.next_login().await;
+            });
+            poll_fn(|context| match answer.as_mut().poll(context) {
+                Poll::Pending => is_replaceable.as_mut().poll(context).map(|()| None),
                 row => row,
-            }
+            })
+            .await
         };
-        let answer = timeout(limit, connector.watch(answer)).await;
+        let answer = timeout(ROLLBACK_MAX, connector.watch(answer)).await;
         match answer {
             Ok(Some(row)) if row.text(0) == Some("off") => self.state = State::Reusable,
             Ok(Some(_)) => {

@@ -44,6 +44,10 @@ pub(crate) struct Connector {
     sets_user_timeout: bool,
     /// The host that was reached last, which is tried first.
     preferred: Arc<AtomicUsize>,
+    /// How many connections it has opened.
+    logins: Arc<AtomicU64>,
+    /// Held by the caller of `next_login` that makes the attempts.
+    login_turn: Arc<tokio::sync::Mutex<()>>,
     /// Receives the notifications, if the connections listen.
     hints: Option<Arc<Hints>>,
 }
@@ -52,6 +56,7 @@ pub(crate) struct Connector {
 pub(crate) struct Open {
     pub(crate) client: Client,
     pub(crate) backend: Backend,
+    reaper: Arc<Reaper>,
     /// The generation of the primary in which it may be reused.
     pub(crate) generation: AtomicU64,
     /// Dropping them closes the socket, even if the server does not answer.
@@ -72,6 +77,12 @@ impl Open {
     }
 }
 
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.reaper.note_closed(self.backend);
+    }
+}
+
 impl Connector {
     pub(crate) fn new(address: Address, options: &Options) -> Arc<Self> {
         Arc::new(Self {
@@ -83,6 +94,8 @@ impl Connector {
             only_reads: options.only_reads,
             sets_user_timeout: true,
             preferred: Arc::default(),
+            logins: Arc::default(),
+            login_turn: Arc::default(),
             hints: None,
         })
     }
@@ -120,6 +133,15 @@ impl Connector {
                 let connector = Arc::clone(self);
                 tokio::spawn(async move { drop((connector.connect().await, turn)) });
             }
+        }
+    }
+
+    /// Returns when the server has accepted another login. Concurrent callers share their attempts.
+    pub(crate) async fn next_login(self: &Arc<Self>) {
+        let before = self.logins.load(Ordering::Relaxed);
+        let _turn = self.login_turn.lock().await;
+        while self.logins.load(Ordering::Relaxed) == before && self.connect().await.is_err() {
+            sleep(SILENCE).await;
         }
     }
 
@@ -283,11 +305,13 @@ impl Connector {
                 driver.abort();
             }
         });
+        self.logins.fetch_add(1, Ordering::Relaxed);
         let token = client.cancel_token();
         let host = host.clone();
         Ok(Open {
             client,
             backend,
+            reaper: Arc::clone(&self.reaper),
             generation: self.primary.generation().into(),
             _tasks: tasks,
             canceller: Canceller { token, host, tls },

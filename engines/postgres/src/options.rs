@@ -83,7 +83,7 @@ impl Options {
     }
 
     /// The most connections that a [`FencedStore`](crate::FencedStore) opens for your statements, at
-    /// least 1. It opens up to 4 more for claims, and up to 3 while the server is silent or
+    /// least 1. It opens up to 4 more for claims, and a few while the server is silent or
     /// after connections have broken. One for your statements and one for claims stay open.
     /// Default: 10.
     #[must_use]

@@ -3,7 +3,7 @@
 //!
 //! The server may never hear that such a connection was closed, and would keep its locks for hours.
 
-use crate::backend::Backend;
+use crate::backend::{self, Backend};
 use crate::connector::{Connector, Open};
 use crate::error::{Error, code};
 use crate::pool::Pool;
@@ -11,6 +11,8 @@ use crate::queue::Ticket;
 use crate::sql::{self, Row};
 use crate::supply::Supply;
 use deedbook::pending::Abandoned;
+use parking_lot::Mutex;
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
@@ -20,6 +22,9 @@ use tokio::time::{sleep, timeout};
 /// The first and the longest pause between two rounds.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// How many closed connections are remembered.
+const CLOSED_MAX: usize = 256;
 
 /// A backend whose connection has been closed.
 pub(crate) struct Orphan {
@@ -48,6 +53,9 @@ impl Drop for Place {
 pub(crate) struct Reaper {
     /// The queue of the task. Each orphan has cost a login, so it cannot grow during an outage.
     queue: OnceLock<UnboundedSender<Orphan>>,
+    /// Guards the backends of the connections that were closed last. No close is ever confirmed, and
+    /// a TCP proxy answers the server's probes. So each sweep also ends those that are still idle.
+    closed: Mutex<VecDeque<Backend>>,
 }
 
 impl Reaper {
@@ -77,6 +85,14 @@ impl Reaper {
         });
     }
 
+    pub(crate) fn note_closed(&self, backend: Backend) {
+        if !backend.is_pooled() {
+            let mut closed = self.closed.lock();
+            closed.push_front(backend);
+            closed.truncate(CLOSED_MAX);
+        }
+    }
+
     pub(crate) fn add(&self, orphan: Orphan) {
         if let Some(queue) = self.queue.get() {
             let _ = queue.send(orphan);
@@ -101,13 +117,16 @@ impl Sweep {
                 .extend(std::iter::from_fn(|| queue.try_recv().ok()));
             match self.terminate().await {
                 Ok(found) => {
-                    let found = Vec::from_iter(found.iter().map(|row| row.number(0)));
-                    let mut indexes = 0..;
-                    self.orphans.retain(|_| found.contains(&indexes.next()));
+                    let found = BTreeSet::from_iter(found.iter().filter_map(|row| row.text(0)));
+                    self.orphans
+                        .retain(|orphan| found.contains(&*orphan.backend.name()));
                 }
                 // A hardened server has only its keepalive probes.
                 Err(error) if error.has_code(code::DENIED) => self.orphans.clear(),
-                Err(_) => pause = PAUSE_MAX,
+                Err(_) => {
+                    self.free_places();
+                    pause = PAUSE_MAX;
+                }
             }
             if self.orphans.is_empty() && queue.is_empty() {
                 return;
@@ -117,9 +136,8 @@ impl Sweep {
         }
     }
 
-    /// Returns the indexes of the orphans that still existed.
+    /// Returns the names of the backends that still existed.
     async fn terminate(&mut self) -> Result<Vec<Row>, Error> {
-        let statements = self.statements();
         let open = match self.open.take() {
             Some(open) => Ok(open),
             None => {
@@ -129,21 +147,26 @@ impl Sweep {
                 attempt.await.unwrap_or(Err(Abandoned.into()))
             }
         };
+        if open.is_err() {
+            // The fallback may be the pool in which the orphans have their places.
+            self.free_places();
+        }
+        let statements = self.statements();
+        let settings = sql::call_settings(self.connector.timeout);
         let address = &self.connector.address;
         let call = async {
             match open {
                 Ok(open) => {
-                    let answer = open.client.simple_query(&statements).await;
+                    let answer = open
+                        .client
+                        .simple_query(&format!("{settings} {statements}"))
+                        .await;
                     self.open = answer.is_ok().then_some(open);
                     answer
                         .map(sql::rows)
                         .map_err(|error| Error::of_call(address, &error))
                 }
                 Err(error) => {
-                    // The pool cannot connect either. Its callers should see why, and not a full pool.
-                    for orphan in &mut self.orphans {
-                        orphan.place = None;
-                    }
                     let fallback = self.fallback.upgrade().ok_or(error)?;
                     fallback.run(&statements).await
                 }
@@ -153,18 +176,28 @@ impl Sweep {
         answer.unwrap_or_else(|_| Err(Error::timed_out(address)))
     }
 
+    /// While the server cannot be asked, callers should get its error, and not wait for a full pool.
+    fn free_places(&mut self) {
+        for orphan in &mut self.orphans {
+            orphan.place = None;
+        }
+    }
+
     fn statements(&self) -> String {
-        let queries = self.orphans.iter().enumerate().map(|(index, orphan)| {
-            let is_orphan = orphan.backend.condition();
-            let may_interrupt = orphan.may_interrupt;
-            format!(
-                "select {index}, case when {may_interrupt} or wait_event_type = 'Client' \
-                 then pg_terminate_backend(pid) end \
-                 from pg_stat_get_activity(null) where {is_orphan}"
-            )
-        });
+        let orphans = || self.orphans.iter();
+        let name = |orphan: &Orphan| orphan.backend.name();
+        let all = sql::array(orphans().map(name));
+        let interruptible = sql::array(orphans().filter(|orphan| orphan.may_interrupt).map(name));
+        let closed = self.connector.reaper.closed.lock().clone();
+        let closed = sql::array(closed.into_iter().map(Backend::name));
+        let names = backend::names_query(orphans().any(|orphan| orphan.backend.is_pooled()));
         // After SET ROLE, only the role that logged in may see and end its own connections.
-        let query = Vec::from_iter(queries).join(" union all ");
-        format!("set local role none; {query}")
+        format!(
+            "set local role none; \
+             select name, case when name = any ({interruptible}) or wait_event_type = 'Client' \
+                 then pg_terminate_backend(pid) end \
+             from ({names}) names join pg_stat_get_activity(null) using (pid) \
+             where name = any ({all}) or name = any ({closed}) and state = 'idle'"
+        )
     }
 }

@@ -6,6 +6,7 @@
 use data_encoding::HEXLOWER;
 use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
+use std::time::Duration;
 use tokio_postgres::{Config, SimpleQueryMessage, SimpleQueryRow};
 
 /// A `bigint` for a position, token, epoch or fence. Larger numbers are never issued.
@@ -53,6 +54,15 @@ pub(crate) fn if_direct(host: &Config) -> String {
     format!(
         "from pg_settings where name = 'application_name' and source = 'client' \
          and setting = left({name}, 63)"
+    )
+}
+
+/// The start of each call. The server ends a statement just before the client gives up.
+pub(crate) fn call_settings(timeout: Duration) -> String {
+    let limit = (timeout.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
+    format!(
+        "set transaction isolation level read committed; set local jit = off; \
+         set local statement_timeout = {limit};"
     )
 }
 

@@ -172,7 +172,7 @@ impl Supply {
     }
 
     /// Closes the idle connections that are old or suspect. The last one stays until it has a
-    /// replacement, because the server may refuse that.
+    /// replacement, because the server may refuse that, and those in use may be broken.
     pub(crate) fn close_unfit(&self) {
         let now = BootClock.now();
         let mut state = self.state.lock();
@@ -181,7 +181,7 @@ impl Supply {
             !self.trusts(open) || now.since(*used_at) >= IDLE_MAX
         };
         let newest_unfit = state.idle.extract_if(.., is_unfit).last();
-        if state.idle.is_empty() && state.in_use == 0 {
+        if state.idle.is_empty() {
             state.idle.extend(newest_unfit);
         }
     }

@@ -41,6 +41,7 @@ impl Outage {
 
     pub(crate) fn on_exit_reported(&mut self, session: SessionToken) {
         self.gone.insert(session);
+        self.peers.remove(&session);
         if let Some((_, peers)) = &mut self.refused {
             peers.remove(&session);
         }

@@ -285,6 +285,38 @@ fn dead_connection_leaves_the_pool_before_the_next_request_times_out() {
     owner.run(UPDATE).or_else(|_| owner.run(UPDATE)).unwrap();
 }
 
+#[test]
+fn idle_connections_do_not_pile_up_behind_a_proxy() {
+    let scene = Scene::start(Route::Direct);
+    let owner = Owner::start(&scene.url(), scene.healthy_claims());
+    for transaction in [(); 5].map(|()| begin(&owner, &owner.store)) {
+        owner.runtime.block_on(transaction.commit()).unwrap();
+    }
+    let old = format!("backend_start < '{}'", scene.server.admin("select now()"));
+    // The pool may close the idle ones only after the first sweep.
+    scene.abandon_update(&owner, || {});
+    scene.abandon_update(&owner, || {});
+    until("only the one for claims is left", || {
+        scene.server.connections(&old) == 1
+    });
+}
+
+#[test]
+fn slow_connection_is_kept_while_the_server_refuses_a_replacement() {
+    let scene = Scene::start(Route::Direct);
+    let owner = Owner::start(&scene.url(), impatient().connections(1));
+    let transaction = begin(&owner, &owner.store);
+    scene.server.admin("alter role app connection limit 0");
+    let backend = "select pid from pg_stat_activity where state = 'idle in transaction'";
+    let frozen = Frozen::new(scene.server.admin(backend));
+    drop(transaction);
+    until("several logins fail", || {
+        scene.server.log().matches("too many connections").count() > 3
+    });
+    drop(frozen);
+    until("it is used again", || owner.run(UPDATE).is_ok());
+}
+
 /// A process of the test's own server that reacts to nothing until this is dropped.
 struct Frozen(String);
 

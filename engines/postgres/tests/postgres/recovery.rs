@@ -180,21 +180,32 @@ fn follower_reports_a_stopped_server_and_its_return() {
     assert_eq!(follower.error(), None);
 }
 
+/// A broker that serves the only bundle of a namespace of its own.
+fn start_owner(server: &Postgres, number: u64) -> Channel {
+    let cluster = server.connect(options().session_ttl(TTL));
+    let channel = Channel::join(cluster, broker(number)).start().unwrap();
+    until("there is a leader", || {
+        channel.is_ready() && channel.status().leader.is_some()
+    });
+    let namespace: Namespace = format!("a/{number}").parse().unwrap();
+    channel
+        .ensure_namespace(&namespace, None)
+        .wait_result()
+        .unwrap();
+    let bundle = BundleId::new(namespace, KeyRange::FULL);
+    channel
+        .on(&bundle)
+        .assign(broker(number))
+        .wait_result()
+        .unwrap();
+    channel
+}
+
 #[test]
 fn owner_that_joins_a_moment_later_after_a_recovery_keeps_its_requested_bundle() {
     let server = Postgres::start();
-    let [early, late] = [1, 2].map(|number| {
-        let cluster = server.connect(options().session_ttl(TTL));
-        let channel = Channel::join(cluster, broker(number)).start().unwrap();
-        assert!(channel.wait_ready(TIMEOUT));
-        channel
-    });
-    let namespace: Namespace = "a/b".parse().unwrap();
-    let bundle = BundleId::new(namespace.clone(), KeyRange::FULL);
-    late.ensure_namespace(&namespace, None)
-        .wait_result()
-        .unwrap();
-    late.on(&bundle).assign(broker(2)).wait_result().unwrap();
+    let [early, late] = [1, 2].map(|number| start_owner(&server, number));
+    let bundle = late.served()[0].bundle().clone();
     let before = late.served()[0].fence();
 
     server.script(&format!(
@@ -206,10 +217,52 @@ fn owner_that_joins_a_moment_later_after_a_recovery_keeps_its_requested_bundle()
          select deedbook.declare_loss()",
         broker(2)
     ));
-    let serves = |channel: &Channel| channel.served().iter().any(|it| it.fence() > before);
+    let serves = |channel: &Channel| {
+        channel
+            .served()
+            .iter()
+            .any(|it| *it.bundle() == bundle && it.fence() > before)
+    };
     until("the bundle is served again", || {
-        let _ = early.route_key_within(&namespace, 0, TTL).wait();
+        let _ = early.route_key_within(bundle.namespace(), 0, TTL).wait();
         serves(&early) || serves(&late)
     });
     assert!(serves(&late));
+}
+
+#[test]
+fn recovery_delays_the_takeover_of_a_lost_host_but_not_of_a_proved_exit() {
+    let server = Postgres::start();
+    let [leader, exited, lost] = [1, 2, 3].map(|number| start_owner(&server, number));
+    let exited_bundle = exited.served()[0].bundle().clone();
+    // The database fails before the leader can act on the proof.
+    server.admin(
+        "alter table deedbook.records add constraint stop check (kind <> 'entry') not valid",
+    );
+    let session = exited.status().session.unwrap();
+    drop(exited);
+    server
+        .connect(options())
+        .registry()
+        .expire(session)
+        .unwrap();
+    until("the leader knows", || leader.status().waits.len() == 1);
+    drop(lost);
+    server
+        .admin("alter table deedbook.records drop constraint stop; select deedbook.declare_loss()");
+
+    until("one takeover is done", || {
+        leader
+            .served()
+            .iter()
+            .any(|it| *it.bundle() == exited_bundle)
+    });
+    let waits = leader.status().waits;
+    let wait = waits
+        .iter()
+        .find(|wait| wait.holder.broker == broker(3))
+        .unwrap();
+    assert_eq!(wait.bundles, 1);
+    assert!(wait.until.since(wait.since) <= Duration::from_secs(10));
+    until("both are done", || leader.served().len() == 3);
 }
