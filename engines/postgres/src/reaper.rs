@@ -123,6 +123,8 @@ impl Sweep {
                 }
                 // A hardened server has only its keepalive probes.
                 Err(error) if error.has_code(code::DENIED) => self.orphans.clear(),
+                // A server that accepts the login and then stalls must get no further connections.
+                Err(Error::Unknown { .. }) => pause = PAUSE_MAX,
                 Err(_) => {
                     self.free_places();
                     pause = PAUSE_MAX;
