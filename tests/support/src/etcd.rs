@@ -7,7 +7,7 @@ use deedbook_etcd::{EtcdCluster, Options};
 use etcd_client::{Client, DeleteOptions, GetOptions};
 use parking_lot::Mutex;
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{self, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -21,6 +21,8 @@ pub struct Etcd {
     directory: TempDir,
     peers: Vec<u16>,
     clients: Vec<u16>,
+    /// The ports for metrics and health checks, which need no certificate.
+    monitoring: Vec<u16>,
     arguments: Vec<String>,
     /// Guards the running servers. Held only while one is started or ended.
     running: Mutex<Vec<Option<Process>>>,
@@ -57,9 +59,11 @@ impl Etcd {
         etcd
     }
 
-    /// A single server with TLS for clients. The caller waits for it.
-    pub fn encrypted(arguments: &[&str]) -> Self {
-        Self::begin(1, "https", arguments)
+    /// Servers with TLS for clients.
+    pub fn encrypted(count: usize, arguments: &[&str]) -> Self {
+        let etcd = Self::begin(count, "https", arguments);
+        etcd.wait_healthy();
+        etcd
     }
 
     fn begin(count: usize, scheme: &'static str, arguments: &[&str]) -> Self {
@@ -76,6 +80,7 @@ impl Etcd {
             directory: scratch::directory(),
             peers: peers.to_vec(),
             clients: clients.to_vec(),
+            monitoring: (0..count).map(|_| free_port()).collect(),
             arguments: arguments.iter().map(|&argument| argument.into()).collect(),
             running: Mutex::new((0..count).map(|_| None).collect()),
         }
@@ -119,6 +124,7 @@ impl Etcd {
                 "--initial-advertise-peer-urls",
                 &peer,
             ])
+            .args(["--listen-metrics-urls", &endpoint(self.monitoring[index])])
             .args(["--initial-cluster", &all.join(",")])
             .args([
                 "--initial-cluster-token",
@@ -145,6 +151,22 @@ impl Etcd {
                 EtcdCluster::connect([&endpoint], options()).is_ok()
             });
         }
+    }
+
+    fn wait_healthy(&self) {
+        for index in 0..self.clients.len() {
+            until("etcd is healthy", || {
+                let health = self.page(index, "health");
+                health.is_ok_and(|page| page.contains(r#""health":"true""#))
+            });
+        }
+    }
+
+    fn page(&self, index: usize, name: &str) -> io::Result<String> {
+        let mut stream = TcpStream::connect(loopback(self.monitoring[index]))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(format!("GET /{name} HTTP/1.0\r\n\r\n").as_bytes())?;
+        io::read_to_string(stream)
     }
 
     /// The version of the servers.
@@ -174,6 +196,36 @@ impl Etcd {
         self.running.lock()[index] = None;
     }
 
+    /// Ends a server with a signal, starts it again, and waits until all servers are healthy.
+    pub fn restart(&self, index: usize, signal: &str) {
+        let server = self.running.lock()[index].take();
+        server.unwrap().end(signal);
+        self.run(index);
+        self.wait_healthy();
+    }
+
+    /// Blocks the syncs of a server's write-ahead log until the result is dropped. From the next
+    /// write on, the server applies nothing, but still answers whatever needs no consensus.
+    pub fn hang_disk(&self, index: usize) -> Process {
+        let id = self.running.lock()[index].as_ref().unwrap().id();
+        let entries = |path: PathBuf| path.read_dir().unwrap().map(|entry| entry.unwrap().path());
+        let mut strace = Command::new("strace");
+        strace.args(["-qq", "-f", "-o", "/dev/null", "-p", &id.to_string()]);
+        strace.args(["--trace=fdatasync", "--inject=fdatasync:delay_enter=600s"]);
+        for file in entries(self.directory.path().join(format!("n{index}/member/wal"))) {
+            strace.arg("-P").arg(file);
+        }
+        let tracer = Process::spawn(&mut strace);
+        let traced = format!("TracerPid:\t{}\n", tracer.id());
+        until("strace has attached to all threads", || {
+            entries(format!("/proc/{id}/task").into()).all(|thread| {
+                let status = std::fs::read_to_string(thread.join("status"));
+                status.is_ok_and(|status| status.contains(&traced))
+            })
+        });
+        tracer
+    }
+
     /// Suspends a server, or resumes it.
     pub fn signal(&self, index: usize, name: &str) {
         self.running.lock()[index].as_ref().unwrap().signal(name);
@@ -181,12 +233,7 @@ impl Etcd {
 
     /// The server that leads the others.
     pub fn leader(&self) -> usize {
-        let leads = |index: &usize| {
-            self.operate(*index, |mut client| async move {
-                let status = client.status().await?;
-                Ok(status.header().unwrap().member_id() == status.leader())
-            })
-        };
+        let leads = |index: &usize| self.metric_of(*index, "etcd_server_is_leader ") == 1.0;
         eventually("a server leads", || (0..self.clients.len()).find(leads))
     }
 
@@ -199,6 +246,22 @@ impl Etcd {
         let endpoint = &self.endpoints()[index];
         let done = async { work(Client::connect([endpoint], None).await?).await };
         runtime.block_on(done).unwrap()
+    }
+
+    /// Makes the servers accept known users only. `root` has the password `secret`.
+    pub fn enable_auth(&self) {
+        // With a costly hash, the request can time out and still take effect.
+        until("the user exists", || {
+            self.operate(0, |mut client| async move {
+                let exists = client.user_get("root").await.is_ok();
+                Ok(exists || client.user_add("root", "secret", None).await.is_ok())
+            })
+        });
+        self.operate(0, |mut client| async move {
+            client.role_add("root").await?;
+            client.user_grant_role("root", "root").await?;
+            client.auth_enable().await.map(drop)
+        });
     }
 
     pub fn connect(&self, options: Options) -> EtcdCluster {
@@ -244,10 +307,12 @@ impl Etcd {
 
     /// A metric of the first server, by the beginning of its line.
     pub fn metric(&self, name: &str) -> f64 {
-        let mut stream = TcpStream::connect(loopback(self.port(0))).unwrap();
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-        let mut metrics = String::new();
-        stream.read_to_string(&mut metrics).unwrap();
+        self.metric_of(0, name)
+    }
+
+    /// Like [`Self::metric`], for any server.
+    pub fn metric_of(&self, index: usize, name: &str) -> f64 {
+        let metrics = self.page(index, "metrics").unwrap();
         let line = metrics.lines().find(|line| line.starts_with(name));
         let (_, value) = line.unwrap().rsplit_once(' ').unwrap();
         value.parse().unwrap()
@@ -266,7 +331,7 @@ impl Etcd {
         let backup = self.directory.path().join("backup");
         copy_directory(&self.directory.path().join("n0"), &backup);
         self.run(0);
-        self.wait_ready();
+        self.wait_healthy();
         backup
     }
 
@@ -277,7 +342,7 @@ impl Etcd {
         std::fs::remove_dir_all(&state).unwrap();
         copy_directory(backup, &state);
         self.run(0);
-        self.wait_ready();
+        self.wait_healthy();
     }
 }
 

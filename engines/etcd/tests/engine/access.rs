@@ -35,16 +35,6 @@ fn tls_fault(options: Options, endpoints: Vec<String>) -> TlsFault {
     }
 }
 
-/// Makes the servers accept known users only. `root` has the password `secret`.
-pub(crate) fn enable_auth(etcd: &Etcd) {
-    etcd.operate(0, |mut client| async move {
-        client.user_add("root", "secret", None).await?;
-        client.role_add("root").await?;
-        client.user_grant_role("root", "root").await?;
-        client.auth_enable().await.map(drop)
-    });
-}
-
 /// Adds a user with the password `secret`, who has this permission for all keys.
 pub(crate) fn add_user(etcd: &Etcd, name: &str, permission: PermissionType) {
     etcd.operate(0, |mut client| async move {
@@ -63,7 +53,7 @@ fn root() -> Option<(String, String)> {
 #[test]
 fn password_auth_admits_only_known_users() {
     let etcd = Etcd::one();
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let options = patient;
     assert_eq!(
         connect_error_kind(options(), &etcd),
@@ -86,7 +76,7 @@ fn password_auth_admits_only_known_users() {
 #[test]
 fn login_may_outlast_the_attempt_timeout() {
     let etcd = Etcd::start(1, &["--bcrypt-cost", "10"]);
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let options = Options::default()
         .user("root", "secret")
         .timeout(LONG_TIMEOUT);
@@ -101,7 +91,7 @@ fn user_is_accepted_while_auth_is_disabled() {
     let cluster = etcd.connect(patient().user("root", "secret"));
     let registry = cluster.registry();
     let session = registry.register(&"a:1".parse().unwrap()).unwrap();
-    enable_auth(&etcd);
+    etcd.enable_auth();
     assert_eq!(registry.renew(session), Ok(()));
     etcd.operate(0, |mut client| async move {
         client.update_user(root()).await?;
@@ -119,7 +109,7 @@ fn changing_users_stops_no_broker() {
     std::fs::write(&key, "signs the tokens").unwrap();
     let tokens = format!("jwt,priv-key={},sign-method=HS256,ttl=10m", key.display());
     let etcd = Etcd::start(1, &["--auth-token", &tokens]);
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let cluster = etcd.connect(patient().user("root", "secret"));
     let registry = cluster.registry();
     let log = cluster.log();
@@ -148,7 +138,7 @@ fn changing_users_stops_no_broker() {
 fn read_only_user_can_list_members() {
     let etcd = Etcd::one();
     add_user(&etcd, "reader", PermissionType::Read);
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let connect = |name| etcd.connect(patient().user(name, "secret")).registry();
     let brokers = connect("root");
     let reader = connect("reader");
@@ -168,7 +158,7 @@ fn read_only_user_can_list_members() {
 fn refusal_after_a_timeout_leaves_the_outcome_unknown() {
     let etcd = Etcd::one();
     add_user(&etcd, "writer", PermissionType::Readwrite);
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let deaf = Proxy::start(etcd.port(0));
     let late = Proxy::start(etcd.port(0));
     let options = patient().user("writer", "secret").timeout(LONG_TIMEOUT);
@@ -238,15 +228,7 @@ fn encrypted(flags: &[&str]) -> Etcd {
     let certificate = path("server.pem");
     let key = path("server.key");
     let files = ["--cert-file", &certificate, "--key-file", &key];
-    let etcd = Etcd::encrypted(&[&files, flags].concat());
-    until("it answers", || {
-        EtcdCluster::connect(
-            etcd.endpoints(),
-            patient().tls(tls_with_client_certificate()),
-        )
-        .is_ok()
-    });
-    etcd
+    Etcd::encrypted(1, &[&files, flags].concat())
 }
 
 /// Servers close the connections of clients without a certificate and give no reason. So the
@@ -258,6 +240,7 @@ fn mutual_tls_admits_only_clients_with_a_certificate() {
         "--trusted-ca-file",
         &path("authority.pem"),
     ]);
+    etcd.connect(patient().tls(tls_with_client_certificate()));
     let plain = Etcd::one();
     let is_named = |options: Options, endpoint: String, expected| {
         // The time has to last for several attempts, which a busy machine may not manage at first.
@@ -330,7 +313,7 @@ fn system_roots_child_process() {
 #[test]
 fn login_in_an_address_is_used_and_never_printed() {
     let etcd = Etcd::one();
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let host = etcd.host();
     for (password, is_right) in [("secre%74", true), ("secret@2", false)] {
         let address: Address = format!("etcd://root:{password}@{host}/a/").parse().unwrap();
@@ -398,7 +381,7 @@ fn prefix_that_may_end_a_password_is_used_and_never_printed() {
 fn compact_etcd_works_for_a_user_without_root_or_fails_once() {
     let etcd = Etcd::one();
     add_user(&etcd, "app", PermissionType::Readwrite);
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let user = || Some(("app".to_owned(), "secret".to_owned()));
     let may_compact = etcd.operate(0, |mut client| async move {
         client.update_user(user()).await?;

@@ -1,6 +1,6 @@
 //! `deedbook cluster` reports an etcd that refuses writes.
 
-use crate::access::{add_user, enable_auth};
+use crate::access::add_user;
 use crate::command::{run, wait_for_leader};
 use deedbook::Channel;
 use deedbook_cli::Status;
@@ -58,7 +58,7 @@ fn user_who_may_only_read_sees_the_alarm() {
     etcd.connect(patient());
     add_user(&etcd, "reader", PermissionType::Read);
     fill(&etcd);
-    enable_auth(&etcd);
+    etcd.enable_auth();
     let reader = etcd.connect(patient().user("reader", "secret"));
     assert_eq!(alarm(&reader), Ok(Some(Alarm::NoSpace)));
 }
