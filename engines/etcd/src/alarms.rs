@@ -34,7 +34,7 @@ pub fn alarm(cluster: &EtcdCluster) -> Result<Option<Alarm>, Error> {
         // etcd 3.5.28 lists alarms only for `root`, and a proxy may not implement the call.
         Err(Fault::Denied | Fault::InvalidRequest) => Ok(None),
         Err(fault) => Err(Error::Unreachable {
-            address: cluster.connection.address().to_owned(),
+            address: fault.place(cluster.connection.address()),
             kind: fault.kind(),
         }),
     }

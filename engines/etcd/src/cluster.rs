@@ -13,7 +13,7 @@ use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::channel::Cluster;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::ids::LogId;
-use deedbook::internal::{Failures, with_engine_failures};
+use deedbook::internal::with_engine_failures;
 use deedbook::log::{EventLog, MemberLog, exclusive};
 use deedbook::pending::{Abandoned, Pending};
 use deedbook::registry::Registry;
@@ -47,7 +47,6 @@ pub struct EtcdCluster {
     pub(crate) connection: Arc<Connection>,
     log: Arc<EtcdLog>,
     registry: Arc<EtcdRegistry>,
-    failures: Arc<Failures>,
     loads: Arc<dyn LoadStore>,
 }
 
@@ -169,7 +168,6 @@ impl EtcdCluster {
                 connection: Arc::clone(&shared),
                 log: Arc::new(EtcdLog::new(shared.clone(), keys.clone(), id)),
                 registry: Arc::new(EtcdRegistry::new(shared.clone(), keys)),
-                failures: Arc::clone(&loads.failures),
                 loads: Arc::new(RemoteLoads::new(loads, Arc::new(BootClock))),
             })
         })
@@ -206,8 +204,9 @@ impl EtcdCluster {
 impl From<EtcdCluster> for Cluster {
     fn from(cluster: EtcdCluster) -> Self {
         let loads = cluster.loads();
+        let failures = Arc::clone(cluster.connection.failures());
         let joined = Self::on(cluster.log, cluster.registry, Arc::new(BootClock));
-        with_engine_failures(joined.loads_in(loads), cluster.failures)
+        with_engine_failures(joined.loads_in(loads), failures)
     }
 }
 
@@ -228,7 +227,7 @@ async fn find_log_with_retries(
 ) -> Result<Option<(LogHeader, LogId)>, Fault> {
     let started = BootClock.now();
     loop {
-        let found = match connection.check_ports().await {
+        let found = match connection.servers().check_ports().await {
             Ok(()) => find_or_create(connection, keys).await,
             Err(fault) => Err(fault),
         };

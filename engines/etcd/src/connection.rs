@@ -1,42 +1,35 @@
-//! The connection to etcd: which server gets a request, how long it may take, and which threads do
-//! the work.
+//! The connection to etcd: how requests are retried, and which threads do the work.
 
 use crate::credentials::{Credentials, redacted_address};
 use crate::fault::Fault;
+use crate::link::Link;
+use crate::login::{Login, Token};
 use crate::options::Options;
-use crate::server::{Login, Server};
+use crate::servers::Servers;
 use crate::tls::TlsFault;
+use deedbook::internal::Failures;
 use deedbook::pending::{self, Pending};
-use etcd_client::{Client, Error, GetOptions, GetResponse, KvClient, Txn, TxnOp, TxnResponse};
+use etcd_client::{
+    Client, Error, GetOptions, GetResponse, KvClient, Txn, TxnOp, TxnResponse, WatchOptions,
+    WatchStream,
+};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use std::fmt;
 use std::future::Future;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::Arc;
 use tokio::runtime::{Handle, Runtime};
 use tokio::time::{sleep, timeout};
-
-/// The pause between two attempts, to spare servers without a leader.
-const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The timeout of a large request, as a multiple of the normal one.
 const LARGE_REQUEST_FACTOR: u32 = 10;
 
-/// How many attempts with different servers fit into a session's TTL.
-const ATTEMPTS_PER_TTL: u32 = 4;
-
-/// The maximum number of doublings of an attempt's timeout.
-const DOUBLINGS_MAX: usize = 8;
-
-/// The servers of an etcd cluster. One of them is the current one, which gets requests first.
-///
-/// There is one client for each server. A single client that balances over all of them would keep
-/// asking a stopped server as long as the connection to it lives.
+/// The client of an etcd cluster.
 pub(crate) struct Connection {
-    servers: Vec<Server>,
-    /// The index of the current server.
-    current: AtomicUsize,
-    options: Options,
+    servers: Arc<Servers>,
+    login: Login,
+    failures: Arc<Failures>,
     address: PathBuf,
     handle: Handle,
     /// Present if the connection has its own threads.
@@ -122,14 +115,16 @@ impl Connection {
         for credentials in endpoints.iter_mut().filter_map(Credentials::take_from) {
             credentials.add_to(&mut options);
         }
-        let servers: Vec<_> = endpoints.into_iter().map(Server::new).collect();
-        let hosts: Vec<_> = servers.iter().map(Server::host).collect();
+        let failures = Arc::default();
+        let servers = Arc::new(Servers::new(endpoints, options, Arc::clone(&failures)));
+        let options = servers.options();
+        let hosts: Vec<_> = servers.hosts().collect();
         let address = redacted_address(&options.prefix)
             .unwrap_or_else(|| format!("etcd://{}/{}", hosts.join(","), options.prefix));
         Self {
+            login: Login::new(Arc::clone(&servers)),
             servers,
-            current: AtomicUsize::new(0),
-            options,
+            failures,
             address: address.into(),
             handle,
             _runtime: None,
@@ -137,7 +132,16 @@ impl Connection {
     }
 
     pub(crate) fn options(&self) -> &Options {
-        &self.options
+        self.servers.options()
+    }
+
+    pub(crate) fn servers(&self) -> &Servers {
+        &self.servers
+    }
+
+    /// The failures of the engine's background work.
+    pub(crate) fn failures(&self) -> &Arc<Failures> {
+        &self.failures
     }
 
     /// The name of the cluster in errors.
@@ -185,6 +189,8 @@ impl Connection {
             .map_err(AttemptHistory::into_fault)
     }
 
+    /// An attempt that times out is not cancelled, and its response still counts. The server would
+    /// do the work anyway, and slow servers would get the same request again and again.
     async fn request_with_retries<T, F>(
         &self,
         timeout_factor: u32,
@@ -195,10 +201,31 @@ impl Connection {
     {
         let mut history = AttemptHistory::default();
         let attempts = async {
-            let mut untried = self.servers.len();
+            let mut overdue = FuturesUnordered::new();
+            let mut untried = self.servers.count();
             for attempt in 0.. {
-                let limit = self.attempt_timeout(attempt) * timeout_factor;
-                match self.attempt(limit, &request).await {
+                let limit = self.servers.attempt_timeout(attempt) * timeout_factor;
+                let mut timed_out = None;
+                let next = async {
+                    if attempt > 0 {
+                        sleep(self.servers.retry_pause(attempt - 1)).await;
+                    }
+                    let token = self.login.token().await?;
+                    let link = self.servers.current()?;
+                    let mut sent = Box::pin(self.send(link.clone(), token.clone(), &request));
+                    timeout(limit, &mut sent).await.unwrap_or_else(|_| {
+                        self.servers.abandon(&link);
+                        self.login.record_timeout(&token);
+                        timed_out = Some(sent);
+                        Err(Fault::NoAnswer)
+                    })
+                };
+                let result = tokio::select! {
+                    result = next => result,
+                    Some(response) = first_success(&mut overdue) => Ok(response),
+                };
+                overdue.extend(timed_out);
+                match result {
                     Ok(response) => return Some(response),
                     Err(Fault::NoAnswer) => history.record_no_response(None),
                     Err(Fault::Broken(cause)) => history.record_no_response(Some(cause)),
@@ -213,95 +240,58 @@ impl Connection {
                         break;
                     }
                 }
-                sleep(RETRY_INTERVAL).await;
             }
             None
         };
-        let response = timeout(self.options.timeout * timeout_factor, attempts).await;
+        let response = timeout(self.options().timeout * timeout_factor, attempts).await;
+        // The last attempt may still have been in flight.
+        history.had_no_response |= response.is_err();
         response.ok().flatten().ok_or(history)
     }
 
-    /// Sends a request to the current server. If it does not answer, the next one becomes current.
-    async fn attempt<T, F>(
+    /// Sends a request once. Gives up the link or the token if that is why it fails.
+    async fn send<T, F>(
         &self,
-        limit: Duration,
-        request: impl Fn(Client) -> F,
+        link: Link,
+        token: Token,
+        request: impl FnOnce(Client) -> F,
     ) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, Error>>,
     {
-        let (index, login) = self.login(limit).await?;
-        let server = self.servers.get(index).ok_or(Fault::InvalidRequest)?;
-        let response = timeout(limit, request(login.client.clone())).await;
-        let mut fault = match response {
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(error)) => server.classify_error(&error, &self.options),
-            Err(_) => Fault::NoAnswer,
+        let result = link.send(token.clone(), request).await;
+        match result {
+            Ok(_) => self.login.record_success(),
+            Err(Fault::StaleToken) if self.options().user.is_none() => return Err(Fault::Denied),
+            Err(Fault::StaleToken) => self.login.discard(&token),
+            Err(fault) if fault.is_link_failure() => self.servers.abandon(&link),
+            Err(_) => {}
+        }
+        result
+    }
+
+    /// Opens a watch, which stays on the returned link. It is not retried: after a failure, the
+    /// caller must check again that the servers have the history that it knows.
+    pub(crate) async fn watch(
+        &self,
+        key: &str,
+        options: &WatchOptions,
+    ) -> Result<(WatchStream, Link), Fault> {
+        let open = |client: Client| async move {
+            let mut watcher = client.watch_client().max_decoding_message_size(usize::MAX);
+            watcher.watch(key, Some(options.clone())).await
         };
-        if fault == Fault::StaleToken {
-            let refreshed = timeout(limit, server.refresh_token(&login, &self.options)).await;
-            let refreshed = refreshed.unwrap_or(Err(Fault::NoAnswer));
-            fault = refreshed.err().unwrap_or(fault);
-        }
-        if matches!(fault, Fault::NoAnswer | Fault::Broken(_) | Fault::Tls(_)) {
-            self.abandon(index, &login);
-        }
-        Err(fault)
-    }
-
-    /// How long to wait for one server. A session must survive a server that does not respond, so
-    /// this is a small part of its TTL. It doubles after each round through all servers, because
-    /// all of them may be slow.
-    fn attempt_timeout(&self, attempt: usize) -> Duration {
-        let limit = self.options.attempt_timeout;
-        let limit = limit.min(self.options.session_ttl / ATTEMPTS_PER_TTL);
-        let rounds = attempt / self.servers.len().max(1);
-        limit * (1 << rounds.min(DOUBLINGS_MAX))
-    }
-
-    /// The login at the current server, and the server's index. If that fails, the next server
-    /// becomes current.
-    pub(crate) async fn login(&self, limit: Duration) -> Result<(usize, Login), Fault> {
-        let index = self.current.load(Ordering::Relaxed);
-        let server = self.servers.get(index).ok_or(Fault::InvalidRequest)?;
-        let login = timeout(limit, server.login(&self.options)).await;
-        let login = login.unwrap_or(Err(Fault::NoAnswer));
-        if login.is_err() {
-            self.switch_server_from(index);
-        }
-        Ok((index, login?))
-    }
-
-    /// Fails at once if no server listens at its port. A client would only keep trying.
-    pub(crate) async fn check_ports(&self) -> Result<(), Fault> {
-        for server in &self.servers {
-            if !server.is_port_closed().await {
-                return Ok(());
+        let limit = self.options().attempt_timeout;
+        let token = timeout(limit, self.login.token()).await;
+        let token = token.unwrap_or(Err(Fault::NoAnswer))?;
+        let link = self.servers.current()?;
+        match timeout(limit, self.send(link.clone(), token, open)).await {
+            Ok(Ok(stream)) => Ok((stream, link)),
+            _ => {
+                self.servers.abandon(&link);
+                Err(Fault::NoAnswer)
             }
         }
-        Err(Fault::PortClosed)
-    }
-
-    /// Gives up a connection that does not answer, and makes the next server the current one.
-    pub(crate) fn abandon(&self, index: usize, login: &Login) {
-        if let Some(server) = self.servers.get(index) {
-            server.abandon(login);
-        }
-        self.switch_server_from(index);
-    }
-
-    /// Makes the next server the current one.
-    pub(crate) fn switch_server(&self) {
-        self.switch_server_from(self.current.load(Ordering::Relaxed));
-    }
-
-    /// Makes the next server the current one, unless another request has done so already.
-    fn switch_server_from(&self, index: usize) {
-        let next = (index + 1) % self.servers.len().max(1);
-        // If this fails, another request has already changed it.
-        let _ = self
-            .current
-            .compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Sends a transaction that changes something.
@@ -342,6 +332,16 @@ impl Connection {
     }
 }
 
+async fn first_success<T>(
+    attempts: &mut FuturesUnordered<impl Future<Output = Result<T, Fault>>>,
+) -> Option<T> {
+    loop {
+        if let Ok(response) = attempts.next().await? {
+            return Some(response);
+        }
+    }
+}
+
 /// Allows responses of any size: each request limits its own response.
 pub(crate) fn kv(client: Client) -> KvClient {
     client.kv_client().max_decoding_message_size(usize::MAX)
@@ -350,7 +350,10 @@ pub(crate) fn kv(client: Client) -> KvClient {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::servers::RETRY_PAUSE;
+    use deedbook_test_support::loopback;
     use std::net::TcpListener;
+    use std::time::Duration;
     use tokio::time::Instant;
 
     #[test]
@@ -373,13 +376,13 @@ mod tests {
 
     /// How much virtual time a small request takes if the first of two servers hangs.
     async fn response_time(options: Options) -> Duration {
-        let servers = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+        let servers = [(); 2].map(|()| TcpListener::bind(loopback(0)).unwrap());
         let endpoint = |server: &TcpListener| format!("http://{}", server.local_addr().unwrap());
         let endpoints = servers.iter().map(endpoint).collect();
         let connection = &Connection::on(Handle::current(), endpoints, options);
         let began = Instant::now();
         let request = |_| async move {
-            if connection.current.load(Ordering::Relaxed) == 0 {
+            if connection.servers.current().unwrap().turn == 0 {
                 std::future::pending::<()>().await;
             }
             Ok(began.elapsed())
@@ -391,7 +394,7 @@ mod tests {
     async fn attempt_times_out_after_a_second_or_a_quarter_of_the_ttl() {
         for (session_seconds, millis) in [(10, 1_000), (3, 750), (2, 500)] {
             let options = Options::default().session_ttl(Duration::from_secs(session_seconds));
-            let expected = Duration::from_millis(millis) + RETRY_INTERVAL;
+            let expected = Duration::from_millis(millis) + RETRY_PAUSE;
             assert_eq!(response_time(options).await, expected);
         }
     }

@@ -119,7 +119,7 @@ impl Cursor {
                     Err(StopReason::Read(ReadError::Gap { .. })) => {}
                     checked => return checked,
                 }
-                self.connection.switch_server();
+                self.connection.servers().switch();
                 sleep(STALE_RETRY_INTERVAL).await;
             }
         };

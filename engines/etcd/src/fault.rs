@@ -8,7 +8,8 @@ use deedbook::registry;
 use etcd_client::Error;
 use std::error::Error as _;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use tonic::Code;
 
 /// Why a request failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +26,8 @@ pub(crate) enum Fault {
     NoLease,
     /// The user is unknown or has no permission.
     Denied,
-    /// Since this client logged in, the users of etcd have changed, or authentication was switched
-    /// on or off. The server did nothing.
+    /// The token has expired, the server has forgotten it, the users of etcd have changed, or
+    /// authentication was switched on or off. The server did nothing.
     StaleToken,
     /// The TLS connection failed.
     Tls(TlsFault),
@@ -39,25 +40,10 @@ pub(crate) enum Fault {
     Unreadable,
 }
 
-/// gRPC status codes as numbers. Their type belongs to a crate that only the etcd client depends
-/// on.
-mod code {
-    pub(super) const CANCELLED: i32 = 1;
-    pub(super) const UNKNOWN: i32 = 2;
-    pub(super) const INVALID_ARGUMENT: i32 = 3;
-    pub(super) const NOT_FOUND: i32 = 5;
-    pub(super) const PERMISSION_DENIED: i32 = 7;
-    pub(super) const RESOURCE_EXHAUSTED: i32 = 8;
-    pub(super) const OUT_OF_RANGE: i32 = 11;
-    pub(super) const UNIMPLEMENTED: i32 = 12;
-    pub(super) const UNAVAILABLE: i32 = 14;
-    pub(super) const UNAUTHENTICATED: i32 = 16;
-}
-
 impl Fault {
     /// Converts an error of the client. An error counts as no answer if another server, or the same
     /// one later, might answer differently.
-    pub(crate) fn from_client_error(error: &Error) -> Self {
+    fn from_client_error(error: &Error) -> Self {
         let Error::GRpcStatus(status) = error else {
             return match error {
                 Error::InvalidArgs(_) | Error::InvalidUri(_) => Self::InvalidRequest,
@@ -69,21 +55,23 @@ impl Fault {
             return Self::Tls(fault);
         }
         let message = status.message();
-        match status.code() as i32 {
-            code::RESOURCE_EXHAUSTED if message.contains("space exceeded") => Self::Full,
-            code::OUT_OF_RANGE if message.contains("compacted") => Self::Compacted,
-            code::NOT_FOUND if message.contains("lease") => Self::NoLease,
-            code::PERMISSION_DENIED | code::UNAUTHENTICATED => Self::Denied,
-            code::INVALID_ARGUMENT
+        match status.code() {
+            Code::ResourceExhausted if message.contains("space exceeded") => Self::Full,
+            Code::OutOfRange if message.contains("compacted") => Self::Compacted,
+            Code::NotFound if message.contains("lease") => Self::NoLease,
+            Code::PermissionDenied => Self::Denied,
+            Code::Unauthenticated => Self::StaleToken,
+            Code::Unknown if message.contains("invalid auth token") => Self::StaleToken,
+            Code::InvalidArgument
                 if message.contains("revision of auth store is old")
                     || message.contains("user name is empty") =>
             {
                 Self::StaleToken
             }
-            code::INVALID_ARGUMENT if message.contains("auth") || message.contains("user") => {
+            Code::InvalidArgument if message.contains("auth") || message.contains("user") => {
                 Self::Denied
             }
-            code::INVALID_ARGUMENT | code::UNIMPLEMENTED => Self::InvalidRequest,
+            Code::InvalidArgument | Code::Unimplemented => Self::InvalidRequest,
             _ if Self::is_auth_disabled(error) => Self::StaleToken,
             _ => Self::NoAnswer,
         }
@@ -94,19 +82,24 @@ impl Fault {
         match (Self::from_client_error(error), error) {
             // Only transport errors have a source; the responses of servers have none.
             (Self::NoAnswer, Error::GRpcStatus(status)) if status.source().is_some() => {
-                match (status.code() as i32, is_encrypted) {
-                    (code::UNAVAILABLE, true) if status.message().contains("handshake eof") => {
+                match (status.code(), is_encrypted) {
+                    (Code::Unavailable, true) if status.message().contains("handshake eof") => {
                         Self::Broken(TlsFault::ServerPlain)
                     }
-                    (code::CANCELLED | code::UNKNOWN, true) => {
+                    (Code::Cancelled | Code::Unknown, true) => {
                         Self::Broken(TlsFault::ClientRefused)
                     }
-                    (code::CANCELLED | code::UNKNOWN, false) => Self::Broken(TlsFault::ClientPlain),
+                    (Code::Cancelled | Code::Unknown, false) => Self::Broken(TlsFault::ClientPlain),
                     _ => Self::NoAnswer,
                 }
             }
             (fault, _) => fault,
         }
+    }
+
+    /// Whether another server, or a new connection, may do better.
+    pub(crate) const fn is_link_failure(self) -> bool {
+        matches!(self, Self::NoAnswer | Self::Broken(_) | Self::Tls(_))
     }
 
     /// Whether an outage can cause this. A load balancer without a healthy server closes
@@ -141,8 +134,33 @@ impl Fault {
         }
     }
 
+    /// The cause of a failure after the first connection, if [`Self::kind`] cannot express it.
+    fn detail(self) -> Option<String> {
+        match self {
+            // The scheme has worked before, so this is rather a load balancer without a server.
+            Self::Tls(TlsFault::ClientPlain | TlsFault::ServerPlain) => {
+                Some("the server closed the connection".to_owned())
+            }
+            Self::Tls(cause) => Some(cause.to_string()),
+            _ => None,
+        }
+    }
+
+    /// The cause, for a broker's problems.
+    pub(crate) fn describe(self) -> String {
+        self.detail().unwrap_or_else(|| self.kind().to_string())
+    }
+
+    /// Errors of the library hold only a place and a kind, so any detail is added to the address.
+    pub(crate) fn place(self, address: &Path) -> PathBuf {
+        match self.detail() {
+            Some(detail) => format!("{} ({detail})", address.display()).into(),
+            None => address.to_owned(),
+        }
+    }
+
     pub(crate) fn into_append_error(self, address: &Path) -> AppendError {
-        let path = address.to_owned();
+        let path = self.place(address);
         match self {
             Self::NoAnswer | Self::Broken(_) => AppendError::Unknown(Indeterminate::NoAnswer),
             Self::Full => AppendRefused::Full { path }.into(),
@@ -155,13 +173,13 @@ impl Fault {
 
     pub(crate) fn into_read_error(self, address: &Path) -> ReadError {
         ReadError::Unavailable {
-            path: address.to_owned(),
+            path: self.place(address),
             kind: self.kind(),
         }
     }
 
     pub(crate) fn into_snapshot_error(self, address: &Path) -> SnapshotError {
-        let path = address.to_owned();
+        let path = self.place(address);
         match self {
             Self::Full => SnapshotError::Full { path },
             _ => SnapshotError::Unavailable {
@@ -173,7 +191,7 @@ impl Fault {
 
     pub(crate) fn into_trim_error(self, address: &Path) -> TrimError {
         TrimError::Unavailable {
-            path: address.to_owned(),
+            path: self.place(address),
             kind: self.kind(),
         }
     }

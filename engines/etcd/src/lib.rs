@@ -14,19 +14,23 @@
 
 mod address;
 mod alarms;
+mod certificates;
 mod cluster;
 mod connection;
 mod credentials;
 mod cursor;
 mod fault;
 mod keys;
+mod link;
 mod loads;
 mod log;
+mod log_watch;
+mod login;
 mod members;
 mod options;
 mod record;
 mod registry;
-mod server;
+mod servers;
 mod snapshot;
 mod tail;
 mod tls;
@@ -42,7 +46,7 @@ pub mod internal {
     pub use crate::alarms::{Alarm, alarm};
 }
 
-/// The example in the manual is a test.
+/// The examples in the manual are tests.
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/etcd.md")]
 struct Manual;

@@ -10,7 +10,6 @@ use crate::keys::{Keys, to_i64};
 use crate::options::ceil_seconds;
 use deedbook::balance::remote_loads::{Fetched, Transport};
 use deedbook::ids::BrokerId;
-use deedbook::internal::Failures;
 use deedbook::pending::Pending;
 use deedbook::planner::{BrokerLoad, LoadReport, Profile};
 use etcd_client::{DeleteOptions, GetOptions, KeyValue, PutOptions, Txn, TxnOp};
@@ -29,7 +28,6 @@ pub(crate) struct EtcdLoads {
     keys: Keys,
     /// Guards the lease of each broker's report. Held only to add or take one.
     leases: Arc<Mutex<BTreeMap<BrokerId, i64>>>,
-    pub(crate) failures: Arc<Failures>,
 }
 
 /// A part of a compressed report.
@@ -98,7 +96,6 @@ impl EtcdLoads {
             connection,
             keys,
             leases,
-            failures: Arc::default(),
         }
     }
 }
@@ -124,13 +121,14 @@ impl Transport for EtcdLoads {
             connection,
             keys,
             leases,
-            failures,
         } = self.clone();
         self.connection.run(async move {
             for (broker, report) in reports {
                 let lease = leases.lock().remove(&broker);
                 let written = write_report(&connection, &keys, &broker, &report, lease).await;
-                failures.record_attempt("publish load reports", &written.map_err(Fault::kind));
+                connection
+                    .failures()
+                    .record_attempt("publish load reports", &written.map_err(Fault::describe));
                 if let Ok(lease) = written {
                     leases.lock().insert(broker, lease);
                 }
@@ -147,8 +145,10 @@ impl Transport for EtcdLoads {
                 .await;
             found.map(|mut found| found.take_kvs())
         });
-        let found = found.wait().ok()?.map_err(Fault::kind);
-        self.failures.record_attempt("read load reports", &found);
+        let found = found.wait().ok()?.map_err(Fault::describe);
+        self.connection
+            .failures()
+            .record_attempt("read load reports", &found);
         let found = found.ok()?;
         let owner = |kv: &KeyValue| self.keys.broker_of_load_key(kv.key());
         let by_broker = found.chunk_by(|a, b| owner(a) == owner(b));

@@ -128,7 +128,7 @@ impl EtcdLog {
 
     async fn compact_history(&self, revision: i64) -> Result<(), TrimFailure> {
         let compact = |client| async move { kv(client).compact(revision, None).await };
-        let fault = self.connection.request(compact).await.err();
+        let fault = self.connection.large_request(compact).await.err();
         let is_denied = fault == Some(Fault::Denied);
         let was_denied = self
             .was_compaction_denied

@@ -1,9 +1,7 @@
 //! How to reach etcd, and how long to wait for it.
 
-use crate::fault::Fault;
-use crate::tls::{Tls, TlsFault};
+use crate::tls::Tls;
 use deedbook::ids::Position;
-use etcd_client::ConnectOptions;
 use std::fmt;
 use std::time::Duration;
 
@@ -101,7 +99,7 @@ impl Options {
         self
     }
 
-    /// How long to wait for one server before trying the next. It is limited to a quarter of
+    /// How long to wait for one server before also trying the next. It is limited to a quarter of
     /// [`session_ttl`](Self::session_ttl), and then doubles each time all servers have been tried.
     /// Default: 1 second.
     #[must_use]
@@ -144,30 +142,6 @@ impl Options {
     pub fn compact_etcd(mut self) -> Self {
         self.compacts_etcd = true;
         self
-    }
-
-    /// The options of a client for one server. The user is not among them: the client would not
-    /// connect while authentication is off.
-    pub(crate) fn connect_options(&self, endpoint: &str) -> Result<ConnectOptions, Fault> {
-        // Servers drop connections with more than one ping in 5 seconds, and those with pings while
-        // no request is in flight. TCP keepalive covers idle connections.
-        let options = ConnectOptions::new()
-            .with_keep_alive(Duration::from_secs(6), Duration::from_secs(2))
-            .with_keep_alive_while_idle(false)
-            .with_tcp_keepalive(Duration::from_secs(15))
-            .with_connect_timeout(self.attempt_timeout)
-            .with_require_leader(true)
-            .with_auto_token_refresh(true);
-        let tls = match &self.tls {
-            Some(_) if endpoint.starts_with("http://") => Err(TlsFault::Unused),
-            Some(tls) => tls.client_options().map(Some),
-            None if endpoint.starts_with("https://") => Tls::default().client_options().map(Some),
-            None => Ok(None),
-        };
-        Ok(match tls.map_err(Fault::Tls)? {
-            Some(tls) => options.with_tls(tls),
-            None => options,
-        })
     }
 }
 

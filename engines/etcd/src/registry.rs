@@ -16,21 +16,17 @@ use deedbook::log::{AppendError, AppendRefused, Member, Members, SessionEnd};
 use deedbook::registry::{Error, Registration, Registry};
 use etcd_client::{
     Client, Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, WatchFilterType,
-    WatchOptions,
+    WatchOptions, WatchStream,
 };
 use parking_lot::Mutex;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 /// For how many session TTLs the cause of a session's end is kept.
 const SESSION_END_TTLS: u32 = 6;
-
-/// After how many session TTLs the watch for expired leases is restarted: its server may have
-/// failed silently.
-const WATCH_TTLS: u32 = 6;
 
 /// The registry of a cluster on etcd.
 #[derive(Clone, Debug)]
@@ -147,28 +143,24 @@ impl EtcdRegistry {
     /// Lists the members as soon as a lease expires, so that all brokers learn of it from the log.
     /// Otherwise they would learn of it at their next periodic listing.
     async fn watch_leases(self) {
-        let options = self.connection.options();
+        let key = self.keys.key("alive/");
+        let deletions = WatchOptions::new()
+            .with_prefix()
+            .with_filters([WatchFilterType::NoPut]);
         loop {
-            let watch = timeout(options.session_ttl * WATCH_TTLS, self.watch_once());
-            if watch.await.is_ok() {
-                sleep(options.attempt_timeout).await;
+            if let Ok((stream, link)) = self.connection.watch(&key, &deletions).await {
+                // Heartbeats find out if the server hangs, so the watch moves with them.
+                tokio::select! {
+                    _ = self.list_at_each_response(stream) => {}
+                    () = self.connection.servers().abandoned(&link) => {}
+                }
             }
+            sleep(self.connection.options().attempt_timeout).await;
         }
     }
 
     /// Runs until the watch ends.
-    async fn watch_once(&self) -> Option<()> {
-        let (_, login) = self
-            .connection
-            .login(self.connection.options().timeout)
-            .await
-            .ok()?;
-        let deletions = WatchOptions::new()
-            .with_prefix()
-            .with_filters([WatchFilterType::NoPut]);
-        let mut watcher = login.client.watch_client();
-        let watching = watcher.watch(self.keys.key("alive/"), Some(deletions));
-        let mut stream = watching.await.ok()?;
+    async fn list_at_each_response(&self, mut stream: WatchStream) -> Option<()> {
         while !stream.message().await.ok()??.canceled() {
             self.clone().list_members().await.ok()?;
         }

@@ -6,11 +6,12 @@
 
 use crate::cursor::{Cursor, StopReason};
 use crate::fault::Fault;
+use crate::log_watch::{LogWatch, Watched};
 use deedbook::clock::{Clock, Tick};
 use deedbook::ids::Position;
 use deedbook::log::sealed::unseal;
 use deedbook::log::{ReadError, Tail, TailItem};
-use etcd_client::{KeyValue, WatchFilterType, WatchOptions, WatchResponse, WatchStream};
+use etcd_client::{KeyValue, WatchResponse};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender, TryRecvError};
@@ -32,19 +33,24 @@ const FETCH_BATCH: usize = 32;
 /// connection, which others share.
 const STALL_MAX: Duration = Duration::from_secs(1);
 
-/// If a watch is silent for this long, the server is asked for a progress notification.
-const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
+/// The pause before the records are listed again.
+const RELIST_PAUSE: Duration = Duration::from_millis(50);
 
-/// After this many unanswered progress requests another server is used.
-const MISSED_PROGRESS_MAX: u32 = 3;
+struct QueuedItem {
+    item: TailItem,
+    /// All records that existed at this time precede the item.
+    current_at: Tick,
+    /// Its space in the queue.
+    _permit: OwnedSemaphorePermit,
+}
 
-/// An item, and its permit in the queue until it is read.
-type QueuedItem = (Result<TailItem, ReadError>, Option<OwnedSemaphorePermit>);
+type Queued = Result<QueuedItem, ReadError>;
 
 /// A reader of the log.
 #[derive(Debug)]
 pub(crate) struct EtcdTail {
-    items: Receiver<QueuedItem>,
+    items: Receiver<Queued>,
+    /// When the reader last had all records, or else when it was opened.
     live_at: Arc<AtomicU64>,
     follower: JoinHandle<()>,
     /// The error that ended it.
@@ -73,6 +79,7 @@ impl EtcdTail {
             permits: Arc::new(Semaphore::new(QUEUE_BYTES_MAX as usize)),
             live_at: Arc::clone(&live_at),
             clock,
+            current_at: Tick::ZERO,
             reported_caught_up: false,
         };
         Ok(Self {
@@ -83,13 +90,17 @@ impl EtcdTail {
         })
     }
 
-    fn unpack(&mut self, queued: Option<QueuedItem>) -> Result<Option<TailItem>, ReadError> {
+    fn unpack(&mut self, queued: Option<Queued>) -> Result<Option<TailItem>, ReadError> {
         match queued {
             None => Ok(None),
-            Some((Ok(item), _)) => Ok(Some(item)),
+            Some(Ok(queued)) => {
+                self.live_at
+                    .fetch_max(queued.current_at.nanos(), Ordering::AcqRel);
+                Ok(Some(queued.item))
+            }
             // etcd cannot be reached at the moment. The follower keeps trying.
-            Some((Err(error @ ReadError::Unavailable { .. }), _)) => Err(error),
-            Some((Err(error), _)) => {
+            Some(Err(error @ ReadError::Unavailable { .. })) => Err(error),
+            Some(Err(error)) => {
                 self.failure = Some(error.clone());
                 Err(error)
             }
@@ -133,10 +144,12 @@ impl Drop for EtcdTail {
 /// Fills the queue of a reader.
 struct Follower {
     cursor: Cursor,
-    items: Sender<QueuedItem>,
+    items: Sender<Queued>,
     permits: Arc<Semaphore>,
     live_at: Arc<AtomicU64>,
     clock: Arc<dyn Clock>,
+    /// All records that existed at this time were queued.
+    current_at: Tick,
     /// Whether `CaughtUp` was the last item sent.
     reported_caught_up: bool,
 }
@@ -152,13 +165,13 @@ impl Follower {
                     let error = end.into_read_error(&self.cursor);
                     let is_transient = matches!(error, ReadError::Unavailable { .. });
                     // If the reader is gone, the error does not matter.
-                    let sent = self.items.send((Err(error), None));
+                    let sent = self.items.send(Err(error));
                     if !is_transient || sent.is_err() {
                         return;
                     }
                 }
             }
-            sleep(PROGRESS_INTERVAL / 10).await;
+            sleep(RELIST_PAUSE).await;
         }
     }
 
@@ -166,7 +179,6 @@ impl Follower {
         self.wait_for_space().await?;
         let requested_at = self.clock.now();
         let found = self.cursor.list_records().await?;
-        self.record_contact(requested_at);
         let mut records = found.records.into_iter();
         loop {
             let mut next: Vec<_> = records.by_ref().take(FETCH_BATCH).collect();
@@ -180,12 +192,18 @@ impl Follower {
         }
         let end = self.cursor.keys.position(found.revision).next();
         self.cursor.next = self.cursor.next.max(end);
+        self.confirm(requested_at);
         self.report_caught_up().await?;
         self.watch(found.revision).await
     }
 
-    fn record_contact(&self, at: Tick) {
-        self.live_at.fetch_max(at.nanos(), Ordering::AcqRel);
+    /// Notes that all records of this time were queued. A reader that has yet to take some of them
+    /// learns of it with a later item or confirmation.
+    fn confirm(&mut self, at: Tick) {
+        self.current_at = at;
+        if self.permits.available_permits() == QUEUE_BYTES_MAX as usize {
+            self.live_at.fetch_max(at.nanos(), Ordering::AcqRel);
+        }
     }
 
     /// Waits until the reader's queue is at most half full.
@@ -200,7 +218,11 @@ impl Follower {
             .saturating_add(ITEM_OVERHEAD_BYTES)
             .min(QUEUE_BYTES_MAX);
         let permit = Arc::clone(&self.permits).acquire_many_owned(bytes).await;
-        let queued = (Ok(item), Some(permit.map_err(|_| StopReason::Dropped)?));
+        let queued = Ok(QueuedItem {
+            item,
+            current_at: self.current_at,
+            _permit: permit.map_err(|_| StopReason::Dropped)?,
+        });
         self.items.send(queued).map_err(|_| StopReason::Dropped)
     }
 
@@ -235,64 +257,18 @@ impl Follower {
     }
 
     /// Delivers the records after a revision until the watch ends.
-    ///
-    /// The watch begins at that revision, not after it: newer servers do not report the progress of
-    /// a watch that begins in the future.
     async fn watch(&mut self, revision: i64) -> Result<(), StopReason> {
         let connection = Arc::clone(&self.cursor.connection);
-        let (server, login) = connection
-            .login(connection.options().attempt_timeout)
-            .await?;
-        let options = WatchOptions::new()
-            .with_prefix()
-            .with_fragment()
-            .with_filters([WatchFilterType::NoDelete])
-            .with_start_revision(revision);
-        let mut watcher = login
-            .client
-            .watch_client()
-            .max_decoding_message_size(usize::MAX);
-        let watching = watcher.watch(self.cursor.keys.log(""), Some(options));
-        if let Ok(Ok(stream)) = timeout(connection.options().attempt_timeout, watching).await
-            && self.read_watch(stream).await?
-        {
-            return Ok(());
+        let keys = self.cursor.keys.clone();
+        let mut watch = LogWatch::open(connection, keys, Arc::clone(&self.clock), revision).await?;
+        while timeout(STALL_MAX, self.wait_for_space()).await.is_ok() {
+            match watch.next().await? {
+                Some(Watched::Records(response)) => self.deliver_events(&response).await?,
+                Some(Watched::CurrentAt(at)) => self.confirm(at),
+                None => break,
+            }
         }
-        connection.abandon(server, &login);
         Ok(())
-    }
-
-    /// Returns false if the server cannot be reached; true if the watch ended for another reason.
-    async fn read_watch(&mut self, mut stream: WatchStream) -> Result<bool, StopReason> {
-        let mut missed_progress = 0;
-        let mut requested_at = self.clock.now();
-        loop {
-            if timeout(STALL_MAX, self.wait_for_space()).await.is_err() {
-                return Ok(true);
-            }
-            match timeout(PROGRESS_INTERVAL, stream.message()).await {
-                Ok(Ok(Some(response))) if response.canceled() => return Ok(true),
-                Ok(Ok(Some(response))) => {
-                    missed_progress = 0;
-                    if response.events().is_empty() {
-                        self.record_contact(requested_at);
-                    } else {
-                        self.record_contact(self.clock.now());
-                        self.deliver_events(&response).await?;
-                    }
-                }
-                Ok(Ok(None) | Err(_)) => return Ok(false),
-                Err(_) if missed_progress == MISSED_PROGRESS_MAX => return Ok(false),
-                Err(_) => {
-                    missed_progress += 1;
-                    requested_at = self.clock.now();
-                    let requested = stream.request_progress().await;
-                    if requested.is_err() {
-                        return Ok(false);
-                    }
-                }
-            }
-        }
     }
 
     async fn deliver_events(&mut self, response: &WatchResponse) -> Result<(), StopReason> {

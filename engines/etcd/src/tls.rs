@@ -1,19 +1,37 @@
 //! TLS settings, and the causes of failed handshakes.
 
-use etcd_client::{Certificate, Identity, TlsOptions};
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use std::error::Error;
-use std::fmt;
-use std::io;
+use std::path::PathBuf;
+use std::{fmt, fs, io};
 
-/// TLS settings, as the contents of PEM files. Without an [`authority`](Self::authority), the
-/// system's root certificates are trusted.
+/// TLS settings. Without an [authority](Self::authority_file), the system's root certificates are
+/// trusted.
+///
+/// Each new connection reads the files again, so certificates can be renewed while brokers run.
+/// While a file is missing or invalid, or the key does not match, it uses the last usable contents.
+///
+/// # Examples
+///
+/// ```
+/// use deedbook_etcd::{Options, Tls};
+///
+/// let tls = Tls::default()
+///     .authority_file("tls/ca.crt")
+///     .identity_files("tls/client.crt", "tls/client.key");
+/// let options = Options::default().tls(tls);
+/// ```
 #[derive(Clone, Default)]
 pub struct Tls {
-    authority: Option<Vec<u8>>,
-    identity: Option<(Vec<u8>, Vec<u8>)>,
-    server_name: Option<String>,
+    pub(crate) authority: Option<Pem>,
+    pub(crate) identity: Option<(Pem, Pem)>,
+    pub(crate) server_name: Option<String>,
+}
+
+/// The source of certificates or of a key.
+#[derive(Clone)]
+pub(crate) enum Pem {
+    Contents(Vec<u8>),
+    File(PathBuf),
 }
 
 /// Why a TLS connection failed.
@@ -33,7 +51,7 @@ pub enum TlsFault {
     #[error("the server's certificate is invalid")]
     InvalidCertificate,
     /// The server requires a client certificate, and none was given or it was rejected.
-    #[error("the client certificate is missing or was rejected")]
+    #[error("the client certificate is missing or was rejected; check its expiry and its CA")]
     ClientRefused,
     /// The server does not use TLS.
     #[error("the server does not use TLS; connect with http:// or etcd://")]
@@ -44,8 +62,8 @@ pub enum TlsFault {
     /// TLS settings were given for a plaintext endpoint.
     #[error("certificates were given for a plaintext endpoint; connect with https:// or etcds://")]
     Unused,
-    /// The certificates or the key are not valid PEM, or do not match.
-    #[error("invalid certificate or key; they must be matching PEM files")]
+    /// The certificates or the key cannot be read, are not valid PEM, or do not match.
+    #[error("invalid certificate or key; they must be matching PEM files, and readable")]
     Unreadable,
     /// No CA was given, and the system has no root certificates.
     #[error("no root certificates found; install ca-certificates, or provide a CA certificate")]
@@ -64,6 +82,7 @@ impl TlsFault {
             inner
                 .or_else(|| cause.downcast_ref())
                 .map(Self::from_rustls)
+                .or_else(|| cause.downcast_ref().copied())
         })
     }
 
@@ -89,17 +108,37 @@ impl TlsFault {
 }
 
 impl Tls {
-    /// Trusts only server certificates signed by this CA. Default: the system's root certificates.
+    /// Trusts only server certificates signed by a CA in this PEM file. Default: the system's root
+    /// certificates.
     #[must_use]
-    pub fn authority(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.authority = Some(pem.into());
+    pub fn authority_file(mut self, path: impl Into<PathBuf>) -> Self {
+        self.authority = Some(Pem::File(path.into()));
         self
     }
 
-    /// The client certificate and its private key, for mutual TLS.
+    /// The PEM files with the client certificate and its private key, for mutual TLS.
+    #[must_use]
+    pub fn identity_files(
+        mut self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+    ) -> Self {
+        self.identity = Some((Pem::File(certificate.into()), Pem::File(key.into())));
+        self
+    }
+
+    /// Like [`authority_file`](Self::authority_file), with contents that never change.
+    #[must_use]
+    pub fn authority(mut self, pem: impl Into<Vec<u8>>) -> Self {
+        self.authority = Some(Pem::Contents(pem.into()));
+        self
+    }
+
+    /// Like [`identity_files`](Self::identity_files), with contents that never change. The broker
+    /// must restart before the certificate expires.
     #[must_use]
     pub fn identity(mut self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
-        self.identity = Some((certificate.into(), key.into()));
+        self.identity = Some((Pem::Contents(certificate.into()), Pem::Contents(key.into())));
         self
     }
 
@@ -109,30 +148,22 @@ impl Tls {
         self.server_name = Some(name.into());
         self
     }
+}
 
-    pub(crate) fn client_options(&self) -> Result<TlsOptions, TlsFault> {
-        let mut options = match &self.authority {
-            Some(pem) if CertificateDer::from_pem_slice(pem).is_err() => {
-                return Err(TlsFault::Unreadable);
-            }
-            Some(pem) => TlsOptions::new().ca_certificate(Certificate::from_pem(pem)),
-            None => TlsOptions::new().with_native_roots(),
-        };
-        if let Some((certificate, key)) = &self.identity {
-            options = options.identity(Identity::from_pem(certificate, key));
+impl Pem {
+    pub(crate) fn read(&self) -> io::Result<Vec<u8>> {
+        match self {
+            Self::Contents(bytes) => Ok(bytes.clone()),
+            Self::File(path) => fs::read(path),
         }
-        Ok(match &self.server_name {
-            Some(name) => options.domain_name(name),
-            None => options,
-        })
     }
+}
 
-    /// The likely fault if the client has rejected these certificates.
-    pub(crate) const fn likely_fault(&self) -> TlsFault {
-        if self.authority.is_none() && self.identity.is_none() {
-            TlsFault::NoAuthority
-        } else {
-            TlsFault::Unreadable
+impl fmt::Display for Pem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Contents(_) => f.write_str("the given PEM data"),
+            Self::File(path) => write!(f, "{}", path.display()),
         }
     }
 }

@@ -125,3 +125,60 @@ fn stalled_reader_buffers_few_bytes() {
     assert_eq!(read(&mut *following, ENTRIES), written);
     assert_eq!(read(&mut *catching_up, ENTRIES), written);
 }
+
+/// The lag of a broker is derived from this time.
+#[test]
+fn reader_is_not_confirmed_beyond_an_unread_record() {
+    let etcd = Etcd::one();
+    let log = etcd.connect(Options::default()).log();
+    let [mut stalled, mut reading] = [(); 2].map(|()| log.tail(Position::ZERO).unwrap());
+    append(&log, 1);
+    let written_at = BootClock.now();
+    read(&mut *reading, 1);
+    for _ in 0..2 {
+        let now = BootClock.now();
+        until("the other reader is confirmed", || {
+            reading.poll().unwrap();
+            reading.live_at() > now
+        });
+    }
+    assert!(stalled.live_at() < written_at);
+    until("it is confirmed once it reads", || {
+        stalled.poll().unwrap();
+        stalled.live_at() > written_at
+    });
+}
+
+#[test]
+#[ignore = "a measurement for docs/performance.md"]
+fn cost_of_an_idle_reader() {
+    const READERS: u32 = 50;
+    const SECONDS: u32 = 20;
+    let etcd = Etcd::start(3, &[]);
+    let metrics = [
+        "grpc_server_started_total{grpc_method=\"Range\"",
+        "grpc_server_msg_received_total{grpc_method=\"Watch\"",
+        "etcd_network_client_grpc_received_bytes_total ",
+        "etcd_network_client_grpc_sent_bytes_total ",
+        "etcd_disk_wal_fsync_duration_seconds_count ",
+        "process_cpu_seconds_total ",
+    ];
+    let total = |name| -> f64 { (0..3).map(|server| etcd.metric_of(server, name)).sum() };
+    let measure = || {
+        let before = metrics.map(|name| (name, total(name)));
+        sleep(Duration::from_secs(SECONDS.into()));
+        before.map(|(name, before)| total(name) - before)
+    };
+    let without = measure();
+    let open = |_| {
+        // etcd confirms simultaneous reads together, which would flatter the result.
+        sleep(Duration::from_secs(1) / READERS);
+        let log = etcd.connect(Options::default()).log();
+        log.tail(Position::ZERO).unwrap()
+    };
+    let _readers = Vec::from_iter((0..READERS).map(open));
+    for ((name, with), without) in metrics.iter().zip(measure()).zip(without) {
+        let rate = (with - without) / f64::from(READERS * SECONDS);
+        println!("{rate:.5} per reader and second: {name}");
+    }
+}

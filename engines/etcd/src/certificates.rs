@@ -1,0 +1,121 @@
+//! Loads the certificates for each new connection.
+
+use crate::tls::{Pem, Tls, TlsFault};
+use deedbook::internal::Failures;
+use http::Uri;
+use parking_lot::Mutex;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use std::fmt::Display;
+use std::sync::Arc;
+
+pub(crate) struct Certificates {
+    tls: Tls,
+    /// Guards the result of the last successful load. Held to copy or replace it.
+    last_usable: Mutex<Option<Arc<ClientConfig>>>,
+    failures: Arc<Failures>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LoadError {
+    #[error("{}", TlsFault::NoAuthority)]
+    NoAuthority,
+    #[error("{0}")]
+    Unusable(String),
+}
+
+impl Certificates {
+    pub(crate) fn new(tls: Tls, failures: Arc<Failures>) -> Self {
+        Self {
+            tls,
+            last_usable: Mutex::default(),
+            failures,
+        }
+    }
+
+    /// The name that the certificate of this server must have.
+    pub(crate) fn server_name(&self, server: &Uri) -> Result<ServerName<'static>, TlsFault> {
+        let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = self.tls.server_name.as_deref().unwrap_or(host);
+        ServerName::try_from(name.to_owned()).map_err(|_| TlsFault::OtherName)
+    }
+
+    /// Reads the files, which blocks. They are not replaced atomically, so the last usable contents
+    /// stand in for unusable ones.
+    pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, TlsFault> {
+        let loaded = self.client_config();
+        self.failures
+            .record_attempt("load the certificates for etcd", &loaded);
+        let mut last_usable = self.last_usable.lock();
+        match loaded {
+            Ok(config) => Ok(Arc::clone(last_usable.insert(Arc::new(config)))),
+            Err(LoadError::NoAuthority) => last_usable.clone().ok_or(TlsFault::NoAuthority),
+            Err(LoadError::Unusable(_)) => last_usable.clone().ok_or(TlsFault::Unreadable),
+        }
+    }
+
+    fn client_config(&self) -> Result<ClientConfig, LoadError> {
+        let builder = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(unusable("the cryptography provider"))?
+            .with_root_certificates(self.roots()?);
+        let mut config = match &self.tls.identity {
+            Some((chain, key)) => builder
+                .with_client_auth_cert(read_certificates(chain)?, read_key(key)?)
+                .map_err(unusable(format!("{chain} with {key}")))?,
+            None => builder.with_no_client_auth(),
+        };
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        Ok(config)
+    }
+
+    fn roots(&self) -> Result<RootCertStore, LoadError> {
+        let certificates = match &self.tls.authority {
+            Some(authority) => read_certificates(authority)?,
+            None => rustls_native_certs::load_native_certs().certs,
+        };
+        if certificates.is_empty() {
+            return Err(LoadError::NoAuthority);
+        }
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(certificates);
+        Ok(roots)
+    }
+}
+
+fn read_certificates(source: &Pem) -> Result<Vec<CertificateDer<'static>>, LoadError> {
+    let bytes = source.read().map_err(unusable(source))?;
+    match CertificateDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>() {
+        Ok(found) if found.is_empty() => Err(pem::Error::NoItemsFound),
+        found => found,
+    }
+    .map_err(unusable(source))
+}
+
+fn read_key(source: &Pem) -> Result<PrivateKeyDer<'static>, LoadError> {
+    let bytes = source.read().map_err(unusable(source))?;
+    // The parser's error can quote a line of the key.
+    PrivateKeyDer::from_pem_slice(&bytes).map_err(|_| unusable(source)("no valid private key"))
+}
+
+fn unusable<E: Display>(what: impl Display) -> impl FnOnce(E) -> LoadError {
+    move |error| LoadError::Unusable(format!("{what}: {error}"))
+}
+
+/// The provider that the application has installed, or else ring. It installs none, because the
+/// application may still want to.
+#[cfg(not(deedbook_no_ring))]
+#[allow(deprecated, reason = "ring builds quickly, and is only the fallback")]
+fn provider() -> Arc<CryptoProvider> {
+    let installed = CryptoProvider::get_default().cloned();
+    installed.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
+}
+
+/// The provider that the application has installed, or has chosen with a feature of rustls.
+#[cfg(deedbook_no_ring)]
+#[allow(deprecated, reason = "only this call applies those features")]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::clone(ClientConfig::builder().crypto_provider())
+}

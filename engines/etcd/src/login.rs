@@ -1,0 +1,192 @@
+//! The token of the etcd user, which all requests share and all servers accept.
+//!
+//! A server takes tens of milliseconds of CPU time to check a password, even if the client has
+//! stopped waiting. So a login runs in a task of its own, and outlives the request that needed it.
+
+use crate::fault::Fault;
+use crate::link::Link;
+use crate::servers::Servers;
+use deedbook::clock::{BootClock, Clock, Tick};
+use etcd_client::Client;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use http::HeaderValue;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// How long a refused password is not sent again. It costs the server as much as a correct one.
+const REFUSAL_RETENTION: Duration = Duration::from_secs(3);
+
+/// The timeout of a login, as a multiple of that of a request.
+const TIMEOUT_FACTOR: u32 = 10;
+
+/// `None` without a user, and while authentication is off.
+pub(crate) type Token = Option<HeaderValue>;
+
+pub(crate) struct Login {
+    servers: Arc<Servers>,
+    /// Guards the latest login. Held to copy, update or replace it.
+    latest: Mutex<Option<Latest>>,
+}
+
+struct Latest {
+    /// `None` while it is in flight. Dropping the last receiver ends the task.
+    outcome: watch::Receiver<Option<Outcome>>,
+    /// Since when attempts have timed out, and none has succeeded.
+    unanswered_since: Option<Tick>,
+}
+
+struct Outcome {
+    token: Result<Token, Fault>,
+    at: Tick,
+}
+
+impl Login {
+    pub(crate) fn new(servers: Arc<Servers>) -> Self {
+        let latest = Mutex::default();
+        Self { servers, latest }
+    }
+
+    /// Waits for the latest login, and starts one if necessary.
+    pub(crate) async fn token(&self) -> Result<Token, Fault> {
+        let Some(user) = &self.servers.options().user else {
+            return Ok(None);
+        };
+        let mut outcome = {
+            let mut latest = self.latest.lock();
+            latest.take_if(|latest| latest.may_be_retried());
+            let start = || Latest::start(Arc::clone(&self.servers), user.clone());
+            latest.get_or_insert_with(start).outcome.clone()
+        };
+        match outcome.wait_for(Option::is_some).await.as_deref() {
+            Ok(Some(outcome)) => outcome.token.clone(),
+            _ => Err(Fault::NoAnswer),
+        }
+    }
+
+    /// Discards a token that a server has refused, unless it was replaced already.
+    pub(crate) fn discard(&self, token: &Token) {
+        self.latest.lock().take_if(|latest| latest.has(token));
+    }
+
+    pub(crate) fn record_success(&self) {
+        if let Some(latest) = &mut *self.latest.lock() {
+            latest.unanswered_since = None;
+        }
+    }
+
+    /// Discards a token that has got no answer for as long as a login may take. Servers that were
+    /// restored from a backup do not refuse a later token, but wait to reach its Raft index.
+    pub(crate) fn record_timeout(&self, token: &Token) {
+        let now = BootClock.now();
+        let limit = self.servers.options().timeout * TIMEOUT_FACTOR;
+        self.latest.lock().take_if(|latest| {
+            latest.has(token) && now.since(*latest.unanswered_since.get_or_insert(now)) > limit
+        });
+    }
+}
+
+impl Latest {
+    fn start(servers: Arc<Servers>, user: (String, String)) -> Self {
+        let (sender, outcome) = watch::channel(None);
+        tokio::spawn(async move {
+            let token = tokio::select! {
+                token = log_in(&servers, &user) => token,
+                () = sleep(servers.options().timeout * TIMEOUT_FACTOR) => Err(Fault::NoAnswer),
+                () = sender.closed() => return,
+            };
+            let at = BootClock.now();
+            sender.send_replace(Some(Outcome { token, at }));
+        });
+        Self {
+            outcome,
+            unanswered_since: None,
+        }
+    }
+
+    fn has(&self, token: &Token) -> bool {
+        let outcome = self.outcome.borrow();
+        matches!(&*outcome, Some(outcome) if outcome.token.as_ref() == Ok(token))
+    }
+
+    fn may_be_retried(&self) -> bool {
+        let outcome = self.outcome.borrow();
+        outcome.as_ref().is_some_and(|outcome| match outcome.token {
+            Ok(_) => false,
+            Err(Fault::Denied) => BootClock.now().since(outcome.at) >= REFUSAL_RETENTION,
+            Err(_) => true,
+        })
+    }
+}
+
+/// Logs in at the current server, and also at the next one whenever a server stops answering.
+/// Returns the first answer, or the last fault once no login is in flight.
+async fn log_in(servers: &Servers, user: &(String, String)) -> Result<Token, Fault> {
+    // Behind a single address, each connection may lead to another server.
+    let server_of = |link: &Link| match servers.count() {
+        1 => link.turn,
+        count => link.turn % count,
+    };
+    let mut in_flight = FuturesUnordered::new();
+    let mut busy = BTreeSet::new();
+    let mut attempt = 0;
+    loop {
+        let link = servers.current()?;
+        if busy.insert(server_of(&link)) {
+            let link = link.clone();
+            in_flight.push(async move { (authenticate(&link, user).await, link) });
+        }
+        let limit = servers.attempt_timeout(attempt);
+        tokio::select! {
+            Some((token, link)) = in_flight.next() => match token {
+                Err(fault) if fault.is_link_failure() => {
+                    servers.abandon(&link);
+                    busy.remove(&server_of(&link));
+                    if busy.is_empty() {
+                        return Err(fault);
+                    }
+                    sleep(servers.retry_pause(attempt)).await;
+                }
+                answer => return answer,
+            },
+            () = until_unresponsive(&link, limit) => {
+                servers.abandon(&link);
+                attempt += 1;
+            }
+        }
+    }
+}
+
+async fn authenticate(link: &Link, user: &(String, String)) -> Result<Token, Fault> {
+    let (name, password) = user.clone();
+    let request = |client: Client| async move {
+        match client.auth_client().authenticate(name, password).await {
+            Err(error) if Fault::is_auth_disabled(&error) => Ok(None),
+            response => response.map(Some),
+        }
+    };
+    let Some(response) = link.send(None, request).await? else {
+        return Ok(None);
+    };
+    let mut token = HeaderValue::from_str(response.token()).map_err(|_| Fault::Unreadable)?;
+    token.set_sensitive(true);
+    Ok(Some(token))
+}
+
+/// Tells a hung server from one that is busy with passwords. A linearizable read needs no token
+/// for that, because the server catches up with its leader before it refuses the read.
+async fn until_unresponsive(link: &Link, limit: Duration) {
+    let read = |client: Client| async move { client.kv_client().get("health", None).await };
+    loop {
+        sleep(limit / 4).await;
+        let response = timeout(limit, link.send(None, read)).await;
+        let response = response.unwrap_or(Err(Fault::NoAnswer));
+        if response.is_err_and(Fault::is_link_failure) {
+            return;
+        }
+    }
+}
