@@ -298,18 +298,20 @@ mod etcd {
         }
         let mut tls = Tls::default();
         if let Some(authority) = authority {
-            tls = tls.authority(authority);
+            tls = tls.authority_file(authority);
         }
         if let Some((certificate, key)) = identity {
-            tls = tls.identity(certificate, key);
+            tls = tls.identity_files(certificate, key);
         }
         Ok(options.tls(tls))
     }
 
-    /// The content of the file that a variable names, if it is set.
-    fn file(name: &str) -> Result<Option<Vec<u8>>, Error> {
+    /// The path in a variable, if it is set. The engine's error would not name a missing file.
+    fn file(name: &str) -> Result<Option<String>, Error> {
         let path = var(name).ok().filter(|path| !path.is_empty());
-        let read = |path: String| std::fs::read(&path).map_err(Error::reading(path.as_ref()));
-        path.map(read).transpose()
+        if let Some(path) = &path {
+            std::fs::File::open(path).map_err(Error::reading(path.as_ref()))?;
+        }
+        Ok(path)
     }
 }
