@@ -2,10 +2,10 @@
 //! append is lost or duplicated, no two brokers serve the same key, and every bundle without an
 //! owner gets a new one in time.
 //!
-//! Each test prints a row: the version of etcd; the fault; which part of the keys went unserved for
-//! longer than a move takes, and for how long; the number of acknowledged appends; how often the
-//! outcome of an append was unknown; the longest pause between two acknowledgements, and between
-//! two entries at a reader; and the time until every bundle had a living owner.
+//! Each test in this file prints a row: the version of etcd; the fault; which part of the keys went
+//! unserved for longer than a move takes, and for how long; the number of acknowledged appends; how
+//! often the outcome of an append was unknown; the longest pause between two acknowledgements, and
+//! between two entries at a reader; and the time until every bundle had a living owner.
 #![cfg(test)]
 #![allow(
     clippy::unwrap_used,
@@ -14,8 +14,12 @@
     reason = "tests may stop at the first surprise"
 )]
 
+mod brokers;
+mod certificates;
+mod hung_disk;
 #[path = "../../../../examples/kv/mod.rs"]
 mod kv;
+mod overload;
 #[path = "../../examples/remote/mod.rs"]
 mod remote;
 mod served;
