@@ -16,12 +16,12 @@ use etcd_client::{
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 /// The pause between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long a check waits for the watch. The reader's time between two responses does not count.
+/// How long a watch may be silent during a check, or behind the revision that the check has read.
 const CATCH_UP_MAX: Duration = Duration::from_millis(1_500);
 
 /// How often a check asks for progress. A server ignores that while it replays revisions.
@@ -35,9 +35,7 @@ pub(crate) struct LogWatch {
     stream: WatchStream,
     /// The revision of the last check, or else of the listing.
     revision: i64,
-    /// The task that starts the next check. It is empty during a check.
-    next_check: JoinSet<Result<Check, Fault>>,
-    check: Option<Check>,
+    check: Check,
 }
 
 pub(crate) enum Watched {
@@ -46,13 +44,23 @@ pub(crate) enum Watched {
     CurrentAt(Tick),
 }
 
+/// The current check, including the pause before it.
 struct Check {
-    /// The revision of the cluster was no higher at `started_at`.
-    revision: i64,
-    started_at: Tick,
+    /// The task that reads the target. It also runs while the reader is busy.
+    read: JoinSet<Result<Target, Fault>>,
+    target: Option<Target>,
+    /// The highest revision that the watch has reported since the last check.
+    reached: Option<i64>,
+    /// How much longer to wait for the watch.
     time_left: Duration,
     progress_due: Instant,
-    has_passed: bool,
+}
+
+/// The revision of the cluster was no higher than this at `requested_at`.
+#[derive(Clone, Copy)]
+struct Target {
+    revision: i64,
+    requested_at: Tick,
 }
 
 impl LogWatch {
@@ -70,97 +78,112 @@ impl LogWatch {
             .with_filters([WatchFilterType::NoDelete])
             .with_start_revision(revision);
         let (stream, link) = connection.watch(&keys.log(""), &options).await?;
-        let mut watch = Self {
+        Ok(Self {
+            check: Check::schedule(&connection, &keys, &clock),
             connection,
             keys,
             clock,
             link,
             stream,
             revision,
-            next_check: JoinSet::new(),
-            check: None,
-        };
-        watch.schedule_check();
-        Ok(watch)
+        })
     }
 
     /// Returns `None` if the log must be listed again. Abandons a server that fails a check.
     pub(crate) async fn next(&mut self) -> Result<Option<Watched>, Fault> {
         loop {
-            if let Some(check) = self.check.take_if(|check| check.has_passed) {
-                self.revision = check.revision;
-                self.schedule_check();
-                return Ok(Some(Watched::CurrentAt(check.started_at)));
+            match self.check.target {
+                // A listing finds out whether the server is stale, or was restored.
+                Some(target) if target.revision < self.revision => return Ok(None),
+                Some(target) if self.check.reached >= Some(target.revision) => {
+                    self.revision = target.revision;
+                    self.check = Check::schedule(&self.connection, &self.keys, &self.clock);
+                    return Ok(Some(Watched::CurrentAt(target.requested_at)));
+                }
+                _ => {}
             }
-            let response = match &mut self.check {
-                Some(check) => check.receive(&mut self.stream).await,
-                None => tokio::select! {
-                    response = self.stream.message() => response.ok().flatten(),
-                    Some(check) = self.next_check.join_next() => {
-                        match check.unwrap_or(Err(Fault::NoAnswer)) {
-                            // No other server is better, and a new listing would add to their load.
-                            Err(Fault::NoAnswer) => self.schedule_check(),
-                            // A listing finds out whether the server is stale, or was restored.
-                            Ok(check) if check.revision < self.revision => return Ok(None),
-                            check => self.check = Some(check?),
-                        }
-                        continue;
-                    }
-                },
-            };
-            match response {
-                Some(response) if response.canceled() => return Ok(None),
-                Some(response) if response.events().is_empty() => {}
-                Some(response) => return Ok(Some(Watched::Records(response))),
-                None => {
+            match self.check.step(&mut self.stream).await {
+                Ok(Some(response)) if response.canceled() => return Ok(None),
+                Ok(Some(response)) if !response.events().is_empty() => {
+                    return Ok(Some(Watched::Records(response)));
+                }
+                Ok(_) => {}
+                Err(fault) => {
                     self.connection.servers().abandon(&self.link);
-                    return Err(Fault::NoAnswer);
+                    return Err(fault);
                 }
             }
         }
     }
-
-    fn schedule_check(&mut self) {
-        let connection = Arc::clone(&self.connection);
-        let clock = Arc::clone(&self.clock);
-        let key = self.keys.key("id");
-        self.next_check.spawn(async move {
-            sleep(CHECK_INTERVAL).await;
-            let started_at = clock.now();
-            let count_only = GetOptions::new().with_count_only();
-            let response = connection.get(&key, &count_only).await?;
-            Ok(Check {
-                revision: response.header().ok_or(Fault::Unreadable)?.revision(),
-                started_at,
-                time_left: CATCH_UP_MAX,
-                progress_due: Instant::now(),
-                has_passed: false,
-            })
-        });
-    }
 }
 
 impl Check {
-    /// The next response of the watch. `None` if the stream has ended, or the time has run out.
-    async fn receive(&mut self, stream: &mut WatchStream) -> Option<WatchResponse> {
-        while !self.time_left.is_zero() {
-            let now = Instant::now();
-            if now >= self.progress_due {
-                self.progress_due = now + PROGRESS_INTERVAL;
-                let request = timeout_at(self.progress_due, stream.request_progress());
-                request.await.ok()?.ok()?;
+    fn schedule(connection: &Arc<Connection>, keys: &Keys, clock: &Arc<dyn Clock>) -> Self {
+        let mut read = JoinSet::new();
+        read.spawn(read_target(
+            Arc::clone(connection),
+            keys.key("id"),
+            Arc::clone(clock),
+        ));
+        Self {
+            read,
+            target: None,
+            reached: None,
+            time_left: CHECK_INTERVAL + CATCH_UP_MAX,
+            progress_due: Instant::now() + CHECK_INTERVAL,
+        }
+    }
+
+    /// Waits for a response of the watch, for the target, or until progress is due.
+    async fn step(&mut self, stream: &mut WatchStream) -> Result<Option<WatchResponse>, Fault> {
+        if self.time_left.is_zero() {
+            return Err(Fault::NoAnswer);
+        }
+        let began = Instant::now();
+        if began >= self.progress_due {
+            self.progress_due = began + PROGRESS_INTERVAL;
+            let requested = timeout_at(self.progress_due, stream.request_progress()).await;
+            requested.ok().and_then(Result::ok).ok_or(Fault::NoAnswer)?;
+        }
+        let response = tokio::select! {
+            response = stream.message() => Some(response.ok().flatten().ok_or(Fault::NoAnswer)?),
+            Some(target) = self.read.join_next() => {
+                self.target = Some(target.unwrap_or(Err(Fault::NoAnswer))?);
+                None
             }
-            let received = timeout_at(self.progress_due, stream.message()).await;
-            // A timer that fires late is not the server's fault.
-            let waited = now.elapsed().min(PROGRESS_INTERVAL);
-            self.time_left = self.time_left.saturating_sub(waited);
-            if let Ok(response) = received {
-                let response = response.ok()??;
-                self.has_passed = reached_revision(&response) >= Some(self.revision);
-                return Some(response);
+            () = sleep_until(self.progress_due) => None,
+        };
+        // A slow reader and a timer that fires late are not the server's fault.
+        let waited = Instant::now().min(self.progress_due) - began;
+        self.time_left = self.time_left.saturating_sub(waited);
+        if let Some(response) = &response {
+            self.reached = self.reached.max(reached_revision(response));
+            if self.target.is_none() {
+                self.time_left = self.time_left.max(CATCH_UP_MAX);
             }
         }
-        None
+        Ok(response)
+    }
+}
+
+async fn read_target(
+    connection: Arc<Connection>,
+    key: String,
+    clock: Arc<dyn Clock>,
+) -> Result<Target, Fault> {
+    let count_only = GetOptions::new().with_count_only();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let requested_at = clock.now();
+        let response = match connection.get(&key, &count_only).await {
+            // No other server is better, and a new listing would add to their load.
+            Err(Fault::NoAnswer) => continue,
+            response => response?,
+        };
+        return Ok(Target {
+            revision: response.header().ok_or(Fault::Unreadable)?.revision(),
+            requested_at,
+        });
     }
 }
 
