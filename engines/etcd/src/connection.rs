@@ -263,7 +263,7 @@ impl Connection {
         match result {
             Ok(_) => self.login.record_success(),
             Err(Fault::StaleToken) if self.options().user.is_none() => return Err(Fault::Denied),
-            Err(Fault::StaleToken) => self.login.discard(&token),
+            Err(Fault::StaleToken) => self.login.renew(&token),
             Err(fault) if fault.is_link_failure() => self.servers.abandon(&link),
             Err(_) => {}
         }

@@ -21,6 +21,9 @@ use tokio::time::{sleep, timeout};
 /// How long a refused password is not sent again. It costs the server as much as a correct one.
 const REFUSAL_RETENTION: Duration = Duration::from_secs(3);
 
+/// The pause before each probe of a server with a login in flight. Most logins take less.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+
 /// The timeout of a login, as a multiple of that of a request.
 const TIMEOUT_FACTOR: u32 = 10;
 
@@ -59,7 +62,7 @@ impl Login {
         let mut outcome = {
             let mut latest = self.latest.lock();
             latest.take_if(|latest| latest.may_be_retried());
-            let start = || Latest::start(Arc::clone(&self.servers), user.clone());
+            let start = || Latest::start(Arc::clone(&self.servers), user.clone(), Duration::ZERO);
             latest.get_or_insert_with(start).outcome.clone()
         };
         match outcome.wait_for(Option::is_some).await.as_deref() {
@@ -68,9 +71,18 @@ impl Login {
         }
     }
 
-    /// Discards a token that a server has refused, unless it was replaced already.
-    pub(crate) fn discard(&self, token: &Token) {
-        self.latest.lock().take_if(|latest| latest.has(token));
+    /// Replaces a token that a server has refused, unless another request has done so.
+    ///
+    /// That server has just answered, and is probably getting the logins of all brokers, which would
+    /// slow the next server as much. So it gets as long as a session can spare.
+    pub(crate) fn renew(&self, token: &Token) {
+        let options = self.servers.options();
+        let patience = options.timeout.min(options.session_ttl / 2);
+        if let (Some(latest), Some(user)) = (&mut *self.latest.lock(), &options.user)
+            && latest.has(token)
+        {
+            *latest = Latest::start(Arc::clone(&self.servers), user.clone(), patience);
+        }
     }
 
     pub(crate) fn record_success(&self) {
@@ -91,11 +103,11 @@ impl Login {
 }
 
 impl Latest {
-    fn start(servers: Arc<Servers>, user: (String, String)) -> Self {
+    fn start(servers: Arc<Servers>, user: (String, String), patience: Duration) -> Self {
         let (sender, outcome) = watch::channel(None);
         tokio::spawn(async move {
             let token = tokio::select! {
-                token = log_in(&servers, &user) => token,
+                token = log_in(&servers, &user, patience) => token,
                 () = sleep(servers.options().timeout * TIMEOUT_FACTOR) => Err(Fault::NoAnswer),
                 () = sender.closed() => return,
             };
@@ -123,9 +135,14 @@ impl Latest {
     }
 }
 
-/// Logs in at the current server, and also at the next one whenever a server stops answering.
-/// Returns the first answer, or the last fault once no login is in flight.
-async fn log_in(servers: &Servers, user: &(String, String)) -> Result<Token, Fault> {
+/// Logs in at the current server, and also at the next one whenever a server answers nothing for
+/// the attempt timeout, or for `patience` if that is longer. Returns the first answer, or the last
+/// fault once no login is in flight.
+async fn log_in(
+    servers: &Servers,
+    user: &(String, String),
+    patience: Duration,
+) -> Result<Token, Fault> {
     // Behind a single address, each connection may lead to another server.
     let server_of = |link: &Link| match servers.count() {
         1 => link.turn,
@@ -140,7 +157,7 @@ async fn log_in(servers: &Servers, user: &(String, String)) -> Result<Token, Fau
             let link = link.clone();
             in_flight.push(async move { (authenticate(&link, user).await, link) });
         }
-        let limit = servers.attempt_timeout(attempt);
+        let limit = servers.attempt_timeout(attempt).max(patience);
         tokio::select! {
             Some((token, link)) = in_flight.next() => match token {
                 Err(fault) if fault.is_link_failure() => {
@@ -182,7 +199,7 @@ async fn authenticate(link: &Link, user: &(String, String)) -> Result<Token, Fau
 async fn until_unresponsive(link: &Link, limit: Duration) {
     let read = |client: Client| async move { client.kv_client().get("health", None).await };
     loop {
-        sleep(limit / 4).await;
+        sleep(PROBE_INTERVAL).await;
         let response = timeout(limit, link.send(None, read)).await;
         let response = response.unwrap_or(Err(Fault::NoAnswer));
         if response.is_err_and(Fault::is_link_failure) {

@@ -264,6 +264,15 @@ impl Etcd {
         });
     }
 
+    /// Sets the password of `root`. That revokes its tokens, even if the password stays the same.
+    pub fn set_password(&self, old: &str, new: &str) {
+        self.operate(0, |mut client| async move {
+            let user = ("root".to_owned(), old.to_owned());
+            client.update_user(Some(user)).await?;
+            client.user_change_password("root", new).await.map(drop)
+        });
+    }
+
     pub fn connect(&self, options: Options) -> EtcdCluster {
         EtcdCluster::connect(self.endpoints(), options.wait_for_servers(TIMEOUT)).unwrap()
     }

@@ -104,6 +104,27 @@ fn readers_report_their_lag_until_the_load_balancer_has_another_server() {
     until("the broker has caught up", claims_to_have_read_it);
 }
 
+/// The server refuses the token, and hangs at the login that should replace it.
+#[test]
+fn token_is_renewed_past_the_server_behind_a_load_balancer() {
+    let etcd = Etcd::start(3, &[]);
+    etcd.enable_auth();
+    let healthy = etcd.leader();
+    let hung = (healthy + 1) % 3;
+    let load_balancer = Proxy::start(etcd.port(hung));
+    let options = Options::default().user("root", "secret");
+    let cluster = EtcdCluster::connect([endpoint(load_balancer.port())], options).unwrap();
+    let registry = cluster.registry();
+    etcd.set_password("secret", "secret");
+    etcd.operate(hung, |mut client| async move {
+        // A linearizable read waits for that change, even if it is refused.
+        Ok(client.get("any", None).await.is_ok())
+    });
+    let _disk = etcd.hang_disk(hung);
+    load_balancer.redirect(etcd.port(healthy));
+    until("it has a new token", || registry.members().is_ok());
+}
+
 /// The login is the first write, so the server answers reads until then.
 #[test]
 fn login_gets_past_the_server_behind_a_load_balancer() {

@@ -18,15 +18,6 @@ fn with_user(options: Options) -> Options {
     options.user("root", "secret")
 }
 
-/// Revokes all tokens, even if the password stays the same.
-fn set_password(etcd: &Etcd, old: &str, new: &str) {
-    etcd.operate(0, |mut client| async move {
-        let user = ("root".to_owned(), old.to_owned());
-        client.update_user(Some(user)).await?;
-        client.user_change_password("root", new).await.map(drop)
-    });
-}
-
 /// Proxies for one client, which count how often it sends its password.
 struct LoginCounter {
     proxies: [Proxy; 3],
@@ -110,7 +101,7 @@ fn refused_password_is_not_sent_with_each_request() {
     let etcd = Etcd::one();
     etcd.enable_auth();
     let registry = etcd.connect(with_user(patient())).registry();
-    set_password(&etcd, "secret", "changed");
+    etcd.set_password("secret", "changed");
     let before = etcd.metric(LOGINS);
     for _ in 0..100 {
         let error = registry.members().unwrap_err().to_string();
@@ -118,7 +109,7 @@ fn refused_password_is_not_sent_with_each_request() {
     }
     assert!(etcd.metric(LOGINS) - before < 10.0);
 
-    set_password(&etcd, "changed", "secret");
+    etcd.set_password("changed", "secret");
     until("it logs in again", || registry.members().is_ok());
 }
 
@@ -147,7 +138,7 @@ fn token_is_not_kept_forever_after_a_restore() {
     let log = etcd.connect(options).log();
     etcd.enable_auth();
     let backup = etcd.copy_state();
-    (0..20).for_each(|_| set_password(&etcd, "secret", "secret"));
+    (0..20).for_each(|_| etcd.set_password("secret", "secret"));
     until("it has a token", || log.tail(Position::ZERO).is_ok());
     etcd.restore_backup(&backup);
     until("it has a new token", || log.tail(Position::ZERO).is_ok());
