@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A store that has not answered for this long counts as lost. Readers of an idle log hear from it
-/// more than once a second.
+/// about once a second, or more often.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
 /// A read-only view of a cluster's log that does not join the cluster, for tools and tests.
