@@ -100,8 +100,8 @@ impl Options {
     }
 
     /// How long to wait for one server before also trying the next. It is limited to a quarter of
-    /// [`session_ttl`](Self::session_ttl), and then doubles each time all servers have been tried.
-    /// Default: 1 second.
+    /// [`session_ttl`](Self::session_ttl) and half of [`timeout`](Self::timeout), and then doubles
+    /// each time all servers have been tried. Default: 1 second.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;

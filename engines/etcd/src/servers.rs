@@ -84,9 +84,9 @@ impl Servers {
     }
 
     /// How long to wait for one server. A session must survive a server that does not respond, so
-    /// this is a small part of its TTL.
+    /// this is a small part of its TTL. A request that timed out first would never leave that server.
     pub(crate) fn attempt_timeout(&self, attempt: usize) -> Duration {
-        let limit = self.options.attempt_timeout;
+        let limit = self.options.attempt_timeout.min(self.options.timeout / 2);
         limit.min(self.options.session_ttl / ATTEMPTS_PER_TTL) * self.backoff(attempt)
     }
 

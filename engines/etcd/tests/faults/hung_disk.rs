@@ -3,10 +3,14 @@
 use crate::brokers::Brokers;
 use deedbook::channel::Follower;
 use deedbook::clock::{BootClock, Clock};
+use deedbook::ids::Position;
 use deedbook_etcd::{EtcdCluster, Options};
-use deedbook_test_support::etcd::{Etcd, endpoint};
-use deedbook_test_support::{Process, Proxy, TIMEOUT, child_test, loopback, required_env, until};
+use deedbook_test_support::etcd::{Etcd, endpoint, patient};
+use deedbook_test_support::{
+    Process, Proxy, TIMEOUT, child_test, eventually, loopback, required_env, until,
+};
 use std::io;
+use std::time::Duration;
 use tempfile::NamedTempFile;
 
 const WATCHERS: &str = "etcd_debugging_mvcc_watcher_total ";
@@ -102,6 +106,23 @@ fn readers_report_their_lag_until_the_load_balancer_has_another_server() {
     load_balancer.redirect(etcd.port(healthy));
     until("it has reconnected", || follower.is_connected());
     until("the broker has caught up", claims_to_have_read_it);
+}
+
+#[test]
+fn reader_leaves_although_its_timeout_is_below_the_attempt_timeout() {
+    let etcd = Etcd::start(3, &[]);
+    let healthy = etcd.leader();
+    let hung = (healthy + 1) % 3;
+    let endpoints = [hung, healthy].map(|server| endpoint(etcd.port(server)));
+    let writer = EtcdCluster::connect([&endpoints[1]], patient()).unwrap();
+    let options = Options::default().timeout(Duration::from_millis(900));
+    let cluster = EtcdCluster::connect(endpoints, options.wait_for_servers(TIMEOUT)).unwrap();
+    let follower = eventually("it opens", || Follower::open(&cluster.clone().into()).ok());
+    assert!(follower.wait_ready(TIMEOUT));
+
+    let _disk = etcd.hang_disk(hung);
+    let session = writer.registry().register(&"a:1".parse().unwrap()).unwrap();
+    assert!(follower.wait_for(Position::new(session.get()), TIMEOUT));
 }
 
 /// The server refuses the token, and hangs at the login that should replace it.
