@@ -10,11 +10,16 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::fmt::Display;
 use std::sync::Arc;
+use std::thread;
+use tokio::sync::{Semaphore, oneshot};
+use tower::BoxError;
 
 pub(crate) struct Certificates {
     tls: Tls,
     /// Guards the result of the last successful load. Held to copy or replace it.
     last_usable: Mutex<Option<Arc<ClientConfig>>>,
+    /// Allows one load at a time, so that threads do not pile up on a hung file system.
+    loading: Arc<Semaphore>,
     failures: Arc<Failures>,
 }
 
@@ -31,6 +36,7 @@ impl Certificates {
         Self {
             tls,
             last_usable: Mutex::default(),
+            loading: Arc::new(Semaphore::new(1)),
             failures,
         }
     }
@@ -42,9 +48,22 @@ impl Certificates {
         ServerName::try_from(name.to_owned()).map_err(|_| TlsFault::OtherName)
     }
 
-    /// Reads the files, which blocks. They are not replaced atomically, so the last usable contents
-    /// stand in for unusable ones.
-    pub(crate) fn load(&self) -> Result<Arc<ClientConfig>, TlsFault> {
+    /// Reads the files on a new thread. The runtime may be the application's, and heartbeats must
+    /// not wait for room in its blocking pool.
+    pub(crate) async fn load(self: Arc<Self>) -> Result<Arc<ClientConfig>, BoxError> {
+        let permit = Arc::clone(&self.loading).acquire_owned().await?;
+        let (sender, loaded) = oneshot::channel();
+        let builder = thread::Builder::new().name("deedbook-tls".to_owned());
+        builder.spawn(move || {
+            // The connection may have been given up.
+            let _ = sender.send(self.load_blocking());
+            drop(permit);
+        })?;
+        Ok(loaded.await??)
+    }
+
+    /// Files are not replaced atomically, so the last usable contents stand in for unusable ones.
+    fn load_blocking(&self) -> Result<Arc<ClientConfig>, TlsFault> {
         let loaded = self.client_config();
         self.failures
             .record_attempt("load the certificates for etcd", &loaded);

@@ -120,7 +120,7 @@ struct EncryptedConnector {
 impl EncryptedConnector {
     async fn connect(self) -> Result<TokioIo<TlsStream<TcpStream>>, BoxError> {
         let stream = self.tcp.oneshot(self.uri).await?.into_inner();
-        let config = tokio::task::spawn_blocking(move || self.certificates.load()).await??;
+        let config = self.certificates.load().await?;
         let handshake = TlsConnector::from(config).connect(self.name, stream);
         Ok(TokioIo::new(timeout(self.timeout, handshake).await??))
     }

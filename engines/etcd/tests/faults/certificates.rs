@@ -3,7 +3,9 @@
 use crate::brokers::Brokers;
 use deedbook_etcd::{Error, EtcdCluster, Options, Tls, TlsFault};
 use deedbook_test_support::etcd::Etcd;
-use deedbook_test_support::{LOOPBACK, Process, Proxy, child_test, loopback, output, until};
+use deedbook_test_support::{
+    LOOPBACK, Process, Proxy, TIMEOUT, child_test, loopback, output, until,
+};
 use std::fs::{self, File};
 use std::process::Command;
 use tempfile::TempDir;
@@ -138,6 +140,27 @@ fn unusable_files_cost_no_session() {
         let problems = brokers.channels[0].status().problems;
         problems.concat().contains("client.key")
     });
+}
+
+#[test]
+fn heartbeat_reconnects_while_the_blocking_pool_is_full() {
+    let files = Files::new();
+    let etcd = files.start_servers(1);
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let runtime = builder
+        .max_blocking_threads(1)
+        .enable_all()
+        .build()
+        .unwrap();
+    let options = files.options().session_ttl(TIMEOUT).timeout(TIMEOUT);
+    let cluster = EtcdCluster::connect_on(runtime.handle().clone(), etcd.endpoints(), options);
+    let registry = cluster.wait().unwrap().unwrap().registry();
+    let session = registry.register(&"a:1".parse().unwrap()).unwrap();
+    let renewed = runtime.spawn_blocking(move || {
+        etcd.restart(0, "KILL");
+        registry.renew(session)
+    });
+    assert_eq!(runtime.block_on(renewed).unwrap(), Ok(()));
 }
 
 #[test]
