@@ -5,7 +5,7 @@ use deedbook::internal::Failures;
 use http::Uri;
 use parking_lot::Mutex;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::fmt::Display;
@@ -18,6 +18,8 @@ pub(crate) struct Certificates {
     tls: Tls,
     /// Guards the result of the last successful load. Held to copy or replace it.
     last_usable: Mutex<Option<Arc<ClientConfig>>>,
+    /// Guards the error of the last load. Held to copy or replace it.
+    last_error: Mutex<Option<String>>,
     /// Allows one load at a time, so that threads do not pile up on a hung file system.
     loading: Arc<Semaphore>,
     failures: Arc<Failures>,
@@ -36,6 +38,7 @@ impl Certificates {
         Self {
             tls,
             last_usable: Mutex::default(),
+            last_error: Mutex::default(),
             loading: Arc::new(Semaphore::new(1)),
             failures,
         }
@@ -46,6 +49,13 @@ impl Certificates {
         let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = self.tls.server_name.as_deref().unwrap_or(host);
         ServerName::try_from(name.to_owned()).map_err(|_| TlsFault::OtherName)
+    }
+
+    /// Which file the last load could not use, and why.
+    pub(crate) fn file_error(&self) -> Option<String> {
+        let has_files = matches!(self.tls.authority, Some(Pem::File(_)))
+            || matches!(self.tls.identity, Some((Pem::File(_), _)));
+        self.last_error.lock().clone().filter(|_| has_files)
     }
 
     /// Reads the files on a new thread. The runtime may be the application's, and heartbeats must
@@ -67,6 +77,7 @@ impl Certificates {
         let loaded = self.client_config();
         self.failures
             .record_attempt("load the certificates for etcd", &loaded);
+        *self.last_error.lock() = loaded.as_ref().err().map(LoadError::to_string);
         let mut last_usable = self.last_usable.lock();
         match loaded {
             Ok(config) => Ok(Arc::clone(last_usable.insert(Arc::new(config)))),
@@ -95,22 +106,23 @@ impl Certificates {
             Some(authority) => read_certificates(authority)?,
             None => rustls_native_certs::load_native_certs().certs,
         };
-        if certificates.is_empty() {
-            return Err(LoadError::NoAuthority);
-        }
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates);
-        Ok(roots)
+        match &self.tls.authority {
+            _ if !roots.is_empty() => Ok(roots),
+            Some(authority) => Err(unusable(authority)("no valid certificate")),
+            None => Err(LoadError::NoAuthority),
+        }
     }
 }
 
 fn read_certificates(source: &Pem) -> Result<Vec<CertificateDer<'static>>, LoadError> {
     let bytes = source.read().map_err(unusable(source))?;
     match CertificateDer::pem_slice_iter(&bytes).collect::<Result<Vec<_>, _>>() {
-        Ok(found) if found.is_empty() => Err(pem::Error::NoItemsFound),
-        found => found,
+        Ok(found) if !found.is_empty() => Ok(found),
+        // The parser's errors show lines as lists of numbers.
+        _ => Err(unusable(source)("incomplete, or not a PEM certificate")),
     }
-    .map_err(unusable(source))
 }
 
 fn read_key(source: &Pem) -> Result<PrivateKeyDer<'static>, LoadError> {

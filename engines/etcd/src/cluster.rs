@@ -77,7 +77,7 @@ pub enum Error {
     /// The TLS connection failed.
     #[error("TLS connection to {} failed: {reason}", .address.display())]
     Insecure {
-        /// The endpoints and prefix.
+        /// The endpoints and prefix, followed by any file of [`Tls`](crate::Tls) that is unusable.
         address: PathBuf,
         /// The cause.
         reason: TlsFault,
@@ -144,7 +144,10 @@ impl EtcdCluster {
             let address = || shared.address().to_owned();
             let unreachable = |fault: Fault| match fault {
                 Fault::Tls(reason) => Error::Insecure {
-                    address: address(),
+                    address: match shared.servers().certificates().file_error() {
+                        Some(error) => format!("{} ({error})", address().display()).into(),
+                        None => address(),
+                    },
                     reason,
                 },
                 fault => Error::Unreachable {

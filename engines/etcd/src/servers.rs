@@ -60,6 +60,10 @@ impl Servers {
         &self.options
     }
 
+    pub(crate) fn certificates(&self) -> &Certificates {
+        &self.certificates
+    }
+
     pub(crate) fn count(&self) -> usize {
         self.endpoints.len()
     }

@@ -132,6 +132,11 @@ fn unusable_files_cost_no_session() {
             fs::write(files.path(name), &whole[..length]).unwrap();
             reconnect();
         }
+        // Without one of its lines, the file is still valid PEM.
+        let mut lines = Vec::from_iter(whole.split_inclusive(|&byte| byte == b'\n'));
+        lines.remove(1);
+        fs::write(files.path(name), lines.concat()).unwrap();
+        reconnect();
         fs::write(files.path(name), whole).unwrap();
     }
     fs::copy(files.path("server.key"), files.path("client.key")).unwrap();
@@ -161,6 +166,30 @@ fn heartbeat_reconnects_while_the_blocking_pool_is_full() {
         registry.renew(session)
     });
     assert_eq!(runtime.block_on(renewed).unwrap(), Ok(()));
+}
+
+#[test]
+fn connection_error_names_the_unusable_file_but_never_a_key() {
+    let files = Files::new();
+    let etcd = files.start_servers(1);
+    let assert_names = |options, text| {
+        let error = EtcdCluster::connect(etcd.endpoints(), options)
+            .unwrap_err()
+            .to_string();
+        assert!(error.contains(text) && !error.contains("BEGIN"), "{error}");
+    };
+    for name in ["trusted.pem", "client.pem", "client.key"] {
+        let whole = files.read(name);
+        fs::remove_file(files.path(name)).unwrap();
+        assert_names(files.options(), name);
+        fs::write(files.path(name), &whole[..whole.len() / 2]).unwrap();
+        assert_names(files.options(), name);
+        fs::write(files.path(name), whole).unwrap();
+    }
+    let key = String::from_utf8(files.read("client.key")).unwrap();
+    let tls = Tls::default().authority_file(files.path("trusted.pem"));
+    let tls = tls.identity_files(files.path("client.pem"), key);
+    assert_names(Options::default().tls(tls), "in place of a path");
 }
 
 #[test]
