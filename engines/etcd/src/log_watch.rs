@@ -1,0 +1,199 @@
+//! A watch on the log that must keep proving that it is current.
+//!
+//! A server reports the progress of a watch from its own state, even if it has stopped applying
+//! changes. So a linearizable read regularly finds the revision of the cluster, and the watch has to
+//! reach it.
+
+use crate::connection::Connection;
+use crate::fault::Fault;
+use crate::keys::Keys;
+use crate::link::Link;
+use deedbook::clock::{Clock, Tick};
+use etcd_client::{
+    Event, GetOptions, KeyValue, ResponseHeader, WatchFilterType, WatchOptions, WatchResponse,
+    WatchStream,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+
+/// The pause between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a watch may be silent during a check, or behind the revision that the check has read.
+const CATCH_UP_MAX: Duration = Duration::from_millis(1_500);
+
+/// How often a check asks for progress. A server ignores that while it replays revisions.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) struct LogWatch {
+    connection: Arc<Connection>,
+    keys: Keys,
+    clock: Arc<dyn Clock>,
+    link: Link,
+    stream: WatchStream,
+    /// The revision of the last check, or else of the listing.
+    revision: i64,
+    check: Check,
+}
+
+pub(crate) enum Watched {
+    Records(WatchResponse),
+    /// All records that existed at this time have been returned.
+    CurrentAt(Tick),
+}
+
+/// The current check, including the pause before it.
+struct Check {
+    /// The task that reads the target. It also runs while the reader is busy.
+    read: JoinSet<Result<Target, Fault>>,
+    target: Option<Target>,
+    /// The highest revision that the watch has reported since the last check.
+    reached: Option<i64>,
+    /// How much longer to wait for the watch.
+    time_left: Duration,
+    progress_due: Instant,
+}
+
+/// The revision of the cluster was no higher than this at `requested_at`.
+#[derive(Clone, Copy)]
+struct Target {
+    revision: i64,
+    requested_at: Tick,
+}
+
+impl LogWatch {
+    /// The watch begins at this revision, not after it: newer servers do not report the progress of
+    /// a watch that begins in the future.
+    pub(crate) async fn open(
+        connection: Arc<Connection>,
+        keys: Keys,
+        clock: Arc<dyn Clock>,
+        revision: i64,
+    ) -> Result<Self, Fault> {
+        let options = WatchOptions::new()
+            .with_prefix()
+            .with_fragment()
+            .with_filters([WatchFilterType::NoDelete])
+            .with_start_revision(revision);
+        let (stream, link) = connection.watch(&keys.log(""), &options).await?;
+        Ok(Self {
+            check: Check::schedule(&connection, &keys, &clock),
+            connection,
+            keys,
+            clock,
+            link,
+            stream,
+            revision,
+        })
+    }
+
+    /// Returns `None` if the log must be listed again. Abandons a server that fails a check.
+    pub(crate) async fn next(&mut self) -> Result<Option<Watched>, Fault> {
+        loop {
+            match self.check.target {
+                // A listing finds out whether the server is stale, or was restored.
+                Some(target) if target.revision < self.revision => return Ok(None),
+                Some(target) if self.check.reached >= Some(target.revision) => {
+                    self.revision = target.revision;
+                    self.check = Check::schedule(&self.connection, &self.keys, &self.clock);
+                    return Ok(Some(Watched::CurrentAt(target.requested_at)));
+                }
+                _ => {}
+            }
+            match self.check.step(&mut self.stream).await {
+                Ok(Some(response)) if response.canceled() => return Ok(None),
+                Ok(Some(response)) if !response.events().is_empty() => {
+                    return Ok(Some(Watched::Records(response)));
+                }
+                Ok(_) => {}
+                Err(fault) => {
+                    self.connection.servers().abandon(&self.link);
+                    return Err(fault);
+                }
+            }
+        }
+    }
+}
+
+impl Check {
+    fn schedule(connection: &Arc<Connection>, keys: &Keys, clock: &Arc<dyn Clock>) -> Self {
+        let mut read = JoinSet::new();
+        read.spawn(read_target(
+            Arc::clone(connection),
+            keys.key("id"),
+            Arc::clone(clock),
+        ));
+        Self {
+            read,
+            target: None,
+            reached: None,
+            time_left: CHECK_INTERVAL + CATCH_UP_MAX,
+            progress_due: Instant::now() + CHECK_INTERVAL,
+        }
+    }
+
+    /// Waits for a response of the watch, for the target, or until progress is due.
+    async fn step(&mut self, stream: &mut WatchStream) -> Result<Option<WatchResponse>, Fault> {
+        if self.time_left.is_zero() {
+            return Err(Fault::NoAnswer);
+        }
+        let began = Instant::now();
+        if began >= self.progress_due {
+            self.progress_due = began + PROGRESS_INTERVAL;
+            let requested = timeout_at(self.progress_due, stream.request_progress()).await;
+            requested.ok().and_then(Result::ok).ok_or(Fault::NoAnswer)?;
+        }
+        let response = tokio::select! {
+            response = stream.message() => Some(response.ok().flatten().ok_or(Fault::NoAnswer)?),
+            Some(target) = self.read.join_next() => {
+                self.target = Some(target.unwrap_or(Err(Fault::NoAnswer))?);
+                None
+            }
+            () = sleep_until(self.progress_due) => None,
+        };
+        // A slow reader and a timer that fires late are not the server's fault.
+        let waited = Instant::now().min(self.progress_due) - began;
+        self.time_left = self.time_left.saturating_sub(waited);
+        if let Some(response) = &response {
+            self.reached = self.reached.max(reached_revision(response));
+            if self.target.is_none() {
+                self.time_left = self.time_left.max(CATCH_UP_MAX);
+            }
+        }
+        Ok(response)
+    }
+}
+
+async fn read_target(
+    connection: Arc<Connection>,
+    key: String,
+    clock: Arc<dyn Clock>,
+) -> Result<Target, Fault> {
+    let count_only = GetOptions::new().with_count_only();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let requested_at = clock.now();
+        let response = match connection.get(&key, &count_only).await {
+            // No other server is better, and a new listing would add to their load.
+            Err(Fault::NoAnswer) => continue,
+            response => response?,
+        };
+        return Ok(Target {
+            revision: response.header().ok_or(Fault::Unreadable)?.revision(),
+            requested_at,
+        });
+    }
+}
+
+/// Except in a progress notification, the header can be ahead of the events that were sent.
+fn reached_revision(response: &WatchResponse) -> Option<i64> {
+    match response.events() {
+        [] if !response.created() => response.header().map(ResponseHeader::revision),
+        events => events
+            .last()
+            .and_then(Event::kv)
+            .map(KeyValue::mod_revision),
+    }
+}
