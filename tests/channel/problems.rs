@@ -77,6 +77,48 @@ fn lasting_problem_is_published_every_ten_seconds_and_its_end_at_once() {
     assert_eq!(after_a_second(), None);
 }
 
+struct FailingPrepare;
+
+impl OwnershipHandler for FailingPrepare {
+    fn prepare(&self, _: &BundleId, _: &Origin, done: Completion) {
+        done.fail("the volume is missing");
+    }
+
+    fn acquire(&self, _: &BundleId, _: Fence, done: Completion) {
+        done.done();
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+/// A command waits a second for the report, and ignores a failure that is older than itself.
+#[test]
+fn repeated_failure_of_a_hook_is_published_within_a_second() {
+    let (cluster, clock) = manual_cluster();
+    let a = start(Channel::join(cluster.clone(), name("a")));
+    a.place(&whole()).wait_result().unwrap();
+    let b = start(Channel::join(cluster.clone(), name("b")).handler(FailingPrepare));
+    let age_after = |seconds| {
+        catch_up(&b);
+        clock.advance(Duration::from_secs(seconds));
+        catch_up(&b);
+        let reports = Health::of_members(&cluster.loads().profiles(), &b.members());
+        reports[&name("b")]
+            .last_failure
+            .as_ref()
+            .unwrap()
+            .ago
+            .as_secs()
+    };
+    for _ in 0..2 {
+        b.transfer(&whole(), &name("b")).wait_result().unwrap_err();
+        assert_eq!(age_after(1), 1);
+        assert_eq!(age_after(10), 11);
+    }
+}
+
 #[test]
 fn error_of_a_stopping_task_is_listed_for_ten_minutes() {
     let (cluster, clock) = manual_cluster();

@@ -134,8 +134,14 @@ impl HealthReporter {
         }
     }
 
-    /// Schedules a check, because a hook has failed or keys may be unserved.
-    pub(crate) fn check_soon(&mut self, now: Tick) {
+    /// Schedules a report, even if the last one has the same error: a command recognises its own
+    /// failure by its age.
+    pub(crate) fn on_hook_failed(&mut self, now: Tick) {
+        self.published = None;
+        self.check_soon(now);
+    }
+
+    fn check_soon(&mut self, now: Tick) {
         self.check_by(now.after(CHECK_INTERVAL));
     }
 

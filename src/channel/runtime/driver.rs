@@ -221,7 +221,7 @@ impl Stepper {
         let now = core.clock.now();
         match event {
             Event::Close { deadline } => self.releases.on_close(deadline.since(now)),
-            Event::HookDone { end: Err(_), .. } => self.reporting.health.check_soon(now),
+            Event::HookDone { end: Err(_), .. } => self.reporting.health.on_hook_failed(now),
             _ => {}
         }
         let mut protocol = core.protocol.write();
