@@ -9,6 +9,7 @@ mod constraints;
 mod documented_examples;
 mod explanations;
 mod global_planner;
+mod idle_bundles;
 mod known_faults;
 mod new_tenants;
 mod noisy_load;

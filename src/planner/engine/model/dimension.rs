@@ -197,6 +197,11 @@ impl Dimension {
         self.rates.is_some()
     }
 
+    /// Whether all bundles get the same amount, because nothing tells them apart.
+    pub(in crate::planner) fn is_shared_equally(&self) -> bool {
+        self.rates.is_some_and(|Rates([.., each])| each > 0.0)
+    }
+
     /// Returns what a broker uses; `None` without a usable number.
     pub(in crate::planner) fn usage(&self, report: &Report<'_>) -> Option<f64> {
         match self.source {
@@ -243,7 +248,8 @@ impl Dimension {
         })
     }
 
-    fn limit_of(&self, report: &Report<'_>) -> Option<f64> {
+    /// Returns the limit that a broker reports.
+    pub(in crate::planner) fn limit_of(&self, report: &Report<'_>) -> Option<f64> {
         let limit = match self.resource() {
             Some(kind) => report.load.resource(kind)?.limit,
             None => self.metric(report)?.limit?,

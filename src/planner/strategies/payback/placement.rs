@@ -4,26 +4,30 @@ use super::config::Config;
 use super::places::{Places, selects};
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
 use crate::planner::engine::model::{Dimension, Report};
-use crate::planner::placement::is_about_as_empty;
-use crate::planner::{ClusterLoad, DenyReason, Placement, Plan, Profile, Profiles};
+use crate::planner::placement::{Activity, IdleShares, is_about_as_empty};
+use crate::planner::{ClusterLoad, DenyReason, Placement, Plan, Profile, Profiles, Traffic};
 use std::collections::BTreeMap;
 
 /// For how many rounds of reports a bundle is remembered that no broker reports.
 const REPORTS_KEPT: u8 = 3;
 
 /// Filters the candidates by a namespace's placement rules. An inner placement chooses among the
-/// rest; without one, the broker with the lowest resulting score wins.
+/// rest; without one, the broker with the lowest resulting score wins, and idle bundles go by
+/// [`IdleShares`].
 #[derive(Debug)]
 pub(super) struct ByPlaces {
     config: Config,
     inner: Option<Box<dyn Placement>>,
     profiles: Profiles,
     dimensions: Vec<String>,
+    /// Whether each dimension has limits. Without them, points only compare the brokers.
+    has_limits: Vec<bool>,
     brokers: BTreeMap<BrokerId, Broker>,
     /// Its order is never visible.
     bundles: IdMap<BundleId, KnownBundle>,
     /// The amounts of the average bundle.
     average: Vec<f64>,
+    idle: IdleShares,
     /// The broker of each bundle, if it follows the table, which is more current than any report.
     locations: Option<BTreeMap<BundleId, BrokerId>>,
 }
@@ -41,6 +45,7 @@ struct Broker {
 #[derive(Debug, Default)]
 struct KnownBundle {
     amounts: Vec<f64>,
+    activity: Activity,
     reports_left: u8,
 }
 
@@ -51,9 +56,11 @@ impl ByPlaces {
             inner,
             profiles: Profiles::new(),
             dimensions: Vec::new(),
+            has_limits: Vec::new(),
             brokers: BTreeMap::new(),
             bundles: IdMap::default(),
             average: Vec::new(),
+            idle: IdleShares::default(),
             locations: None,
         }
     }
@@ -69,10 +76,16 @@ impl ByPlaces {
             .map_or(&self.average, |known| &known.amounts)
     }
 
-    /// Idle bundles count as average ones, so that they do not all go to one broker.
+    fn activity(&self, bundle: &BundleId) -> Activity {
+        self.bundles
+            .get(bundle)
+            .map_or(Activity::Unknown, |known| known.activity)
+    }
+
+    /// A bundle that is listed without its load counts as an average one.
     fn expected(&self, bundle: &BundleId) -> &[f64] {
         let amounts = self.reported(bundle);
-        if amounts.iter().any(|amount| *amount > 0.0) {
+        if amounts.iter().any(|amount| *amount > 0.0) || self.activity(bundle) == Activity::Idle {
             amounts
         } else {
             &self.average
@@ -159,13 +172,59 @@ impl ByPlaces {
             Some(inner) => inner.place(bundle, candidates),
             None => {
                 let coldest = self.coldest(candidates, bundle, places)?;
-                if !self.is_new(bundle) {
-                    return Some(coldest);
+                let spread = || self.spread(candidates, &coldest, bundle, places);
+                let mut best = self.is_new(bundle).then(spread);
+                if self.idle.applies_to(self.activity(bundle)) {
+                    let open = self.open_to_idle(candidates, &coldest, bundle, places);
+                    let of_namespace = |broker: &BrokerId| Some(self.of_namespace(broker, bundle));
+                    best = Some(self.idle.choose(&open, best.as_deref(), of_namespace));
                 }
-                let spread = self.spread(candidates, &coldest, bundle, places);
-                self.coldest(&spread, bundle, places)
+                best.map_or(Some(coldest), |best| self.coldest(&best, bundle, places))
             }
         }
+    }
+
+    /// Returns the candidates that neither a preference nor a limit ranks below the coldest one.
+    fn open_to_idle(
+        &self,
+        candidates: &[BrokerId],
+        coldest: &BrokerId,
+        bundle: &BundleId,
+        places: Option<&Places>,
+    ) -> Vec<BrokerId> {
+        let amounts = self.expected(bundle);
+        let mut open = candidates.to_vec();
+        if self.is_preferred(coldest, places) {
+            open.retain(|broker| self.is_preferred(broker, places));
+        }
+        if !self.overloads(coldest, amounts) {
+            open.retain(|broker| !self.overloads(broker, amounts));
+        }
+        open
+    }
+
+    /// Whether these amounts add to a dimension in which the broker is then above its limit.
+    fn overloads(&self, broker: &BrokerId, amounts: &[f64]) -> bool {
+        let gauges = self
+            .brokers
+            .get(broker)
+            .into_iter()
+            .flat_map(|known| &known.gauges);
+        let mut dimensions = gauges.zip(amounts).zip(&self.has_limits);
+        dimensions.any(|(((usage, slope), more), has_limit)| {
+            *has_limit && *more > 0.0 && (usage + more) * slope > self.config.limit_points
+        })
+    }
+
+    fn is_preferred(&self, broker: &BrokerId, places: Option<&Places>) -> bool {
+        places.is_some_and(|places| selects(&places.prefer, self.profile(broker)))
+    }
+
+    /// Returns how many bundles of this bundle's namespace a broker has.
+    fn of_namespace(&self, broker: &BrokerId, bundle: &BundleId) -> usize {
+        let known = self.brokers.get(broker);
+        let count = known.and_then(|known| known.counts.get(bundle.namespace()));
+        count.copied().unwrap_or(0)
     }
 
     /// Adds a bundle's load to a broker with 1, or removes it with -1.
@@ -176,6 +235,7 @@ impl ByPlaces {
         amounts: &[f64],
         sign: i8,
     ) {
+        self.idle.count(broker, self.activity(bundle), sign.into());
         let broker = self.brokers.entry(broker.clone()).or_default();
         broker.count(bundle.namespace(), sign.into());
         for ((usage, _), amount) in broker.gauges.iter_mut().zip(amounts) {
@@ -193,9 +253,7 @@ impl ByPlaces {
     /// Returns the points of a broker with a bundle, and the number of its bundles.
     fn rank(&self, broker: &BrokerId, amounts: &[f64], places: Option<&Places>) -> (f64, usize) {
         let mut points = self.points_with(broker, amounts).unwrap_or(f64::INFINITY);
-        let is_preferred =
-            places.is_some_and(|places| selects(&places.prefer, self.profile(broker)));
-        if is_preferred && points <= self.config.limit_points {
+        if self.is_preferred(broker, places) && points <= self.config.limit_points {
             points -= self.config.preference_points;
         }
         (
@@ -248,8 +306,7 @@ impl ByPlaces {
         places: Option<&Places>,
     ) -> Vec<BrokerId> {
         let amounts = self.expected(bundle);
-        let is_preferred =
-            |broker| places.is_some_and(|places| selects(&places.prefer, self.profile(broker)));
+        let is_preferred = |broker| self.is_preferred(broker, places);
         let (lowest, fewest) = self.rank(coldest, amounts, None);
         let is_close = |broker| {
             let (points, bundles) = self.rank(broker, amounts, None);
@@ -264,11 +321,7 @@ impl ByPlaces {
         let close = candidates.iter().filter(|broker| {
             *broker == coldest || is_close(broker) && is_preferred(broker) == is_preferred(coldest)
         });
-        let of_namespace = |broker: &BrokerId| {
-            let known = self.brokers.get(broker);
-            let count = known.and_then(|known| known.counts.get(bundle.namespace()));
-            count.copied().unwrap_or(0)
-        };
+        let of_namespace = |broker: &BrokerId| self.of_namespace(broker, bundle);
         let least = close.clone().map(of_namespace).min();
         close
             .filter(|broker| Some(of_namespace(broker)) == least)
@@ -341,6 +394,41 @@ impl ByPlaces {
             known.reports_left = REPORTS_KEPT;
         }
     }
+
+    /// Finds the idle bundles of these reports, and counts them for their brokers.
+    fn note_idle(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
+        let listed = || {
+            reports.iter().flat_map(|report| {
+                report.load.bundles.iter().map(move |(bundle, load)| {
+                    (report, bundle, load.as_ref().map(|load| &load.short_term))
+                })
+            })
+        };
+        let measured = dimensions.iter().filter(|it| !it.is_shared_equally());
+        let averages = Vec::from_iter(measured.map(|dimension| {
+            let amounts = listed()
+                .filter_map(|(report, bundle, traffic)| dimension.amount(report, bundle, traffic));
+            let (sum, count) = amounts.fold((0.0, 0.0), |(sum, count), it| (sum + it, count + 1.0));
+            (dimension, sum / count)
+        }));
+        for (report, bundle, traffic) in listed() {
+            let activities = averages.iter().filter_map(|(dimension, average)| {
+                Some(Activity::of(
+                    dimension.amount(report, bundle, traffic)?,
+                    *average,
+                ))
+            });
+            let silent = (traffic == Some(&Traffic::default())).then_some(Activity::Idle);
+            if let Some(known) = self.bundles.get_mut(bundle) {
+                known.activity = activities.max().or(silent).unwrap_or_default();
+            }
+        }
+        let activities = self.bundles.values().map(|known| known.activity);
+        self.idle = IdleShares::new(reports, dimensions, activities);
+        for (report, bundle, _) in listed() {
+            self.idle.count(report.id, self.activity(bundle), 1);
+        }
+    }
 }
 
 impl Broker {
@@ -383,6 +471,8 @@ impl Placement for ByPlaces {
             .collect();
         let is_same = names == self.dimensions;
         self.dimensions = names;
+        let has_limit = |it: &Dimension| reports.iter().any(|report| it.limit_of(report).is_some());
+        self.has_limits = dimensions.iter().map(has_limit).collect();
         self.bundles.retain(|_, known| {
             known.reports_left -= 1;
             is_same && known.reports_left > 0
@@ -391,6 +481,7 @@ impl Placement for ByPlaces {
         for report in &reports {
             self.note(report, &dimensions);
         }
+        self.note_idle(&reports, &dimensions);
         let bundles: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
         let usage = |dimension: &Dimension| {
             reports
