@@ -9,12 +9,14 @@ use deedbook::channel::Builder;
 use deedbook::clock::ManualClock;
 use deedbook::ids::{Holder, LogId, Position, SessionToken};
 use deedbook::log::{Append, EventLog, Guard, MemoryLog};
+use deedbook::ownership_log::Step;
 use deedbook::planner::Placement;
 use deedbook::protocol::Config;
 use deedbook::state::{Body, CHANGES_MAX, Change, Entry, Record};
 use deedbook::table::Table;
 use deedbook::{
-    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, Namespace, OwnershipHandler,
+    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, Namespace, NextState,
+    OwnershipHandler, OwnershipLog,
 };
 use parking_lot::{Mutex, MutexGuard};
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
@@ -315,4 +317,22 @@ fn move_does_not_copy_the_plan() {
 fn move_does_not_copy_the_failing_bundles() {
     let [few, many] = [1, 1_000].map(|failing| cost_of_moves(240, failing));
     assert!(many < 2 * few, "{few} and {many} bytes");
+}
+
+/// One is the step's list of changes, and the other the rows of its verdict.
+#[test]
+fn validated_step_allocates_twice() {
+    let _scene = Scene::new();
+    let mut log = OwnershipLog::memory();
+    let bundles = log
+        .ensure_namespace(&"shop/carts".parse().unwrap(), Cuts::bundles(1_000))
+        .unwrap();
+    let to = &BrokerId::new("a").unwrap();
+    let [_, allocations] = [NextState::Assigning { to }, NextState::Owned].map(|next| {
+        let before = ALLOCATOR.stats().allocations;
+        let steps = bundles.iter().map(|bundle| Step::new(to, bundle, next));
+        assert!(log.append_batch(steps).unwrap().iter().all(Result::is_ok));
+        ALLOCATOR.stats().allocations - before
+    });
+    assert!(allocations < 3 * bundles.len(), "{allocations}");
 }

@@ -1,6 +1,7 @@
 //! The log, the compactor and the table view, used without brokers.
 
 mod balancing_loop;
+mod batches;
 mod departed;
 #[path = "../../../examples/table_view.rs"]
 mod example;

@@ -15,6 +15,7 @@ pub mod import;
 pub mod load_files;
 pub mod load_report;
 pub mod load_table;
+pub mod ownership_batches;
 pub mod ownership_log;
 pub mod plan;
 pub mod postgres_address;

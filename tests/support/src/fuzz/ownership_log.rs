@@ -5,6 +5,8 @@
 //! - A refused write never appears. One with an unknown outcome appears whole or not at all, and the
 //!   next successful opening decides which.
 //! - A call fails only after a fault, and the log works again once it is reopened without faults.
+//!
+//! The same input also drives [`ownership_batches`](super::ownership_batches), whose steps may be invalid.
 
 use super::bytes::Bytes;
 use crate::fixtures::{broker, namespace, split_plan};
@@ -29,6 +31,8 @@ type Owners = BTreeMap<BundleId, Option<BrokerId>>;
 
 /// Runs the actions that `data` describes.
 pub fn check(data: &[u8]) {
+    super::ownership_batches::check(data);
+
     let mut bytes = Bytes::new(data);
     let mut world = World::new(&mut bytes);
     let mut log = world.open();
