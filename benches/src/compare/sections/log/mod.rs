@@ -49,16 +49,6 @@ pub(super) fn durable_groups(setting: &Setting) -> Subject {
     )
 }
 
-/// The rate at which the log in files syncs `count` appends in batches of `size`.
-pub(super) fn durable_batches(
-    name: &'static str,
-    setting: &Setting,
-    count: usize,
-    size: usize,
-) -> Subject {
-    ours::batches(name, setting, &Work::new(count, 1), size)
-}
-
 fn one_at_a_time(setting: &Setting) -> Case {
     let count = setting.count(4000, 10);
     let work = Work::new(count, 1);
