@@ -8,9 +8,9 @@ use deedbook::ids::{Epoch, Fence, Holder, LogId, Position, SessionToken};
 use deedbook::log::file::{Durability, FileLog};
 use deedbook::log::{EventLog, Member, MemberLog, MemoryLog};
 use deedbook::snapshot::Snapshot;
-use deedbook::state::{Facts, Phase, Record, Row};
+use deedbook::state::{Body, Change, Entry, Facts, Phase, RULES_VERSION, Record, Row};
 use deedbook::table::Table;
-use deedbook::{Channel, Cluster, Cuts, KeyRange, Route};
+use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange, Route};
 use deedbook_bench::compare::corpus::{broker, bundles};
 use deedbook_cli::history::{Shape, write_log};
 use parking_lot::{Mutex, MutexGuard};
@@ -86,6 +86,51 @@ fn table(count: usize) -> Table {
         (bundle, row)
     });
     Table::from_snapshot(Position::new(2), facts, rows).unwrap()
+}
+
+/// All bundles are offered, and then released. Only their entries in the indexes should remain.
+#[test]
+fn table_returns_the_memory_of_ended_offers() {
+    const COUNT: usize = 30_000;
+    let _alone = alone();
+    let mut table = table(COUNT);
+    let holders = Vec::from_iter(table.holders().cloned());
+    let apply = |table: &mut Table, author: &Holder, epoch, body| {
+        let entry = Entry {
+            author: author.clone(),
+            counter: table.next().get(),
+            epoch,
+            body,
+        };
+        let applied = table.apply(table.next(), &entry).unwrap().unwrap();
+        applied.outcome.unwrap();
+    };
+    let raise = Body::RaiseRules {
+        version: RULES_VERSION,
+    };
+    apply(&mut table, &holders[0], Some(Epoch::new(1)), raise);
+
+    let before = ALLOCATOR.current_usage();
+    let successor = BrokerId::new("successor").unwrap();
+    let offer = Record::Assigning {
+        destination: successor.clone(),
+    };
+    let [offered, ended] = [Some(offer), None].map(|offer| {
+        for holder in &holders {
+            let release = Record::Releasing {
+                source: holder.clone(),
+                destination: Some(successor.clone()),
+            };
+            let changes = Vec::from_iter(table.held_by(holder).map(|(bundle, row)| Change {
+                bundle: bundle.clone(),
+                expected: row.version,
+                next: Some(offer.as_ref().unwrap_or(&release).clone()),
+            }));
+            apply(&mut table, holder, None, Body::Changes(changes));
+        }
+        ALLOCATOR.current_usage() - before
+    });
+    assert!(ended < offered / 2, "{ended} of {offered} bytes are left");
 }
 
 /// The size of the buffers for reading, for what is decoded ahead, and for writing, in bytes.

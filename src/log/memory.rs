@@ -8,7 +8,7 @@ use super::{
     TailItem, TrimError,
 };
 use crate::clock::{Clock, Tick};
-use crate::ids::{EntryId, Epoch, LogId, Position};
+use crate::ids::{EntryId, Epoch, LogId, Position, Shrinking};
 use crate::pending::{self, Pending};
 use crate::sync::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
@@ -48,8 +48,8 @@ struct Shared {
 struct Inner {
     /// The position of the first retained payload. The others follow without a gap.
     first: Position,
-    payloads: VecDeque<Payload>,
-    ids: HashMap<EntryId, Position>,
+    payloads: Shrinking<VecDeque<Payload>>,
+    ids: Shrinking<HashMap<EntryId, Position>>,
     members: Members,
     snapshot: Option<Snapshot>,
     wakers: Wakers,
@@ -67,8 +67,8 @@ impl MemoryLog {
     pub fn new(id: LogId, clock: Arc<dyn Clock>) -> Self {
         let inner = Inner {
             first: Position::ZERO.next(),
-            payloads: VecDeque::new(),
-            ids: HashMap::new(),
+            payloads: Shrinking::default(),
+            ids: Shrinking::default(),
             members: Members::default(),
             snapshot: None,
             wakers: Wakers::default(),

@@ -475,8 +475,7 @@ impl AttemptFold {
 
     fn forget(&mut self, bundle: &BundleId) {
         let bundles = &mut self.attempts.bundles;
-        if !bundles.is_empty() && bundles.remove(bundle).is_some() && bundles.is_empty() {
-            bundles.shrink_to_fit();
+        if bundles.remove(bundle).is_some() && bundles.is_empty() {
             self.attempts.recovery = None;
         }
     }

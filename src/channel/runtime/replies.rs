@@ -154,7 +154,7 @@ impl Replies {
             ..Waiting::default()
         };
         let waiting = mem::replace(&mut *self.waiting.lock(), closed);
-        for reply_to in waiting.requests.into_values() {
+        for reply_to in waiting.requests.into_inner().into_values() {
             reply_to.send(Answer::Closed);
         }
     }

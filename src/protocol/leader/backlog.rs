@@ -6,7 +6,7 @@
 //! [invalidate](Backlog::invalidate) the backlog, and the next round rebuilds it from the table.
 
 use crate::clock::Tick;
-use crate::ids::{BundleId, IdMap, Position};
+use crate::ids::{BundleId, IdMap, Position, Shrinking};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A work queue. It may list a bundle twice, or one that needs nothing any more.
@@ -19,7 +19,7 @@ pub(crate) struct Backlog {
     /// before it, and those of one entry then leave together.
     in_flight: BTreeMap<Position, Vec<BundleId>>,
     /// The bundles for the current round, or those for which the last one had no room.
-    ready: VecDeque<BundleId>,
+    ready: Shrinking<VecDeque<BundleId>>,
     delayed: BTreeMap<Tick, Vec<BundleId>>,
 }
 
@@ -77,7 +77,7 @@ impl Backlog {
 
     pub(super) fn begin_round(&mut self, now: Tick) {
         // These go first, because a client may be waiting. The order of the map is random.
-        let mut added = Vec::from_iter(std::mem::take(&mut self.added).into_keys());
+        let mut added = Vec::from_iter(std::mem::take(&mut self.added).into_inner().into_keys());
         added.extend(std::mem::take(&mut self.in_flight).into_values().flatten());
         added.sort_unstable();
         added.dedup();

@@ -39,10 +39,8 @@ impl Quarantine {
     /// Reads the row and the attempts of a bundle again.
     #[inline]
     pub(super) fn update(&mut self, table: &Table, bundle: &BundleId) {
-        if !self.versions.is_empty()
-            && let Some((bundle, version)) = self.versions.remove_entry(bundle)
-        {
-            self.waiting.remove(&(version, bundle));
+        if let Some(version) = self.versions.remove(bundle) {
+            self.waiting.remove(&(version, bundle.clone()));
         }
         if table.crashes(bundle) > 1
             && let Some(row) = table.get(bundle)

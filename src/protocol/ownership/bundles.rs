@@ -274,9 +274,6 @@ impl Bundles {
     /// Ends the delay of a bundle's `acquire`. Returns when it began, unless the ownership has
     /// changed since.
     pub(crate) fn take_delay(&mut self, bundle: &BundleId, row: Option<&Row>) -> Option<Tick> {
-        if self.delayed.is_empty() {
-            return None;
-        }
         let delayed = self.delayed.remove(bundle)?;
         (row?.fence == delayed.fence).then_some(delayed.since)
     }

@@ -334,9 +334,7 @@ impl Ownership<'_> {
         self.preparations
             .on_acquire(&mut self.bundles.local, self.output, bundle);
         self.on_return(bundle);
-        if !self.bundles.suspects.is_empty() {
-            self.bundles.suspects.remove(bundle);
-        }
+        self.bundles.suspects.remove(bundle);
         let hook = Hook::Acquire {
             bundle: bundle.clone(),
             fence,

@@ -127,7 +127,7 @@ impl Operations {
         self.touched.pop_first()
     }
 
-    pub(crate) const fn has_touched(&self) -> bool {
+    pub(crate) fn has_touched(&self) -> bool {
         !self.touched.is_empty()
     }
 
@@ -266,12 +266,14 @@ impl Operations {
         let operation = self.all.remove(&id)?;
         if let Some(bundle) = operation.subject.bundle() {
             self.steered.remove(&id);
-            if let Entry::Occupied(mut ids) = self.by_bundle.entry(bundle.clone()) {
-                ids.get_mut().retain(|other| *other != id);
-                if ids.get().is_empty() {
-                    ids.remove();
+            self.by_bundle.shrink_after(|by_bundle| {
+                if let Entry::Occupied(mut ids) = by_bundle.entry(bundle.clone()) {
+                    ids.get_mut().retain(|other| *other != id);
+                    if ids.get().is_empty() {
+                        ids.remove();
+                    }
                 }
-            }
+            });
         } else {
             self.drains.remove(&id);
             if self.by_subject.get(&operation.subject) == Some(&id) {
