@@ -334,5 +334,6 @@ fn validated_step_allocates_twice() {
         assert!(log.append_batch(steps).unwrap().iter().all(Result::is_ok));
         ALLOCATOR.stats().allocations - before
     });
-    assert!(allocations < 3 * bundles.len(), "{allocations}");
+    // The batch has a few buffers of its own.
+    assert!(allocations <= 2 * bundles.len() + 100, "{allocations}");
 }

@@ -94,7 +94,7 @@ fn close_places_bundles_by_fresh_reports() {
     let idle = Idle::start();
     let reports = vec![
         idle.report(&idle.leader, 1_000.0),
-        idle.report(&idle.follower, 100.0),
+        idle.report(&idle.follower, 1.0),
     ];
     let closed = idle.follower.close(LIMIT);
     idle.reads

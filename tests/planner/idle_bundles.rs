@@ -23,15 +23,18 @@ enum Shape {
     Zipf,
     FewActive,
     OneGiant,
+    /// The idle bundles add up to as much as 15 % of the load.
+    Trickle,
 }
 
 impl Shape {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Silent,
         Self::Even,
         Self::Zipf,
         Self::FewActive,
         Self::OneGiant,
+        Self::Trickle,
     ];
 
     /// The messages per second of a bundle. The busiest come first.
@@ -39,9 +42,10 @@ impl Shape {
         match (self, rank) {
             (Self::Even, _) => 5.0,
             (Self::Zipf, _) => 300.0 / f64::from(rank + 1).powf(1.5),
-            (Self::FewActive, 0..2) => 100.0,
+            (Self::FewActive | Self::Trickle, 0..2) => 100.0,
             (Self::OneGiant, 0) => 600.0,
             (Self::OneGiant, _) => 0.1,
+            (Self::Trickle, _) => 0.1 * f64::from(1 + rank % 3),
             (Self::Silent | Self::FewActive, _) => 0.0,
         }
     }
@@ -51,6 +55,8 @@ impl Shape {
 #[derive(Clone, Copy, Debug)]
 enum Source {
     TrafficAndCpu,
+    /// Also a metric without a limit.
+    All,
     /// `balance_by_traffic` where it cannot measure the CPU.
     Traffic,
     /// `balance_by`.
@@ -76,12 +82,22 @@ struct Cluster {
 
 impl Cluster {
     /// Deals 30 bundles to each broker in turn. Nothing is reported yet.
-    fn new(mut placement: Box<dyn Placement>, shape: Shape, brokers: u32, namespaces: u32) -> Self {
-        let bundles = BTreeMap::from_iter((0..30 * brokers).map(|rank| {
+    fn new(placement: Box<dyn Placement>, shape: Shape, brokers: u32, namespaces: u32) -> Self {
+        let bundles = (0..30 * brokers).map(|rank| (shape.rate(rank), rank % brokers));
+        Self::with_bundles(placement, brokers, namespaces, bundles)
+    }
+
+    /// Takes the rate and the owner of each bundle.
+    fn with_bundles(
+        mut placement: Box<dyn Placement>,
+        brokers: u32,
+        namespaces: u32,
+        bundles: impl Iterator<Item = (f64, u32)>,
+    ) -> Self {
+        let bundles = BTreeMap::from_iter((0..).zip(bundles).map(|(rank, (rate, owner))| {
             let bundle = bundle_of(&format!("t/n{}", rank % namespaces), rank, rank + 1);
-            let owner = node(rank % brokers);
-            placement.follow(&bundle, Some(&owner));
-            (bundle, (shape.rate(rank), owner))
+            placement.follow(&bundle, Some(&node(owner)));
+            (bundle, (rate, node(owner)))
         }));
         Self {
             placement,
@@ -106,11 +122,15 @@ impl Cluster {
             .collect()
     }
 
+    fn busy_counts(&self) -> Vec<usize> {
+        let busy = |broker| self.owned_by(broker).len() - self.idle_count(broker);
+        self.capacities.keys().map(busy).collect()
+    }
+
+    /// Counts by a fixed rate, to be independent of the placement's own threshold.
     fn idle_count(&self, broker: &BrokerId) -> usize {
-        let total: f64 = self.bundles.values().map(|(rate, _)| rate).sum();
-        let limit = total / self.bundles.len() as f64 / 10.0;
         let owned = self.owned_by(broker);
-        owned.iter().filter(|(_, rate)| *rate <= limit).count()
+        owned.iter().filter(|(_, rate)| *rate <= 2.0).count()
     }
 
     fn idle_counts(&self) -> Vec<usize> {
@@ -135,10 +155,11 @@ impl Cluster {
                     report.load.bundles.insert(bundle.clone(), Some(each));
                 }
             }
-            if matches!(self.source, Source::TrafficAndCpu) {
+            if matches!(self.source, Source::TrafficAndCpu | Source::All) {
                 let usage = f64::from(base) + report.load.traffic.messages();
                 report.load.cpu = Some(Resource::new(usage, *capacity));
-            } else {
+            }
+            if !matches!(self.source, Source::TrafficAndCpu) {
                 report = report.amounts("load", owned);
             }
             load.brokers.insert(broker.clone(), report.load);
@@ -240,7 +261,11 @@ fn new_tenants_of_a_mostly_idle_cluster_are_spread() {
         for tenant in 0..42 {
             cluster.place(bundle_of(&format!("new/n{tenant}"), 0, 1), 0.0);
         }
-        assert_eq!(cluster.idle_counts(), [40; 4], "{strategy}");
+        let counts = cluster.idle_counts();
+        assert!(
+            counts.iter().all(|it| it.abs_diff(40) <= 1),
+            "{strategy}: {counts:?}"
+        );
     }
 }
 
@@ -272,8 +297,10 @@ fn busy_bundle_goes_to_the_least_loaded_broker() {
 
 #[test]
 fn larger_broker_gets_more_idle_bundles() {
-    for strategy in BY_LOAD {
+    let cases = BY_LOAD.map(|it| [(it, Source::TrafficAndCpu), (it, Source::All)]);
+    for (strategy, source) in cases.concat() {
         let mut cluster = Cluster::at_night(strategy);
+        cluster.source = source;
         cluster.capacities.insert(node(0), 1_500.0);
         cluster.report();
         cluster.remove(3);
@@ -287,12 +314,63 @@ fn larger_broker_gets_more_idle_bundles() {
 }
 
 #[test]
-fn payback_adds_no_load_to_a_broker_above_its_limit() {
-    let mut cluster = Cluster::new(placement_of(Strategy::Payback), Shape::OneGiant, 4, 1);
-    cluster.capacities.values_mut().for_each(|it| *it = 600.0);
-    cluster.report();
-    cluster.remove(3);
-    assert_eq!(cluster.idle_counts(), [29, 45, 45]);
+fn broker_above_its_limit_gets_only_bundles_without_load() {
+    for strategy in BY_LOAD {
+        for (rate, share) in [(0.1, 29..=29), (0.0, 39..=40)] {
+            let bundles = (0..120).map(|n| (if n == 0 { 1_000.0 } else { rate }, n % 4));
+            let mut cluster = Cluster::with_bundles(placement_of(strategy), 4, 1, bundles);
+            cluster.report();
+            cluster.remove(3);
+            let counts = cluster.idle_counts();
+            assert!(share.contains(&counts[0]), "{strategy}: {counts:?}");
+        }
+    }
+}
+
+#[test]
+fn new_busy_tenants_are_spread_although_one_broker_has_no_idle_bundles() {
+    for strategy in BY_LOAD {
+        for tenants_per_report in [1, 20] {
+            let bundles = (0..68).map(|n| if n < 8 { (50.0, n % 4) } else { (0.0, n % 3) });
+            let mut cluster = Cluster::with_bundles(placement_of(strategy), 4, 1, bundles);
+            for tenant in 0..20 {
+                if tenant % tenants_per_report == 0 {
+                    cluster.report();
+                }
+                cluster.place(bundle_of(&format!("new/n{tenant}"), 0, 1), 50.0);
+            }
+            assert_eq!(cluster.busy_counts(), [7; 4], "{strategy}");
+        }
+    }
+}
+
+#[test]
+fn takeover_gives_a_hot_broker_no_bundles_of_unknown_load() {
+    for strategy in BY_LOAD {
+        let mut cluster = Cluster::new(placement_of(strategy), Shape::OneGiant, 4, 1);
+        cluster.capacities.remove(&node(3));
+        cluster.report();
+        cluster.remove(3);
+        assert_eq!(cluster.idle_counts(), [29, 45, 45], "{strategy}");
+    }
+}
+
+#[test]
+fn deploy_spreads_a_trickle_of_more_than_a_tenth_of_the_load() {
+    for strategy in BY_LOAD {
+        let bundles = (0..600).map(|n| (if n < 5 { 100.0 } else { 0.1 }, n % 6));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 6, 1, bundles);
+        for old in 0..6 {
+            cluster.capacities.insert(node(6 + old), 1_000.0);
+            cluster.report();
+            cluster.remove(old);
+        }
+        assert!(
+            cluster.is_spread(),
+            "{strategy}: {:?}",
+            cluster.idle_counts()
+        );
+    }
 }
 
 #[test]

@@ -248,8 +248,12 @@ impl Dimension {
         })
     }
 
-    /// Returns the limit that a broker reports.
-    pub(in crate::planner) fn limit_of(&self, report: &Report<'_>) -> Option<f64> {
+    /// Whether any broker reports a limit. Without one, points only compare the brokers.
+    pub(in crate::planner) fn has_limit(&self, reports: &[Report<'_>]) -> bool {
+        reports.iter().any(|report| self.limit_of(report).is_some())
+    }
+
+    fn limit_of(&self, report: &Report<'_>) -> Option<f64> {
         let limit = match self.resource() {
             Some(kind) => report.load.resource(kind)?.limit,
             None => self.metric(report)?.limit?,

@@ -168,52 +168,47 @@ impl ByPlaces {
         let places = self.config.places.get(bundle.namespace());
         let allowed = places.map(|places| self.allowed(bundle, places, all));
         let candidates = allowed.as_deref().unwrap_or(all);
-        match &mut self.inner {
-            Some(inner) => inner.place(bundle, candidates),
-            None => {
-                let coldest = self.coldest(candidates, bundle, places)?;
-                let spread = || self.spread(candidates, &coldest, bundle, places);
-                let mut best = self.is_new(bundle).then(spread);
-                if self.idle.applies_to(self.activity(bundle)) {
-                    let open = self.open_to_idle(candidates, &coldest, bundle, places);
-                    let of_namespace = |broker: &BrokerId| Some(self.of_namespace(broker, bundle));
-                    best = Some(self.idle.choose(&open, best.as_deref(), of_namespace));
-                }
-                best.map_or(Some(coldest), |best| self.coldest(&best, bundle, places))
-            }
+        if let Some(inner) = &mut self.inner {
+            return inner.place(bundle, candidates);
         }
-    }
-
-    /// Returns the candidates that neither a preference nor a limit ranks below the coldest one.
-    fn open_to_idle(
-        &self,
-        candidates: &[BrokerId],
-        coldest: &BrokerId,
-        bundle: &BundleId,
-        places: Option<&Places>,
-    ) -> Vec<BrokerId> {
-        let amounts = self.expected(bundle);
+        let is_new = self.is_new(bundle);
+        let mut by_load = self.coldest(candidates, bundle, places)?;
+        if is_new {
+            let spread = self.spread(candidates, &by_load, bundle, places);
+            by_load = self.coldest(&spread, bundle, places)?;
+        }
+        let activity = self.activity(bundle);
+        if !self.idle.applies_to(activity) {
+            return Some(by_load);
+        }
         let mut open = candidates.to_vec();
-        if self.is_preferred(coldest, places) {
+        if self.is_preferred(&by_load, places) {
             open.retain(|broker| self.is_preferred(broker, places));
         }
-        if !self.overloads(coldest, amounts) {
-            open.retain(|broker| !self.overloads(broker, amounts));
-        }
-        open
+        let amounts = self.expected(bundle);
+        let best = self.idle.choose(
+            activity,
+            is_new,
+            &open,
+            &by_load,
+            |broker| Some(self.of_namespace(broker, bundle)),
+            |broker| self.utilisation(broker, amounts),
+        );
+        self.coldest(&best, bundle, places)
     }
 
-    /// Whether these amounts add to a dimension in which the broker is then above its limit.
-    fn overloads(&self, broker: &BrokerId, amounts: &[f64]) -> bool {
+    /// Returns the highest share of a limit that these amounts would raise a broker to.
+    fn utilisation(&self, broker: &BrokerId, amounts: &[f64]) -> f64 {
         let gauges = self
             .brokers
             .get(broker)
             .into_iter()
             .flat_map(|known| &known.gauges);
-        let mut dimensions = gauges.zip(amounts).zip(&self.has_limits);
-        dimensions.any(|(((usage, slope), more), has_limit)| {
-            *has_limit && *more > 0.0 && (usage + more) * slope > self.config.limit_points
-        })
+        let dimensions = gauges.zip(amounts).zip(&self.has_limits);
+        dimensions
+            .filter(|((_, more), has_limit)| **has_limit && **more > 0.0)
+            .map(|(((usage, slope), more), _)| (usage + more) * slope / self.config.limit_points)
+            .fold(0.0, f64::max)
     }
 
     fn is_preferred(&self, broker: &BrokerId, places: Option<&Places>) -> bool {
@@ -405,17 +400,16 @@ impl ByPlaces {
             })
         };
         let measured = dimensions.iter().filter(|it| !it.is_shared_equally());
-        let averages = Vec::from_iter(measured.map(|dimension| {
+        let thresholds = Vec::from_iter(measured.map(|dimension| {
             let amounts = listed()
                 .filter_map(|(report, bundle, traffic)| dimension.amount(report, bundle, traffic));
-            let (sum, count) = amounts.fold((0.0, 0.0), |(sum, count), it| (sum + it, count + 1.0));
-            (dimension, sum / count)
+            (dimension, Activity::threshold(amounts))
         }));
         for (report, bundle, traffic) in listed() {
-            let activities = averages.iter().filter_map(|(dimension, average)| {
+            let activities = thresholds.iter().filter_map(|(dimension, threshold)| {
                 Some(Activity::of(
                     dimension.amount(report, bundle, traffic)?,
-                    *average,
+                    *threshold,
                 ))
             });
             let silent = (traffic == Some(&Traffic::default())).then_some(Activity::Idle);
@@ -471,8 +465,7 @@ impl Placement for ByPlaces {
             .collect();
         let is_same = names == self.dimensions;
         self.dimensions = names;
-        let has_limit = |it: &Dimension| reports.iter().any(|report| it.limit_of(report).is_some());
-        self.has_limits = dimensions.iter().map(has_limit).collect();
+        self.has_limits = dimensions.iter().map(|it| it.has_limit(&reports)).collect();
         self.bundles.retain(|_, known| {
             known.reports_left -= 1;
             is_same && known.reports_left > 0
