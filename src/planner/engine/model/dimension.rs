@@ -197,6 +197,11 @@ impl Dimension {
         self.rates.is_some()
     }
 
+    /// Whether all bundles get the same amount, because nothing tells them apart.
+    pub(in crate::planner) fn is_shared_equally(&self) -> bool {
+        self.rates.is_some_and(|Rates([.., each])| each > 0.0)
+    }
+
     /// Returns what a broker uses; `None` without a usable number.
     pub(in crate::planner) fn usage(&self, report: &Report<'_>) -> Option<f64> {
         match self.source {
@@ -241,6 +246,11 @@ impl Dimension {
             Some(rates) => rates.usage_for(traffic?, 1),
             None => *self.metric(report)?.bundles.get(bundle)?,
         })
+    }
+
+    /// Whether any broker reports a limit. Without one, points only compare the brokers.
+    pub(in crate::planner) fn has_limit(&self, reports: &[Report<'_>]) -> bool {
+        reports.iter().any(|report| self.limit_of(report).is_some())
     }
 
     fn limit_of(&self, report: &Report<'_>) -> Option<f64> {
