@@ -22,7 +22,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # Test servers keep their data in /dev/shm. Docker's default of 64 MiB is too little for one etcd.
-      options: --shm-size=4g
+      # strace attaches to an etcd server to make its disk hang.
+      options: --shm-size=4g --cap-add=SYS_PTRACE
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v5
