@@ -17,7 +17,11 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// How long to try one of the addresses of a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a request may take. It is longer than a pooler's TCP timeout should be.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// Cancels the statement that runs on one connection.
+#[derive(Clone)]
 pub(crate) struct Canceller {
     pub(crate) token: CancelToken,
     pub(crate) host: Config,
@@ -26,7 +30,16 @@ pub(crate) struct Canceller {
 
 impl Canceller {
     /// The server does not report whether it has cancelled anything.
-    pub(crate) async fn cancel(&self) -> Option<()> {
+    ///
+    /// The request continues if this future is dropped. PgBouncer 1.18 crashes if a client
+    /// disconnects while its request is being forwarded.
+    pub(crate) async fn cancel(&self) {
+        let canceller = self.clone();
+        let request = async move { timeout(REQUEST_TIMEOUT, canceller.connect_and_send()).await };
+        let _ = tokio::spawn(request).await;
+    }
+
+    async fn connect_and_send(&self) -> Option<()> {
         let port = *self.host.get_ports().first()?;
         match self.host.get_hosts().first()? {
             Host::Tcp(name) => {

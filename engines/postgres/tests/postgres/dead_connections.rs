@@ -317,6 +317,30 @@ fn slow_connection_is_kept_while_the_server_refuses_a_replacement() {
     until("it is used again", || owner.run(UPDATE).is_ok());
 }
 
+/// PgBouncer 1.18 would crash otherwise.
+#[test]
+fn cancel_request_stays_open_when_its_connection_is_given_up() {
+    const CANCEL_REQUEST: [u8; 8] = [0, 0, 0, 16, 4, 210, 22, 46];
+    let scene = Scene::start(Route::Direct);
+    let owner = Owner::start(&scene.url(), impatient().connections(1));
+    let transaction = begin(&owner, &owner.store);
+    scene.proxy.filter_requests(|request| {
+        if request.starts_with(&CANCEL_REQUEST) {
+            // The server waits for one more byte.
+            request[3] += 1;
+        }
+        ControlFlow::Continue(())
+    });
+    scene.proxy.forget_all();
+    drop(transaction);
+    until("it is replaced", || owner.run(UPDATE).is_ok());
+
+    let was_cut = || scene.server.log().contains("incomplete startup packet");
+    assert!(!was_cut());
+    scene.proxy.disconnect_all();
+    until("the server notices", was_cut);
+}
+
 /// A process of the test's own server that reacts to nothing until this is dropped.
 struct Frozen(String);
 
