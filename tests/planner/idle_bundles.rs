@@ -357,8 +357,10 @@ fn takeover_gives_a_hot_broker_no_bundles_of_unknown_load() {
 
 #[test]
 fn deploy_spreads_a_trickle_of_more_than_a_tenth_of_the_load() {
-    for strategy in BY_LOAD {
-        let bundles = (0..600).map(|n| (if n < 5 { 100.0 } else { 0.1 }, n % 6));
+    // These are 11 % and 23 % of the load.
+    let cases = [0.1, 0.25].map(|trickle| BY_LOAD.map(|strategy| (strategy, trickle)));
+    for (strategy, trickle) in cases.concat() {
+        let bundles = (0..600).map(|n| (if n < 5 { 100.0 } else { trickle }, n % 6));
         let mut cluster = Cluster::with_bundles(placement_of(strategy), 6, 1, bundles);
         for old in 0..6 {
             cluster.capacities.insert(node(6 + old), 1_000.0);

@@ -123,7 +123,7 @@ impl Sweep {
                 }
                 // A hardened server has only its keepalive probes.
                 Err(error) if error.has_code(code::DENIED) => self.orphans.clear(),
-                // A server that accepts the login and then stalls must get no further connections.
+                // The pool must not grow on a server that accepts the login and then stalls.
                 Err(Error::Unknown { .. }) => pause = PAUSE_MAX,
                 Err(_) => {
                     self.free_places();
