@@ -17,10 +17,6 @@ use std::sync::Arc;
 /// and is short because a broker that stays alone waits too.
 const WAIT_INTERVALS: u32 = 3;
 
-/// The longest wait after the first broker, in retry intervals. Without it, a broker in a crash
-/// loop would extend the wait forever.
-const WAIT_INTERVALS_MAX: u32 = 10;
-
 /// What every member knows about restarts, whether or not it leads.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts {
@@ -50,7 +46,7 @@ impl Restarts {
         // The list may name a new leader, which has to be told again.
         self.requested.clear();
         self.arrivals
-            .retain(|_, arrival| view.now < longest_wait_from(view, arrival.at));
+            .retain(|_, arrival| view.now < arrival.at.after(view.config.restart_wait_max()));
 
         let Some(list) = view.members.list() else {
             return;
@@ -128,7 +124,7 @@ impl Destinations {
         }
 
         let quiet_at = after_intervals(view, *arrivals.iter().max()?, WAIT_INTERVALS);
-        let deadline = longest_wait_from(view, *arrivals.iter().min()?);
+        let deadline = arrivals.iter().min()?.after(view.config.restart_wait_max());
         let end = quiet_at.min(deadline);
         (view.now < end).then_some(end)
     }
@@ -159,11 +155,6 @@ impl Destinations {
         let is_first = self.restarts.requested.insert(bundle.clone());
         is_first.then(|| Notice::Requested.to_change(bundle, &view.me, Position::ZERO))
     }
-}
-
-/// When the longest wait for more brokers ends.
-pub(crate) fn longest_wait_from(view: &BrokerView, start: Tick) -> Tick {
-    after_intervals(view, start, WAIT_INTERVALS_MAX)
 }
 
 fn after_intervals(view: &BrokerView, since: Tick, count: u32) -> Tick {

@@ -172,6 +172,12 @@ impl Config {
         self.session_ttl / 3
     }
 
+    /// The longest wait for more brokers after the first one has joined. Without it, a broker in a
+    /// crash loop would extend the wait forever.
+    pub(crate) const fn restart_wait_max(&self) -> Duration {
+        self.retry_interval.saturating_mul(10)
+    }
+
     /// The first field with a value that cannot work, and what it must be.
     pub(crate) fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
         let positive = [

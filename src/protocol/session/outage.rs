@@ -10,7 +10,6 @@
 use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};
 use crate::log::SessionEnd;
-use crate::protocol::destinations::restarts::longest_wait_from;
 use crate::protocol::io::config::Config;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeSet;
@@ -109,7 +108,7 @@ impl BrokerView {
         let after_refusal = refused
             .as_ref()
             .filter(|(_, peers)| peers.contains(&holder.session))
-            .map(|(at, _)| longest_wait_from(self, *at));
+            .map(|(at, _)| at.after(self.config.restart_wait_max()));
         let until = after_outage.max(after_refusal)?;
         let has_left = self.members.list()?.end_of(holder) == SessionEnd::Closed
             || holder.session < self.gone_below;
