@@ -357,10 +357,8 @@ fn takeover_gives_a_hot_broker_no_bundles_of_unknown_load() {
 
 #[test]
 fn deploy_spreads_a_trickle_of_more_than_a_tenth_of_the_load() {
-    // These are 11 % and 23 % of the load.
-    let cases = [0.1, 0.25].map(|trickle| BY_LOAD.map(|strategy| (strategy, trickle)));
-    for (strategy, trickle) in cases.concat() {
-        let bundles = (0..600).map(|n| (if n < 5 { 100.0 } else { trickle }, n % 6));
+    for strategy in BY_LOAD {
+        let bundles = (0..600).map(|n| (if n < 5 { 100.0 } else { 0.1 }, n % 6));
         let mut cluster = Cluster::with_bundles(placement_of(strategy), 6, 1, bundles);
         for old in 0..6 {
             cluster.capacities.insert(node(6 + old), 1_000.0);
@@ -372,6 +370,28 @@ fn deploy_spreads_a_trickle_of_more_than_a_tenth_of_the_load() {
             "{strategy}: {:?}",
             cluster.idle_counts()
         );
+    }
+}
+
+/// Two brokers have one large bundle each. The others have as much load in small bundles.
+#[test]
+fn deploy_adds_at_most_a_fifth_of_the_average_load_to_a_busy_broker() {
+    for strategy in BY_LOAD {
+        for spread in [0.0, 0.004] {
+            let small = (0..300).map(|n| (4.0 + spread * (f64::from(n) - 149.5), 2 + n % 2));
+            let bundles = [(650.0, 0), (650.0, 1)].into_iter().chain(small);
+            let mut cluster = Cluster::with_bundles(placement_of(strategy), 4, 1, bundles);
+            for old in 0..4 {
+                cluster.capacities.insert(node(4 + old), 1_000.0);
+                cluster.report();
+                cluster.remove(old);
+            }
+            for broker in cluster.capacities.keys() {
+                let load: f64 = cluster.owned_by(broker).iter().map(|(_, rate)| rate).sum();
+                // The shares can differ by one small bundle.
+                assert!(load <= 650.0 + 625.0 / 5.0 + 4.0, "{strategy}: {load}");
+            }
+        }
     }
 }
 

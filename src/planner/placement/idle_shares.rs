@@ -8,7 +8,7 @@ use crate::ids::{BrokerId, IdMap};
 use crate::planner::engine::model::{Dimension, Report};
 use crate::planner::input::score;
 
-/// The lightest bundles are idle until they reach this share of the load.
+/// All idle bundles together have at most this share of the load.
 const IDLE_SHARE: f64 = 0.2;
 
 /// An idle bundle has at most this share of the average load, so an even load has none.
@@ -41,12 +41,7 @@ impl Activity {
             sum += load;
             *load > load_max || sum > IDLE_SHARE * total
         });
-        let threshold = match first_busy {
-            // Equal loads are treated alike, and a uniform heartbeat must not make them all busy.
-            Some(load) if load <= load_max => load.next_up(),
-            Some(load) => load,
-            None => f64::INFINITY,
-        };
+        let threshold = first_busy.unwrap_or(f64::INFINITY);
         if loads.partition_point(|load| *load < threshold) < IDLE_COUNT_MIN {
             0.0
         } else {
