@@ -4,10 +4,12 @@
 
 use std::io;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
+use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_postgres::config::Host;
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
@@ -26,6 +28,8 @@ pub(crate) struct Canceller {
     pub(crate) token: CancelToken,
     pub(crate) host: Config,
     pub(crate) tls: MakeRustlsConnect,
+    /// Limits the open requests of a connector, because they can outlive their connections.
+    pub(crate) permits: Arc<Semaphore>,
 }
 
 impl Canceller {
@@ -35,7 +39,11 @@ impl Canceller {
     /// disconnects while its request is being forwarded.
     pub(crate) async fn cancel(&self) {
         let canceller = self.clone();
-        let request = async move { timeout(REQUEST_TIMEOUT, canceller.connect_and_send()).await };
+        let permit = Arc::clone(&self.permits).acquire_owned().await;
+        let request = async move {
+            let _permit = permit;
+            timeout(REQUEST_TIMEOUT, canceller.connect_and_send()).await
+        };
         let _ = tokio::spawn(request).await;
     }
 

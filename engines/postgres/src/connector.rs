@@ -18,6 +18,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::config::{Host, LoadBalanceHosts, SslMode};
@@ -48,6 +49,7 @@ pub(crate) struct Connector {
     logins: Arc<AtomicU64>,
     /// Held by the caller of `next_login` that makes the attempts.
     login_turn: Arc<tokio::sync::Mutex<()>>,
+    cancel_permits: Arc<Semaphore>,
     /// Receives the notifications, if the connections listen.
     hints: Option<Arc<Hints>>,
 }
@@ -96,6 +98,7 @@ impl Connector {
             preferred: Arc::default(),
             logins: Arc::default(),
             login_turn: Arc::default(),
+            cancel_permits: Arc::new(Semaphore::new(options.connections)),
             hints: None,
         })
     }
@@ -314,7 +317,12 @@ impl Connector {
             reaper: Arc::clone(&self.reaper),
             generation: self.primary.generation().into(),
             _tasks: tasks,
-            canceller: Canceller { token, host, tls },
+            canceller: Canceller {
+                token,
+                host,
+                tls,
+                permits: Arc::clone(&self.cancel_permits),
+            },
             has_guard: Mutex::default(),
         })
     }

@@ -317,23 +317,33 @@ fn slow_connection_is_kept_while_the_server_refuses_a_replacement() {
     until("it is used again", || owner.run(UPDATE).is_ok());
 }
 
-/// PgBouncer 1.18 would crash otherwise.
+/// PgBouncer 1.18 crashes if such a request is cut off.
 #[test]
-fn cancel_request_stays_open_when_its_connection_is_given_up() {
+fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
     const CANCEL_REQUEST: [u8; 8] = [0, 0, 0, 16, 4, 210, 22, 46];
     let scene = Scene::start(Route::Direct);
-    let owner = Owner::start(&scene.url(), impatient().connections(1));
-    let transaction = begin(&owner, &owner.store);
-    scene.proxy.filter_requests(|request| {
+    let options = scene.healthy_claims().timeout(Duration::from_secs(1));
+    let owner = Owner::start(&scene.url(), options.connections(1));
+    let mut transaction = begin(&owner, &owner.store);
+    let (sender, requests) = mpsc::channel();
+    scene.proxy.filter_requests(move |request| {
         if request.starts_with(&CANCEL_REQUEST) {
             // The server waits for one more byte.
             request[3] += 1;
+            let _ = sender.send(());
         }
         ControlFlow::Continue(())
     });
-    scene.proxy.forget_all();
-    drop(transaction);
-    until("it is replaced", || owner.run(UPDATE).is_ok());
+    for _ in 0..2 {
+        owner.runtime.block_on(async {
+            let statement = transaction.batch_execute("select pg_sleep(3600)");
+            let limit = Duration::from_millis(10);
+            tokio::time::timeout(limit, statement).await.unwrap_err();
+        });
+        drop(transaction);
+        transaction = begin(&owner, &owner.store);
+    }
+    assert_eq!(requests.try_iter().count(), 1);
 
     let was_cut = || scene.server.log().contains("incomplete startup packet");
     assert!(!was_cut());
