@@ -132,6 +132,35 @@ fn changing_users_stops_no_broker() {
     }
 }
 
+/// The recipe "Change a password" of docs/etcd.md.
+#[test]
+fn user_is_replaced_without_losing_a_session() {
+    let etcd = Etcd::one();
+    add_user(&etcd, "first", PermissionType::Readwrite);
+    etcd.enable_auth();
+    let join = |user, password, broker: &str| {
+        let registry = etcd.connect(patient().user(user, password)).registry();
+        let session = registry.register(&broker.parse().unwrap()).unwrap();
+        move || registry.renew(session)
+    };
+    let renew_old = join("first", "secret", "a:1");
+
+    etcd.operate(0, |mut client| async move {
+        client.update_user(root()).await?;
+        client.user_add("second", "changed", None).await?;
+        client.user_grant_role("second", "first").await.map(drop)
+    });
+    let renew_new = join("second", "changed", "b:1");
+    assert_eq!(renew_old(), Ok(()));
+
+    etcd.operate(0, |mut client| async move {
+        client.update_user(root()).await?;
+        client.user_delete("first").await.map(drop)
+    });
+    assert_eq!(renew_new(), Ok(()));
+    assert!(renew_old().is_err());
+}
+
 /// The next listing of the members records an expired lease in the log. A read-only user cannot do
 /// that, but still sees that the broker is gone.
 #[test]
