@@ -1,7 +1,7 @@
 //! Takes a cluster through the events of its life, and measures each one.
 //!
-//! All brokers run in this process, with default settings and hooks that do nothing. The example
-//! `lifecycle` of `deedbook-peers` includes this file, to run it on servers.
+//! All brokers run in this process, with default settings and hooks that do nothing. The examples
+//! `heap` and `lifecycle` include this file, to count allocations and to run it on servers.
 
 use deedbook::balance::{ByCount, Schedule, Switch};
 use deedbook::channel::CommandResult;
