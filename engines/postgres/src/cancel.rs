@@ -28,18 +28,22 @@ pub(crate) struct Canceller {
     pub(crate) token: CancelToken,
     pub(crate) host: Config,
     pub(crate) tls: MakeRustlsConnect,
-    /// Limits the open requests of a connector, because they can outlive their connections.
+    /// Limits how many requests of a connector can outlive their connections.
     pub(crate) permits: Arc<Semaphore>,
 }
 
 impl Canceller {
     /// The server does not report whether it has cancelled anything.
     ///
-    /// The request continues if this future is dropped. PgBouncer 1.18 crashes if a client
-    /// disconnects while its request is being forwarded.
+    /// If there is a permit, the request continues when this future is dropped. PgBouncer 1.18
+    /// crashes if a client disconnects while its request is being forwarded.
     pub(crate) async fn cancel(&self) {
+        let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
+            // Waiting for requests that hang would keep the statement's locks.
+            self.connect_and_send().await;
+            return;
+        };
         let canceller = self.clone();
-        let permit = Arc::clone(&self.permits).acquire_owned().await;
         let request = async move {
             let _permit = permit;
             timeout(REQUEST_TIMEOUT, canceller.connect_and_send()).await

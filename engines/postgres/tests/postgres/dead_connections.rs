@@ -325,16 +325,22 @@ fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
     let options = scene.healthy_claims().timeout(Duration::from_secs(1));
     let owner = Owner::start(&scene.url(), options.connections(1));
     let mut transaction = begin(&owner, &owner.store);
-    let (sender, requests) = mpsc::channel();
-    scene.proxy.filter_requests(move |request| {
+    scene.proxy.filter_requests(|request| {
         if request.starts_with(&CANCEL_REQUEST) {
             // The server waits for one more byte.
             request[3] += 1;
-            let _ = sender.send(());
         }
         ControlFlow::Continue(())
     });
-    for _ in 0..2 {
+    let cut_off = || {
+        scene
+            .server
+            .log()
+            .matches("incomplete startup packet")
+            .count()
+    };
+    // With one connection, only the first request may stay open.
+    for expected in [0, 1] {
         owner.runtime.block_on(async {
             let statement = transaction.batch_execute("select pg_sleep(3600)");
             let limit = Duration::from_millis(10);
@@ -342,13 +348,10 @@ fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
         });
         drop(transaction);
         transaction = begin(&owner, &owner.store);
+        until("only later requests are cut off", || cut_off() == expected);
     }
-    assert_eq!(requests.try_iter().count(), 1);
-
-    let was_cut = || scene.server.log().contains("incomplete startup packet");
-    assert!(!was_cut());
     scene.proxy.disconnect_all();
-    until("the server notices", was_cut);
+    until("the first request ends", || cut_off() == 2);
 }
 
 /// A process of the test's own server that reacts to nothing until this is dropped.
