@@ -417,11 +417,11 @@ fn begin_and_commit_are_one_request_each() {
 }
 
 #[test]
-#[ignore = "a measurement; run it with --ignored --nocapture"]
+#[ignore = "a measurement; docs/performance.md has the command"]
 fn cost_for_a_transaction_that_needs_the_same_row() {
     for route in [Route::Direct, Route::Pooler] {
         let scene = Scene::start(route);
-        let owner = Owner::start(&scene.url(), Options::default());
+        let owner = Owner::start(&scene.url(), Options::default().connections(1));
         let store = scene.healthy_store(&owner);
         let mut waits = [(); 21].map(|()| {
             let other = begin(&owner, &store);
@@ -430,6 +430,8 @@ fn cost_for_a_transaction_that_needs_the_same_row() {
             owner.runtime.block_on(other.batch_execute(UPDATE)).unwrap();
             let wait = BootClock.now().since(began);
             owner.runtime.block_on(other.commit()).unwrap();
+            // This waits until the cleanup is over. Cutting that off would delay the next one.
+            owner.run(UPDATE).unwrap();
             // The proxy would keep the dead clients of the pooler.
             scene.proxy.disconnect_all();
             wait
