@@ -19,7 +19,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// How long to try one of the addresses of a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a request may take. It is longer than a pooler's TCP timeout should be.
+/// How long a request may hold a permit. It is longer than a pooler's TCP timeout should be.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Cancels the statement that runs on one connection.
@@ -35,8 +35,8 @@ pub(crate) struct Canceller {
 impl Canceller {
     /// The server does not report whether it has cancelled anything.
     ///
-    /// If there is a permit, the request continues when this future is dropped. PgBouncer 1.18
-    /// crashes if a client disconnects while its request is being forwarded.
+    /// If there is a permit, the request continues when this future is dropped. PgBouncer 1.18 to
+    /// 1.20 can crash if a client disconnects while its request is being forwarded.
     pub(crate) async fn cancel(&self) {
         let Ok(permit) = Arc::clone(&self.permits).try_acquire_owned() else {
             // Waiting for requests that hang would keep the statement's locks.

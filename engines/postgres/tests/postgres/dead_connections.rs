@@ -317,7 +317,7 @@ fn slow_connection_is_kept_while_the_server_refuses_a_replacement() {
     until("it is used again", || owner.run(UPDATE).is_ok());
 }
 
-/// PgBouncer 1.18 crashes if such a request is cut off.
+/// PgBouncer 1.18 to 1.20 can crash if such a request is cut off.
 #[test]
 fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
     const CANCEL_REQUEST: [u8; 8] = [0, 0, 0, 16, 4, 210, 22, 46];
