@@ -8,6 +8,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::OnceLock;
 use tempfile::TempDir;
 
 const SCENARIOS: [&str; 5] = [
@@ -27,8 +28,13 @@ fn json(args: &[&str], code: i32) -> Value {
     serde_json::from_slice(&run.get_output().stdout).unwrap()
 }
 
+/// Runs each scenario once, because several tests read the same output.
 fn simulate(name: &str) -> Value {
-    json(&["simulate", &file(name)], 0)
+    static OUTPUTS: [OnceLock<Value>; SCENARIOS.len()] =
+        [const { OnceLock::new() }; SCENARIOS.len()];
+    let index = SCENARIOS.iter().position(|known| *known == name).unwrap();
+    let output = OUTPUTS[index].get_or_init(|| json(&["simulate", &file(name)], 0));
+    output.clone()
 }
 
 fn first_nine_rounds(path: &str) -> Value {
