@@ -23,6 +23,7 @@ RELEASES=(
     2fe83f47 # 0.6.0
     47b773ba # 0.7.0
     9fc36b17 # 0.8.0
+    0cc50089 # 0.9.0
 )
 
 # require_commit COMMIT: fails, and says what to do, if this copy of the sources lacks a released commit.
