@@ -20,6 +20,8 @@ mod golden;
 mod golden_files;
 mod growth;
 mod killed;
+#[cfg(unix)]
+mod moved;
 mod opening;
 mod real_disks;
 mod replay;

@@ -24,6 +24,7 @@ pub(crate) struct Staging {
 impl Staging {
     /// Discards what an interrupted run has staged. The caller must hold the target's lock.
     pub(crate) fn begin(target: Arc<LogDirectory>) -> Result<Self, Error> {
+        target.check_path()?;
         let path = target.path().join(NAME);
         remove_tree(&path)?;
         Ok(Self {
@@ -54,6 +55,7 @@ impl Staging {
 
         self.is_moving = true;
         for name in &names {
+            self.target.check_path()?;
             let from = self.staged.path().join(name);
             let to = self.target.path().join(name);
             fs::rename(&from, &to).map_err(|source| Error::Rename { from, to, source })?;

@@ -31,6 +31,11 @@ impl LogDirectory {
         }))
     }
 
+    /// Fails if the path no longer leads to the locked directory. Call it before writing by path.
+    pub(super) fn check_path(&self) -> Result<(), storage::Error> {
+        self.storage.list().map(drop)
+    }
+
     /// Creates another directory with the owner and mode of this one.
     pub(super) fn create_similar(&self, path: &Path) -> Result<Arc<Self>, Error> {
         let ownership = self.ownership.clone();
@@ -60,6 +65,7 @@ impl LogDirectory {
     /// Preserves files in a new directory, and returns its path: `DIR.damaged-N`, or else
     /// `DIR/damaged-N`.
     pub(crate) fn preserve_damaged(&self, names: &[String]) -> Result<PathBuf, Error> {
+        self.check_path()?;
         // The path may be a symbolic link or `.`.
         let dir = self.path().canonicalize();
         let dir = dir.map_err(Error::reading(self.path()))?;
@@ -128,6 +134,7 @@ impl Storage for LogDirectory {
     }
 
     fn create(&self, name: &str) -> Result<Arc<dyn File>, storage::Error> {
+        self.check_path()?;
         let path = self.path().join(name);
         let created = self.ownership.create_file(&path);
         created.map_err(|error| storage::Error::of(&path, &error))?;

@@ -7,6 +7,7 @@
 //! The lock on the directory is an open file description lock (`F_OFD_SETLK`). It is independent of
 //! `flock`, which scripts and programs use on their data directories for purposes of their own.
 
+use super::directory::{Directory, OpenMode};
 use super::os;
 use crate::clock::{BootClock, Clock};
 use crate::storage::{Error, Lock};
@@ -37,13 +38,14 @@ impl FsLock {
 
     fn acquire_with(dir: &Path, directory: fs::File) -> Result<Self, Error> {
         let path = dir.join(LOCK);
-        let file = fs::OpenOptions::new()
-            .write(true)
-            .create(true)
-            .truncate(false)
-            .open(&path)
-            .map_err(|error| Error::of(&path, &error))?;
         let directory = Arc::new(directory);
+        let opened = Directory {
+            path: dir,
+            descriptor: Some(Arc::clone(&directory)),
+        };
+        let file = opened
+            .open(LOCK, OpenMode::WriteOrCreate)
+            .map_err(|error| Error::of(&path, &error))?;
         let lock = Self { file, directory };
         let locked = lock_exclusively(&lock.file, &path);
         #[cfg(target_os = "linux")]

@@ -1,7 +1,9 @@
 //! Files on a real file system. No other module of the library accesses it.
 
+use super::cause::remember_failed_sync;
 use super::{Access, Error, File, Lock, Storage};
 use crate::sync::Mutex;
+use directory::{Directory, OpenMode};
 use lock::{FsLock, LOCK};
 use std::fs;
 use std::io::{self, ErrorKind};
@@ -11,6 +13,7 @@ use std::sync::{Arc, Weak};
 
 #[cfg(target_os = "linux")]
 mod direct;
+mod directory;
 mod lock;
 #[cfg(unix)]
 mod unix;
@@ -35,6 +38,10 @@ pub(crate) fn read_kernel_file(path: &Path) -> Option<String> {
 
 /// A directory of the file system.
 ///
+/// While it holds the [lock](Storage::lock), it uses only the directory that it has locked. If its
+/// path no longer leads there, operations on names fail with [`Error::NotFound`] until it does
+/// again. The process may change its working directory meanwhile.
+///
 /// # Examples
 ///
 /// ```
@@ -53,6 +60,8 @@ pub(crate) fn read_kernel_file(path: &Path) -> Option<String> {
 #[derive(Debug)]
 pub struct FsStorage {
     dir: PathBuf,
+    /// What `dir` meant in the original working directory.
+    absolute_dir: PathBuf,
     /// Guards the descriptor of the directory, which is open while this storage holds the lock.
     /// A failed sync stops a log, so a sync must not depend on a free descriptor.
     locked_directory: AssertUnwindSafe<Mutex<Weak<fs::File>>>,
@@ -91,6 +100,7 @@ impl FsStorage {
 
     fn new(dir: PathBuf) -> Self {
         Self {
+            absolute_dir: absolute(&dir),
             dir,
             locked_directory: AssertUnwindSafe::default(),
         }
@@ -103,7 +113,31 @@ impl FsStorage {
     /// [`Error`] if the lock file exists and cannot be opened.
     #[doc(hidden)]
     pub fn is_locked(&self) -> Result<bool, Error> {
-        FsLock::is_held(&self.dir)
+        FsLock::is_held(self.directory()?.path)
+    }
+
+    /// Fails if the path no longer leads to the locked directory. The writer could continue there,
+    /// but its next start would not find what it has written.
+    fn directory(&self) -> Result<Directory<'_>, Error> {
+        let descriptor = self.locked_directory.lock().upgrade();
+        let Some(locked) = &descriptor else {
+            let path = &self.dir;
+            return Ok(Directory { path, descriptor });
+        };
+        // A relative path still works if a parent has moved, or may not be searched.
+        let mut path = or_current(&self.dir);
+        if !os::leads_to(path, locked).unwrap_or(false) {
+            path = &self.absolute_dir;
+            if !self.with_path(os::leads_to(path, locked))? {
+                let path = self.dir.clone();
+                return Err(Error::NotFound { path });
+            }
+        }
+        Ok(Directory { path, descriptor })
+    }
+
+    fn open_file(&self, name: &str, mode: OpenMode) -> Result<Arc<dyn File>, Error> {
+        FsFile::from_open_result(self.directory()?.open(name, mode), self.dir.join(name))
     }
 
     fn with_path<T>(&self, result: io::Result<T>) -> Result<T, Error> {
@@ -135,10 +169,24 @@ fn or_current(dir: &Path) -> &Path {
     }
 }
 
+fn absolute(dir: &Path) -> PathBuf {
+    let dir = or_current(dir);
+    std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned())
+}
+
 fn sync_directory(dir: &Path) -> Result<(), Error> {
     let dir = or_current(dir);
-    let synced = os::open_directory(dir).and_then(|directory| directory.sync_all());
-    synced.map_err(|error| Error::of(dir, &error))
+    let directory = os::open_directory(dir).map_err(|error| Error::of(dir, &error))?;
+    sync_open_directory(&directory, dir)
+}
+
+fn sync_open_directory(directory: &fs::File, path: &Path) -> Result<(), Error> {
+    directory.sync_all().map_err(|cause| {
+        // The parent of a relative path is often just ".".
+        let error = Error::of(&absolute(path), &cause);
+        remember_failed_sync(error.path(), &cause);
+        error
+    })
 }
 
 impl Storage for FsStorage {
@@ -148,9 +196,9 @@ impl Storage for FsStorage {
 
     fn list(&self) -> Result<Vec<String>, Error> {
         let mut names = Vec::new();
-        for entry in self.with_path(fs::read_dir(&self.dir))? {
+        for name in self.with_path(self.directory()?.list())? {
             // The library uses no names that are not UTF-8.
-            if let Ok(name) = self.with_path(entry)?.file_name().into_string()
+            if let Ok(name) = name.into_string()
                 && name != LOCK
             {
                 names.push(name);
@@ -161,40 +209,36 @@ impl Storage for FsStorage {
     }
 
     fn open(&self, name: &str, access: Access) -> Result<Arc<dyn File>, Error> {
-        let path = self.dir.join(name);
-        let file = fs::OpenOptions::new()
-            .read(true)
-            .write(access == Access::Write)
-            .open(&path);
-        FsFile::from_open_result(file, path)
+        match access {
+            Access::Read => self.open_file(name, OpenMode::Read),
+            Access::Write => self.open_file(name, OpenMode::ReadWrite),
+        }
     }
 
     fn create(&self, name: &str) -> Result<Arc<dyn File>, Error> {
-        let path = self.dir.join(name);
-        FsFile::from_open_result(fs::File::create_new(&path), path)
+        self.open_file(name, OpenMode::CreateNew)
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), Error> {
-        let from = self.dir.join(from);
-        let to = self.dir.join(to);
-        fs::rename(&from, to).map_err(|error| Error::of(&from, &error))
+        let renamed = self.directory()?.rename(from, to);
+        renamed.map_err(|error| Error::of(&self.dir.join(from), &error))
     }
 
     fn remove(&self, name: &str) -> Result<(), Error> {
-        let path = self.dir.join(name);
-        fs::remove_file(&path).map_err(|error| Error::of(&path, &error))
+        let removed = self.directory()?.remove(name);
+        removed.map_err(|error| Error::of(&self.dir.join(name), &error))
     }
 
     fn sync(&self) -> Result<(), Error> {
         let directory = self.locked_directory.lock().upgrade();
         match directory {
-            Some(directory) => self.with_path(directory.sync_all()),
+            Some(directory) => sync_open_directory(&directory, &self.absolute_dir),
             None => sync_directory(&self.dir),
         }
     }
 
     fn lock(&self) -> Result<Box<dyn Lock>, Error> {
-        let lock = FsLock::acquire(or_current(&self.dir))?;
+        let lock = FsLock::acquire(or_current(self.directory()?.path))?;
         *self.locked_directory.lock() = Arc::downgrade(&lock.directory);
         Ok(Box::new(lock))
     }
@@ -202,9 +246,10 @@ impl Storage for FsStorage {
     #[cfg(target_os = "linux")]
     fn free_bytes(&self) -> Option<u64> {
         use std::os::unix::fs::MetadataExt;
+        let directory = self.directory().ok()?;
         // The answer is about the writer. Another process, such as an operator's command under
         // `sudo`, finds that user as the owner of the lock file.
-        let is_writer = self.locked_directory.lock().strong_count() > 0;
+        let is_writer = directory.descriptor.is_some();
         // Older clients of CephFS always report this, so the writer finds out by creating a file.
         if !is_writer && volume::lacks_inodes(&self.dir) {
             return Some(0);
@@ -214,7 +259,7 @@ impl Storage for FsStorage {
             Some(Ok(lock_file)) => lock_file.uid(),
             _ => nix::unistd::geteuid().as_raw(),
         };
-        volume::free_bytes(&self.dir, user)
+        volume::free_bytes(directory.path, user)
     }
 }
 
@@ -345,6 +390,18 @@ mod tests {
         let error = file.sync().unwrap_err();
         file.file = tempfile::tempfile().unwrap();
         assert_eq!(file.sync(), Err(error));
+    }
+
+    /// A pipe refuses a sync with the same error as such a file system.
+    #[cfg(unix)]
+    #[test]
+    fn directory_that_cannot_be_synced_is_named_with_its_whole_path() {
+        let (_, pipe) = io::pipe().unwrap();
+        let directory = std::os::fd::OwnedFd::from(pipe).into();
+        let error = sync_open_directory(&directory, Path::new(".")).unwrap_err();
+        let path = std::env::current_dir().unwrap();
+        let expected = format!("{}: the directory cannot be synced: ", path.display());
+        assert!(error.to_string().starts_with(&expected), "{error}");
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 pub(super) fn read_at(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -15,6 +15,13 @@ pub(super) fn write_all_at(file: &fs::File, bytes: &[u8], offset: u64) -> io::Re
 
 pub(super) fn open_directory(dir: &Path) -> io::Result<fs::File> {
     fs::File::open(dir)
+}
+
+/// Whether a path leads to an open directory. Both are read each time, because some file systems
+/// renumber their inodes.
+pub(super) fn leads_to(path: &Path, directory: &fs::File) -> io::Result<bool> {
+    let identity = |found: fs::Metadata| (found.dev(), found.ino());
+    Ok(identity(fs::metadata(path)?) == identity(directory.metadata()?))
 }
 
 /// Reads a file's link count without reading its timestamps. Once a process has read them, the next
@@ -46,7 +53,6 @@ fn link_count_or_fstat(
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn link_count(file: &fs::File) -> io::Result<u64> {
-    use std::os::unix::fs::MetadataExt;
     Ok(file.metadata()?.nlink())
 }
 

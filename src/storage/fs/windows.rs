@@ -33,6 +33,15 @@ pub(super) fn open_directory(dir: &Path) -> io::Result<fs::File> {
         .open(dir)
 }
 
+/// Whether a path leads to an open directory.
+pub(super) fn leads_to(path: &Path, directory: &fs::File) -> io::Result<bool> {
+    let identity = |file: &fs::File| {
+        let found = winapi_util::file::information(file);
+        found.map(|found| (found.volume_serial_number(), found.file_index()))
+    };
+    Ok(identity(&open_directory(path)?)? == identity(directory)?)
+}
+
 pub(super) fn link_count(file: &fs::File) -> io::Result<u64> {
     Ok(winapi_util::file::information(file)?.number_of_links())
 }
