@@ -434,6 +434,25 @@ pub enum Error {
         /// Some of them.
         bundles: Vec<BundleId>,
     },
+    /// A command that changes a bundle was given a key range that no bundle has.
+    #[error("there is no bundle {name}; did you mean {nearest}?")]
+    InexactBundle {
+        /// The name.
+        name: BundleId,
+        /// The bundle with the most similar name.
+        nearest: BundleId,
+    },
+    /// A command that changes a bundle was given a name that may be a mistyped key range or key.
+    #[error(
+        "{name} is neither a bundle nor a key; did you mean {nearest}? For a topic of that name, \
+         write persistent://{name}"
+    )]
+    MistypedBundle {
+        /// The name.
+        name: String,
+        /// The bundle with the most similar name.
+        nearest: BundleId,
+    },
     /// A bundle has fewer keys than it should get parts.
     #[error("{bundle} has too few keys for {parts} parts; choose fewer")]
     TooSmall {

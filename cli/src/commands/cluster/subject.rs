@@ -9,6 +9,7 @@ use deedbook::table::Table;
 use std::fmt;
 use std::io::Write;
 use std::str::FromStr;
+use strsim::osa_distance;
 
 /// The name of a topic, a bundle, a key or a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,17 +19,25 @@ pub(super) enum Subject {
     Key(Namespace, u32, Option<String>),
     /// A key in decimal digits, with the text as typed, which could also be a topic's short name.
     DecimalKey(Namespace, u32, String),
+    /// The key of a topic, with its short name as typed, which could also be a mistyped range or key.
+    DoubtfulTopic(Namespace, u32, String),
     Namespace(Namespace),
 }
 
 impl Subject {
     /// Says how a name was read, if the user may have meant something else.
     pub(super) fn warn_if_ambiguous(&self, err: &mut dyn Write) {
-        if let Self::DecimalKey(_, key, text) = self {
-            let advice = format!("for the topic, write persistent://{text}");
-            let warning = format!("{text} is read as the key {key:#010x}; {advice}");
-            warn(err, &warning);
-        }
+        let warning = match self {
+            Self::DecimalKey(_, key, text) => {
+                let advice = format!("for the topic, write persistent://{text}");
+                format!("{text} is read as the key {key:#010x}; {advice}")
+            }
+            Self::DoubtfulTopic(_, _, text) => {
+                format!("{text} is read as a topic, because it is neither a bundle nor a key")
+            }
+            _ => return,
+        };
+        warn(err, &warning);
     }
 
     /// The matching bundles, with their rows. A bundle that was split resolves to its
@@ -40,7 +49,9 @@ impl Subject {
                 let found = all.filter(|(other, _)| other.overlaps(bundle));
                 (bundle.namespace(), found.collect())
             }
-            Self::Key(namespace, key, _) | Self::DecimalKey(namespace, key, _) => (
+            Self::Key(namespace, key, _)
+            | Self::DecimalKey(namespace, key, _)
+            | Self::DoubtfulTopic(namespace, key, _) => (
                 namespace,
                 table.at_key(namespace, *key).into_iter().collect(),
             ),
@@ -54,12 +65,21 @@ impl Subject {
         Ok(found)
     }
 
-    /// Resolves it to a single bundle, for a command that changes one.
+    /// Resolves it to a single bundle, for a command that changes one. A typing error in a
+    /// range must not select a bundle, so a range has to match exactly.
     pub(super) fn bundle(&self, table: &Table) -> Result<BundleId, Error> {
         let found = self.find(table)?;
-        match found.as_slice() {
-            [(bundle, _)] => Ok((*bundle).clone()),
-            many => Err(Error::SeveralBundles {
+        match (self, found.as_slice()) {
+            (Self::DoubtfulTopic(namespace, _, text), _) => Err(Error::MistypedBundle {
+                name: text.clone(),
+                nearest: nearest_bundle(table, namespace, text)?,
+            }),
+            (Self::Bundle(name), [(bundle, _)]) if name != *bundle => Err(Error::InexactBundle {
+                name: name.clone(),
+                nearest: nearest_bundle(table, name.namespace(), &name.to_string())?,
+            }),
+            (_, [(bundle, _)]) => Ok((*bundle).clone()),
+            (_, many) => Err(Error::SeveralBundles {
                 name: self.to_string(),
                 bundles: many
                     .iter()
@@ -69,6 +89,37 @@ impl Subject {
             }),
         }
     }
+}
+
+/// The bundle whose name needs the fewest edits to become `text`.
+fn nearest_bundle(table: &Table, namespace: &Namespace, text: &str) -> Result<BundleId, Error> {
+    let typed = text.rsplit('/').next().unwrap_or(text).to_ascii_lowercase();
+    table
+        .rows_of(namespace)
+        .filter(|(_, row)| row.record.state() != State::Deleted)
+        .map(|(bundle, _)| bundle.clone())
+        .min_by_key(|bundle| osa_distance(&bundle.range().to_string(), &typed))
+        .ok_or_else(|| unknown_namespace(table, namespace))
+}
+
+/// Whether a topic's name is more likely a mistyped key range or key. Other names that start with
+/// `0x`, such as hashes and account numbers, are longer or have other letters.
+fn resembles_range_or_key(name: &str) -> bool {
+    const KEY: &str = "0x00000000";
+    const RANGE: &str = "0x00000000_0x00000000";
+    const BARE_RANGE: &str = "00000000_00000000";
+
+    let shape = name
+        .to_ascii_lowercase()
+        .replace(|c: char| c.is_ascii_hexdigit(), "0");
+    let is_abbreviated = shape.starts_with("0x")
+        && shape.len() <= RANGE.len()
+        && shape.contains(['_', '-'])
+        && shape.chars().all(|c| "0x_-".contains(c));
+    is_abbreviated
+        || shape == BARE_RANGE
+        || osa_distance(&shape, RANGE) <= 2
+        || shape.contains('x') && osa_distance(&shape, KEY) <= 1
 }
 
 /// The error for a namespace that does not exist, with some that do.
@@ -99,18 +150,11 @@ impl FromStr for Subject {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let text = text.trim();
-        let topic = |name: String| {
-            let topic: Topic = name
-                .parse()
-                .map_err(|error: deedbook::ids::Error| error.to_string())?;
-            Ok(Self::Key(
-                topic.namespace().clone(),
-                topic.key(),
-                Some(name),
-            ))
-        };
+        let parse_topic = |name: &str| name.parse::<Topic>().map_err(|error| error.to_string());
         if text.contains("://") {
-            return topic(text.to_owned());
+            let topic = parse_topic(text)?;
+            let namespace = topic.namespace().clone();
+            return Ok(Self::Key(namespace, topic.key(), Some(text.to_owned())));
         }
         if let Ok(bundle) = text.parse() {
             return Ok(Self::Bundle(bundle));
@@ -127,8 +171,14 @@ impl FromStr for Subject {
             return Ok(Self::Key(namespace, key, None));
         }
         // The short name of a topic.
-        match text.split('/').count() {
-            3 => topic(format!("persistent://{text}")),
+        let full_name = format!("persistent://{text}");
+        match Vec::from_iter(text.split('/')).as_slice() {
+            [_, _, name] if resembles_range_or_key(name) => {
+                let topic = parse_topic(&full_name)?;
+                let namespace = topic.namespace().clone();
+                Ok(Self::DoubtfulTopic(namespace, topic.key(), text.to_owned()))
+            }
+            [_, _, _] => full_name.parse(),
             _ => Err(
                 "expected a topic (persistent://acme/orders/eu), a bundle, a namespace \
                       (acme/orders) or a key in it (acme/orders/0x1c2f0a11)"
@@ -143,6 +193,7 @@ impl fmt::Display for Subject {
         match self {
             Self::Bundle(bundle) => write!(f, "{bundle}"),
             Self::Key(_, _, Some(topic)) => write!(f, "{topic}"),
+            Self::DoubtfulTopic(_, _, text) => write!(f, "persistent://{text}"),
             Self::Key(namespace, key, None) | Self::DecimalKey(namespace, key, _) => {
                 write!(f, "{namespace}/{key:#010x}")
             }
@@ -155,6 +206,79 @@ impl fmt::Display for Subject {
 mod tests {
     use super::*;
     use deedbook::ids::key_of;
+    use deedbook::{Cuts, OwnershipLog};
+
+    const RANGE: &str = "0x40000000_0x50000000";
+
+    /// Returns the function that selects one of 16 bundles for a command that changes it.
+    fn selector() -> impl Fn(&str) -> Result<BundleId, String> {
+        let mut log = OwnershipLog::memory();
+        log.ensure_namespace(&"t/n".parse().unwrap(), Cuts::bundles(16))
+            .unwrap();
+        move |text| {
+            text.parse::<Subject>()?
+                .bundle(log.view())
+                .map_err(|error| error.to_string())
+        }
+    }
+
+    #[test]
+    fn no_single_typing_error_in_a_range_selects_a_bundle() {
+        let select = selector();
+        for index in 0..=RANGE.len() {
+            let (before, after) = RANGE.split_at(index);
+            for typed in ["", "0", "4", "f", "F", "o", "x", "X", "_", "-", "."] {
+                for rest in [after, after.get(1..).unwrap_or_default()] {
+                    let name = format!("{before}{typed}{rest}");
+                    assert_eq!(
+                        select(&format!("t/n/{name}")).is_ok(),
+                        name == RANGE,
+                        "{name}"
+                    );
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn refusal_suggests_the_nearest_bundle() {
+        let select = selector();
+        for name in [
+            "0x40000000_0x5000000",
+            "0x40000000..0x50000000",
+            "0X40000000_0X50000000",
+            "40000000_50000000",
+            "0x4_0x5",
+            "0x40000000_",
+            "0x40000001_0x50000000",
+            "0x04000000_0x05000000",
+            "0x400000000",
+        ] {
+            let error = select(&format!("t/n/{name}")).unwrap_err();
+            assert!(
+                error.contains(&format!("did you mean t/n/{RANGE}?")),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn topics_select_the_bundle_of_their_key() {
+        let select = selector();
+        for text in [
+            "t/n/2024_01",
+            "t/n/4915112345",
+            "t/n/0x1111222233334444",
+            "t/n/0xab-partition-0",
+            "persistent://t/n/0x4_0x5",
+        ] {
+            let topic = format!("persistent://{}", text.trim_start_matches("persistent://"));
+            assert!(
+                select(text).unwrap().range().contains(key_of(&topic)),
+                "{text}"
+            );
+        }
+    }
 
     #[test]
     fn subject_is_parsed_in_common_formats() {

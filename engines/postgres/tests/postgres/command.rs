@@ -53,6 +53,33 @@ fn operator_inspects_and_steers_a_cluster() {
 }
 
 #[test]
+fn every_change_refuses_a_mistyped_bundle() {
+    let server = Postgres::start();
+    let url = server.url();
+    let brokers = Brokers::start(&url, LONG);
+    let [valid, meant] = [0, 1].map(|index| brokers.bundles[index].to_string());
+    let mistyped = &meant[..meant.len() - 1];
+    let namespace = brokers.bundles[0].namespace().as_str();
+    let owners = || succeeds(&["cluster", &url, "who", namespace, "--json"]);
+    let before = owners();
+    let to = broker(0).to_string();
+    for command in [
+        &["transfer", "--to", &to][..],
+        &["unload", "--force"],
+        &["suspend"],
+        &["resume"],
+        &["split"],
+        &["merge"],
+    ] {
+        let (status, text) = run(&[&["cluster", &url], command, &[&valid, mistyped]].concat());
+        assert_eq!(status, Status::Unusable, "{text}");
+        assert!(text.contains(&format!("did you mean {meant}?")), "{text}");
+    }
+    assert_eq!(owners(), before);
+    assert!(succeeds(&["cluster", &url, "who", mistyped]).contains("is read as a topic"));
+}
+
+#[test]
 fn pasted_addresses_work_and_never_show_their_password() {
     let server = Postgres::start();
     server.connect(options());
