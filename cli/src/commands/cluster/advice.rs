@@ -38,9 +38,17 @@ fn problem(rule: &'static str, text: impl Into<String>, advice: impl Into<String
 
 /// A complete `deedbook cluster` command in backticks, quoted so that it can be pasted into a shell.
 pub(super) fn command(address: &str, arguments: &[&str]) -> String {
-    let words = [&["deedbook", "cluster", address], arguments].concat();
+    quoted([&["deedbook", "cluster", address], arguments].concat())
+}
+
+fn quoted<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
     // Only a zero byte cannot be quoted, and no name has one.
     format!("`{}`", shlex::try_join(words).unwrap_or_default())
+}
+
+fn ownership_log_advice(overview: &Overview) -> String {
+    let stat = quoted(["deedbook", "log", "stat", &overview.address]);
+    format!("An OwnershipLog wrote this log last, and needs no leader. Inspect it with {stat}.")
 }
 
 fn writes_refused(overview: &Overview) -> Option<Problem> {
@@ -56,8 +64,16 @@ fn writes_refused(overview: &Overview) -> Option<Problem> {
 fn find_problems(overview: &Overview) -> Vec<Problem> {
     if overview.is_abandoned {
         let text = "No process has this log open, so nothing is served.";
-        let advice = "Start the brokers. What follows is the last state that was recorded.";
+        let advice = if overview.is_ownership_log {
+            let inspect = ownership_log_advice(overview);
+            format!("{inspect} If brokers should run on it, start them.")
+        } else {
+            "Start the brokers. What follows is the last state that was recorded.".to_owned()
+        };
         return vec![problem("no_broker", text, advice)];
+    }
+    if overview.is_ownership_log {
+        return Vec::new();
     }
     if overview.is_recovering {
         let text = "The cluster is recovering from a crash, failover or restore of its database, \
@@ -371,6 +387,7 @@ fn summarize(overview: &Overview) -> String {
     let paused = overview.in_flight.iter().filter(is_paused).count() + overview.probed;
     match overview.problems.len() {
         _ if overview.is_abandoned => format!("Nothing is served: {cluster}; {leader}."),
+        0 if overview.is_ownership_log => ownership_log_advice(overview),
         0 if paused > 0 => {
             let paused = count(paused, "bundle");
             format!("Clients of {paused} wait for a handover: {cluster}; {leader}.")

@@ -68,6 +68,9 @@ pub(super) struct Overview {
     /// Whether this is a log in files that no process has open.
     #[serde(skip)]
     pub(super) is_abandoned: bool,
+    /// Whether this is a log in files that an `OwnershipLog` has written last.
+    #[serde(skip)]
+    pub(super) is_ownership_log: bool,
     /// Whether idle brokers may be missing, because only trimmed records name them.
     #[serde(skip)]
     pub(super) may_lack_brokers: bool,
@@ -258,6 +261,7 @@ impl Overview {
             idle_partitions,
             workers: workers(&members, namespaces.clone()),
             is_abandoned,
+            is_ownership_log: listed.is_none() && history.members.is_ownership_log(),
             is_recovering: connection.is_recovering()?,
             write_refusal: connection.write_refusal(table)?,
             other_schemas: connection.other_schemas()?,

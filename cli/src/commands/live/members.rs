@@ -11,6 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The prefix of guest names.
 const GUEST: &str = "operator:";
 
+/// The author of the entries that an `OwnershipLog` writes in its own name.
+const OWNERSHIP_LOG: &str = "operator:ownership-log";
+
 /// The fold of the membership records that were read, and the authors of entries.
 #[derive(Debug, Default)]
 pub(crate) struct LogMembers {
@@ -27,6 +30,8 @@ pub(crate) struct LogMembers {
     leadership: Leadership,
     /// Whether sessions may have begun or ended in records that were trimmed.
     is_partial: bool,
+    /// Whether an `OwnershipLog` has written, and no broker has joined since.
+    is_ownership_log: bool,
 }
 
 #[derive(Debug, Default)]
@@ -49,8 +54,13 @@ impl LogMembers {
             }
             _ => Leadership::Unknown,
         };
+        // A snapshot does not say who wrote last, but brokers would have raised the version.
+        let mut authors = table.facts().sessions.keys();
+        let is_ownership_log =
+            table.facts().rules_version == 1 && authors.any(|name| name.as_str() == OWNERSHIP_LOG);
         Self {
             leadership,
+            is_ownership_log,
             is_partial: true,
             ..Self::default()
         }
@@ -64,6 +74,7 @@ impl LogMembers {
                 self.is_partial = false;
             }
             Member::Joined { broker } => {
+                self.is_ownership_log &= guest(broker).is_some();
                 let earlier = self.logged.session_of(broker);
                 self.ended_sessions
                     .extend(earlier.map(|earlier| (earlier, position)));
@@ -100,6 +111,13 @@ impl LogMembers {
 
     pub(crate) fn read_entry(&mut self, entry: &Entry) {
         self.active.insert(entry.author.session);
+        // It also writes in the names of brokers, without registering them.
+        let is_unregistered = !self.is_partial && self.logged.sessions().is_empty();
+        if is_unregistered || entry.author.broker.as_str() == OWNERSHIP_LOG {
+            self.is_ownership_log = true;
+        } else if entry.epoch.is_some() && guest(&entry.author.broker).is_none() {
+            self.is_ownership_log = false;
+        }
         if let Some(epoch) = entry.epoch {
             self.leadership = Leadership::Held(epoch, entry.author.clone());
         }
@@ -108,6 +126,10 @@ impl LogMembers {
     /// Whether [`by_log`](Self::by_log) may lack brokers that are idle and hold nothing.
     pub(crate) const fn is_partial(&self) -> bool {
         self.is_partial
+    }
+
+    pub(crate) const fn is_ownership_log(&self) -> bool {
+        self.is_ownership_log
     }
 
     pub(crate) const fn is_leader_unknown(&self) -> bool {
@@ -177,11 +199,13 @@ impl LogMembers {
         let authors = authors.filter(|(_, session)| self.active.contains(session));
         let authors = authors.map(|(broker, session)| Holder::new(broker.clone(), *session));
         let mut sessions: BTreeMap<_, _> = self.logged.sessions().clone();
+        let authors = authors.filter(|_| !self.is_ownership_log);
         for Holder { broker, session } in holders.chain(authors) {
             // A broker's new session ends its earlier one, without a record of that end.
             let last_written = table.facts().sessions.get(&broker).copied();
             let is_replaced = last_written.max(self.logged.session_of(&broker)) > Some(session);
-            if !is_replaced && !self.has_ended(session) {
+            // An `OwnershipLog` keeps its owners when it is reopened.
+            if self.is_ownership_log || !is_replaced && !self.has_ended(session) {
                 let draining = self.leaving.contains(&session);
                 let info = MemberInfo { broker, draining };
                 sessions.entry(session).or_insert(info);

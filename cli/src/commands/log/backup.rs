@@ -9,6 +9,7 @@ use crate::progress::Tracker;
 use crate::text::{self, count, one_line};
 use crate::{Error, Status};
 use clap::Args;
+use deedbook::ids::Position;
 use deedbook::log::file::{Copied, Copying, Identity, inspect};
 use deedbook::storage::FsStorage;
 use serde::Serialize;
@@ -52,6 +53,8 @@ struct Output {
     horizon: u64,
     files: usize,
     bytes: u64,
+    /// The last position of the backup. Nothing else shows that its newest segment is missing.
+    last_position: u64,
 }
 
 impl Backup {
@@ -67,7 +70,7 @@ impl Backup {
                 }
             }
         })?;
-        printer.print(&Output::new(&self.target, &copied))?;
+        printer.print(&Output::new(&self.target, &copied, copied.end))?;
         Ok(Status::Good)
     }
 }
@@ -91,13 +94,13 @@ impl Restore {
             files: sizes.clone().count(),
             bytes: sizes.sum(),
         };
-        printer.print(&Output::new(&self.target, &restored))?;
+        printer.print(&Output::new(&self.target, &restored, end))?;
         Ok(Status::Good)
     }
 }
 
 impl Output {
-    fn new(target: &Path, copied: &Copied) -> Self {
+    fn new(target: &Path, copied: &Copied, backup_end: Position) -> Self {
         Self {
             target: target.display().to_string(),
             log: copied.log.to_string(),
@@ -106,6 +109,7 @@ impl Output {
             horizon: copied.horizon.get(),
             files: copied.files,
             bytes: copied.bytes,
+            last_position: backup_end.previous().get(),
         }
     }
 }
@@ -121,6 +125,7 @@ impl fmt::Display for Output {
             self.horizon,
             text::bytes(self.bytes),
             count(self.files, "file"),
-        )
+        )?;
+        writeln!(f, "last position of the backup: {}", self.last_position)
     }
 }

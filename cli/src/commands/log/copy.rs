@@ -42,6 +42,8 @@ struct Output {
     log: String,
     /// The next position is this one or a later one.
     goes_on_at: u64,
+    /// The last position that was read from the source.
+    last_position: u64,
     rows: usize,
     namespaces: usize,
     /// The checksum of ownership in both logs.
@@ -64,6 +66,7 @@ impl Copy {
             destination: self.destination.display().to_string(),
             log: log.id().to_string(),
             goes_on_at: next.get(),
+            last_position: table.next().previous().get(),
             rows: super::bundle_count(table),
             namespaces: table.namespaces().count(),
             source_digest: table.digest().to_string(),
@@ -140,6 +143,7 @@ impl fmt::Display for Output {
             count(self.namespaces, "namespace"),
             self.goes_on_at,
         )?;
+        writeln!(f, "last position of the source: {}", self.last_position)?;
         if self.source_digest == self.destination_digest {
             writeln!(f, "ownership is equal in both logs: {}", self.source_digest)
         } else {

@@ -39,6 +39,8 @@ struct Output {
     flaw: Option<String>,
     /// The checksum of ownership; none if it cannot be rebuilt.
     digest: Option<String>,
+    /// None if damage hides it.
+    last_position: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -85,6 +87,7 @@ impl Verify {
             torn_end: report.cut.as_ref().map(torn),
             flaw: flaw.or(unreadable),
             digest: rebuilt.ok().flatten(),
+            last_position: end(&report).map(|end| end.previous().get()),
         };
         printer.verdict(&output, output.sound)
     }
@@ -93,8 +96,8 @@ impl Verify {
 /// Reads everything that a server has of a log.
 fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let id = log.id().to_string();
-    let (flaw, digest) = match replay_all(log, None) {
-        Ok(read) => (None, Some(read.table.digest().to_string())),
+    let (flaw, table) = match replay_all(log, None) {
+        Ok(read) => (None, Some(read.table)),
         Err(error) if is_unavailable(&error) => return Err(error),
         Err(Error::Table(flaw)) if is_damage(&flaw) => (Some(flaw.to_string()), None),
         Err(error) => return Err(error),
@@ -103,7 +106,8 @@ fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<St
         sound: flaw.is_none(),
         log: Some(id),
         flaw,
-        digest,
+        digest: table.as_ref().map(|table| table.digest().to_string()),
+        last_position: table.map(|table| table.next().previous().get()),
         ..Output::default()
     };
     printer.verdict(&output, output.sound)
@@ -209,6 +213,9 @@ impl Output {
         }
         if let Some(digest) = &self.digest {
             writeln!(f, "ownership: {digest}")?;
+        }
+        if let Some(position) = self.last_position {
+            writeln!(f, "last position: {position}")?;
         }
         let verdict = if self.sound { "no damage" } else { "DAMAGED" };
         writeln!(f, "{what} checked: {verdict}")

@@ -3,6 +3,7 @@
 mod compacted;
 mod connections;
 mod offers;
+mod ownership_log;
 
 use crate::deedbook;
 use crate::keys::{documented, keys};

@@ -1,8 +1,11 @@
 //! `backup` while the log has a writer, `restore` and `copy`.
 
+use super::damage::segments;
 use super::fixture::LOWER;
 use super::{Fixture, json, refused};
+use crate::deedbook;
 use crate::keys::{documented, keys};
+use deedbook::OwnershipLog;
 use deedbook::ids::Position;
 use deedbook::log::file::{FileLog, inspect};
 use deedbook::log::{EventLog, ReadError};
@@ -100,6 +103,46 @@ fn backup_equals_the_log_and_a_restored_log_has_a_new_id() {
     }
     let read = original.tail(Position::new(next - 1)).map(|_| ());
     assert!(matches!(read, Err(ReadError::WrongLog { .. })), "{read:?}");
+}
+
+#[test]
+fn last_position_reveals_a_backup_that_lacks_its_newest_segment() {
+    let directory = tempfile::tempdir().unwrap();
+    let place = |name: &str| directory.path().join(name).display().to_string();
+    let (live, backup) = (place("live"), place("backup"));
+    let mut log =
+        OwnershipLog::with_builder(FileLog::builder(&live).first_segment_bytes(256)).unwrap();
+    for index in 0..40 {
+        log.ensure_namespace(&format!("t/n{index}").parse().unwrap(), None)
+            .unwrap();
+    }
+    let printed = |args: &[&str]| -> u64 {
+        let output = deedbook().arg("log").args(args).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        let line = text.lines().find(|line| line.starts_with("last position"));
+        line.expect(&text)
+            .rsplit(' ')
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+    let assert_all_print = |last: u64| {
+        assert_eq!(printed(&["verify", &backup]), last);
+        assert_eq!(json(&["log", "verify", &backup], 0)["last_position"], last);
+        for command in ["restore", "copy"] {
+            let target = place(&format!("{command}-{last}"));
+            assert_eq!(printed(&[command, &backup, &target]), last);
+        }
+    };
+    let written = log.view().next().previous().get();
+    assert_eq!(printed(&["backup", &live, &backup]), written);
+    assert_all_print(written);
+
+    fs::remove_file(segments(Path::new(&backup)).pop().unwrap()).unwrap();
+    let remaining = records(&backup).last().unwrap().position.get();
+    assert!(remaining < written);
+    assert_all_print(remaining);
 }
 
 /// The writer rotates segments and compacts while copies are taken. Each copy has every record that

@@ -3,7 +3,7 @@
 use super::damage::{flip, segments};
 use super::{json, refused};
 use crate::cases::selected;
-use deedbook::{Channel, Cluster, Fence, Route, Topic};
+use deedbook::{Channel, Cluster, Fence, OwnershipLog, Route, Topic};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::fs::File;
@@ -74,6 +74,32 @@ fn fences_increase_across_any_sequence_of_restores_copies_and_repairs() {
             );
         }
     }
+}
+
+/// The recipe of `docs/table-view.md`.
+#[test]
+fn restored_ownership_log_keeps_its_old_fences_until_bundles_are_assigned_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let [live, backup, restored] = ["live", "backup", "restored"]
+        .map(|name| directory.path().join(name).display().to_string());
+    let [red, blue] = ["red", "blue"].map(|name| name.parse().unwrap());
+    let mut log = OwnershipLog::open(&live).unwrap();
+    let bundles = log.ensure_namespace(&"t/n".parse().unwrap(), None).unwrap();
+    let bundle = &bundles[0];
+    let fence = |log: &OwnershipLog| log.view().get(bundle).unwrap().fence;
+    log.assign(bundle, &red).unwrap();
+    let at_backup = fence(&log);
+    json(&["log", "backup", &live, &backup], 0);
+    log.transfer(bundle, &blue).unwrap();
+    let highest = fence(&log);
+
+    json(&["log", "restore", &backup, &restored], 0);
+    let mut log = OwnershipLog::open(&restored).unwrap();
+    assert_eq!(log.view().owner(bundle), Some(&red));
+    assert_eq!(fence(&log), at_backup);
+    log.unload(bundle).unwrap();
+    log.assign(bundle, &red).unwrap();
+    assert!(fence(&log) > highest);
 }
 
 #[test]
