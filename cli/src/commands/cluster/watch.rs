@@ -3,13 +3,14 @@
 use super::top::pause;
 use crate::commands::live::connection::Connection;
 use crate::commands::live::history::ClusterHistory;
-use crate::engine::is_unavailable;
+use crate::engine::{TIMEOUT, is_unavailable};
 use crate::interrupt;
 use crate::moment::{Moment, clock};
 use crate::printer::Printer;
-use crate::text::{one_line, warn};
+use crate::text::warn;
 use crate::{Error, Status};
 use clap::Args;
+use std::mem::replace;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,21 +52,34 @@ impl Watch {
             );
         }
         let mut is_reachable = true;
+        let mut progress = history.progress();
+        // A reader on etcd retries without an error. Only the waits count, and not the time for which
+        // the process is suspended or its output is blocked.
+        let mut silence = Duration::ZERO;
         while !interrupted.is_set() {
-            match history.next(PAUSE) {
+            let failure = match history.next(PAUSE) {
                 Err(error) if is_unavailable(&error) => {
-                    if std::mem::take(&mut is_reachable) {
-                        let cause = error.to_string();
-                        let _ = writeln!(printer.err, "warning: {}; retrying", one_line(&cause));
-                    }
                     pause(PAUSE);
+                    Some(error)
                 }
                 events => {
-                    is_reachable = true;
                     for event in events? {
                         printer.print_line(&event)?;
                     }
+                    silence += PAUSE;
+                    if replace(&mut progress, history.progress()) != progress {
+                        silence = Duration::ZERO;
+                        if !replace(&mut is_reachable, true) {
+                            let _ = writeln!(printer.err, "the log is responding again");
+                        }
+                    }
+                    (silence >= TIMEOUT).then_some(Error::Silent)
                 }
+            };
+            if let Some(cause) = failure
+                && replace(&mut is_reachable, false)
+            {
+                warn(printer.err, &format!("{cause}; retrying"));
             }
         }
         Ok(Status::Good)

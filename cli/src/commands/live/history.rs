@@ -63,6 +63,11 @@ impl ClusterHistory {
         self.reader.table()
     }
 
+    /// Changes whenever the log answers, even if it has no new record.
+    pub(crate) fn progress(&self) -> (Option<Tick>, Position) {
+        (self.reader.live_at(), self.table().next())
+    }
+
     /// Sets the members whose handovers are tracked from here on.
     pub(crate) fn set_members(&mut self, members: &Members) {
         let now = tick(UnixTime::now());

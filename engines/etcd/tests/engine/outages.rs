@@ -3,9 +3,12 @@
 use deedbook::channel::{Channel, Follower};
 use deedbook_etcd::{Error, EtcdCluster, Options};
 use deedbook_test_support::etcd::{Etcd, endpoint, patient};
-use deedbook_test_support::{Proxy, TIMEOUT, sleep, until};
-use std::io::ErrorKind;
+use deedbook_test_support::{
+    Process, Proxy, TIMEOUT, child_test, loopback, required_env, sleep, until,
+};
+use std::io::{self, ErrorKind};
 use std::time::Duration;
+use tempfile::NamedTempFile;
 
 #[test]
 fn broker_behind_a_load_balancer_keeps_its_session_when_its_server_is_cut_off() {
@@ -69,4 +72,53 @@ fn follower_reports_a_frozen_server_and_its_return() {
     etcd.signal(0, "CONT");
     until("it has reconnected", || follower.is_connected());
     assert_eq!(follower.error(), None);
+}
+
+#[test]
+fn watch_says_when_it_is_cut_off_and_misses_nothing() {
+    let etcd = Etcd::one();
+    let broker = Channel::join(etcd.connect(patient()), "a:1".parse().unwrap());
+    let broker = broker.start().unwrap();
+    assert!(broker.wait_ready(TIMEOUT));
+    let proxy = Proxy::start(etcd.port(0));
+    let output = NamedTempFile::new().unwrap();
+    let _command = Process::spawn(
+        child_test("outages::watch_command")
+            .env(
+                "ADDRESS",
+                format!("etcd://{}/deedbook/", loopback(proxy.port())),
+            )
+            .stdout(output.reopen().unwrap()),
+    );
+    let printed = |text| {
+        std::fs::read_to_string(&output)
+            .unwrap()
+            .matches(text)
+            .count()
+    };
+    let create = |name: &str| {
+        let created = broker.create_namespace(&name.parse().unwrap(), None);
+        created.wait_result().unwrap();
+    };
+    let mut names = (0..).map(|number| format!("early/{number}"));
+    until("it prints changes", || {
+        create(&names.next().unwrap());
+        printed("early/") > 0
+    });
+
+    proxy.hold(true);
+    create("acme/meanwhile");
+    until("it warns", || printed("the log is not responding") > 0);
+    proxy.hold(false);
+    until("it continues", || {
+        printed("acme/meanwhile") > 0 && printed("responding again") > 0
+    });
+    assert_eq!(printed("warning"), 1);
+}
+
+#[test]
+#[ignore = "a process that another test starts"]
+fn watch_command() {
+    let arguments = ["deedbook", "cluster", &required_env("ADDRESS"), "watch"];
+    deedbook_cli::run(arguments, &mut io::stdout(), &mut io::stdout());
 }
