@@ -10,6 +10,9 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Member {
     /// The log was opened for writing, which ends all earlier sessions and epochs.
+    ///
+    /// Their bundles are taken over at once. So only a log with a single writing process may have
+    /// this record, and only when the previous process has stopped.
     Opened,
     /// A broker registered, which ends its earlier session, if any.
     Joined {
@@ -57,6 +60,9 @@ pub struct Leader {
 }
 
 /// How a session ended.
+///
+/// After `Expired` and `Closed`, other brokers take over without waiting for the lease, so a
+/// registry that lists either too early gives keys two owners. `Unknown` is always safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
@@ -81,7 +87,7 @@ impl SessionEnd {
     }
 }
 
-/// The fold of all membership records up to a position: the live sessions and the leader.
+/// The member list at a position of the log: the live sessions and the leader.
 ///
 /// A registry may add information that is not in the records: the protocol version and metadata of
 /// each session, and how sessions ended. Comparisons of two lists ignore it.
@@ -89,7 +95,7 @@ impl SessionEnd {
 pub struct Members {
     sessions: BTreeMap<SessionToken, MemberInfo>,
     leader: Option<Leader>,
-    /// The position of the newest record in the fold.
+    /// The position of the last membership record.
     newest: Position,
     rules: BTreeMap<SessionToken, u32>,
     ended: BTreeMap<SessionToken, SessionEnd>,
@@ -104,8 +110,8 @@ impl PartialEq for Members {
 }
 
 impl Members {
-    /// Creates a member list for an engine that does not fold records itself. A leader without a
-    /// live session is ignored.
+    /// Creates a member list for an engine that does not [apply](Self::apply) records itself. A
+    /// leader without a live session is ignored. See [`newest`](Self::newest) for that argument.
     #[must_use]
     pub fn new(
         sessions: BTreeMap<SessionToken, MemberInfo>,
@@ -144,7 +150,7 @@ impl Members {
         self
     }
 
-    /// Adds how sessions ended.
+    /// Adds how sessions ended. A registry should list each end for six TTLs.
     #[must_use]
     pub fn with_ends(mut self, ends: impl IntoIterator<Item = (SessionToken, SessionEnd)>) -> Self {
         self.ended.extend(ends);
@@ -230,8 +236,11 @@ impl Members {
         &self.sessions
     }
 
-    /// The position of the newest record in the fold, or zero if there is none. A reader that has
+    /// The position of the last membership record, or zero if the log has none. A reader that has
     /// reached this position has seen everything that the members wrote before it.
+    ///
+    /// It is never a revision of another store: a broker that cannot read this far concludes that
+    /// it is cut off from the log.
     #[must_use]
     pub fn newest(&self) -> Position {
         self.newest

@@ -141,7 +141,8 @@ pub type AppendResult = Result<Appended, AppendError>;
 /// The capabilities and limits of an engine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// The maximum size of an encoded entry, in bytes.
+    /// The maximum size of an encoded entry, in bytes. It must be [`ENTRY_BYTES_MAX`], because
+    /// brokers write entries of that size whatever this field says.
     pub entry_bytes_max: usize,
     /// The minimum session TTL.
     pub session_ttl_min: Duration,
@@ -149,7 +150,9 @@ pub struct Limits {
     pub contiguous: bool,
     /// Whether the engine itself refuses an append if its guard does not hold.
     pub guards: bool,
-    /// Whether the log holds the membership records.
+    /// Whether the log holds a [`Member`] record for each change of membership. Without these
+    /// records ownership stays exclusive, but other guarantees do not hold (see
+    /// `docs/guarantees.md`), and brokers list a [problem](crate::Status::problems).
     pub members_in_order: bool,
 }
 
@@ -197,18 +200,11 @@ impl TailItem {
 
 /// A totally ordered, append-only log of entries, shared by a cluster.
 ///
-/// An implementation must:
-///
-/// - give each accepted entry a position greater than all before it, and never reuse a position;
-/// - acknowledge an append only once the entry is as durable as the engine guarantees;
-/// - accept an entry with a given [`id`](Entry::id) only once while it is retained, and answer a
-///   retried append with the original position;
-/// - refuse an append whose guard does not hold, if [`Limits::guards`] is set;
-/// - show every reader the same payloads at the same positions, in order, without omissions above
-///   the horizon;
-/// - only move the horizon forward, and trim nothing above it.
+/// Each method states the rules that brokers rely on, and `testing::conformance` checks them. The
+/// manual's page `docs/engines.md` explains how to write an engine.
 pub trait EventLog: Send + Sync + Debug {
-    /// The id of the log's history.
+    /// The id of the log's history. Choose it [at random](LogId::random) when the log is created,
+    /// and store it: it must be the same on all connections, and differ between clusters.
     fn id(&self) -> LogId;
 
     /// The capabilities and limits of this engine.
@@ -231,6 +227,18 @@ pub trait EventLog: Send + Sync + Debug {
     }
 
     /// Submits an entry and returns immediately.
+    ///
+    /// An engine accepts every entry that [`codec::encode`] accepts, and refuses the others with
+    /// [`AppendRefused::not_encoded`]. It then takes these steps atomically, in this order:
+    ///
+    /// 1. If a retained entry has the same [`id`](Entry::id), it answers with that entry's position.
+    ///    The counters of a session have gaps, and may arrive out of order.
+    /// 2. If [`Limits::guards`] is set and the guard does not hold, it refuses the entry as
+    ///    [`Fenced`](AppendRefused::Fenced).
+    /// 3. It stores the entry at a position above zero and above all earlier ones, even trimmed ones.
+    ///
+    /// It acknowledges an entry only once that is durable. [`AppendError::Refused`] promises that
+    /// this attempt has written nothing and never will, so a timeout is [`AppendError::Unknown`].
     fn append(&self, append: Append) -> Pending<AppendResult>;
 
     /// Submits many entries and returns their results together, in order. The batch is not atomic:
@@ -247,13 +255,17 @@ pub trait EventLog: Send + Sync + Debug {
 
     /// Reads from position `from` and follows the log.
     ///
+    /// Every tail returns the same records at the same positions, in order and without omissions.
+    /// So a record must not become visible before all earlier ones are. `from` is inclusive, need
+    /// not be the position of a record, and is zero or one for the start of the log.
+    ///
     /// # Errors
     ///
     /// [`ReadError::Trimmed`] if `from` is below the retained part: load the snapshot, apply the
     /// difference, and continue at its horizon. After any other error, stop and report it.
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError>;
 
-    /// The newest snapshot, if there is one.
+    /// The newest committed snapshot, if there is one.
     ///
     /// # Errors
     ///
@@ -263,6 +275,7 @@ pub trait EventLog: Send + Sync + Debug {
     /// Announces a snapshot of the current end of the log. An engine that stores entries in large
     /// units can start a new one now, and return its first position. The compactor then reads at
     /// least that far, so that readers of the snapshot need no earlier unit. May block on I/O.
+    /// The position must not lie beyond the end of the log.
     ///
     /// The default does nothing. A wrapper around another log should forward the call.
     fn prepare_snapshot(&self) -> Option<Position> {
@@ -270,11 +283,13 @@ pub trait EventLog: Send + Sync + Debug {
     }
 
     /// Starts a snapshot of everything below `horizon`, on behalf of the leader of `epoch`. No part
-    /// of it is visible until it is committed.
+    /// of it is visible until it is committed. Several attempts may be open at once, even with the
+    /// same horizon, and must not share blocks.
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if `horizon` is not above the current one, or there is no space.
+    /// [`SnapshotError`] if there is no space, or if the [commit](SnapshotSink::commit) is already
+    /// certain to fail.
     fn put_snapshot(
         &self,
         horizon: Position,
@@ -282,15 +297,20 @@ pub trait EventLog: Send + Sync + Debug {
     ) -> Result<Box<dyn SnapshotSink>, SnapshotError>;
 
     /// Allows the engine to remove everything below `horizon`. The engine's settings decide how
-    /// much of it stays, for history and for slow readers.
+    /// much of it stays, for history and for slow readers. The records from `horizon` on, their
+    /// ids, the sessions and the leader must stay. A former leader may call this late, with a lower
+    /// horizon. Readers of removed records must still get [`ReadError::Trimmed`] after that.
     ///
     /// # Errors
     ///
-    /// [`TrimError`] if `horizon` lies above that of the committed snapshot.
+    /// [`TrimError::BeyondSnapshot`] if `horizon` lies above that of the committed snapshot.
     fn trim(&self, horizon: Position) -> Result<(), TrimError>;
 }
 
 /// A log that holds its own membership records: the embedded engines.
+///
+/// Only one process may have it open for writing. A log that outlasts its process appends
+/// [`Member::Opened`] each time that it is opened.
 pub trait MemberLog: EventLog {
     /// Submits a membership record. Its position is the token or the epoch that it issues.
     fn append_member(&self, member: Member) -> Pending<AppendResult>;
@@ -299,12 +319,14 @@ pub trait MemberLog: EventLog {
 /// A reader that follows a log.
 pub trait Tail: Send + Debug {
     /// Returns the next item, if one is available. After the last payload it returns
-    /// [`TailItem::CaughtUp`] once, and again after each later series of payloads.
+    /// [`TailItem::CaughtUp`] once, and again after each later series of payloads. The end of a page
+    /// is not the end of the log: a broker starts to act on its table at the first `CaughtUp`.
     ///
     /// # Errors
     ///
     /// [`ReadError`]. Nothing is skipped: a later call fails in the same way, unless a
-    /// [server](EventLog::is_on_server) has become available again.
+    /// [server](EventLog::is_on_server) has become available again. If the next record was trimmed
+    /// meanwhile, the error is [`ReadError::Trimmed`].
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError>;
 
     /// Waits for the next item, with the timeout `limit`.
@@ -336,6 +358,9 @@ pub trait Tail: Send + Debug {
     }
 
     /// When this reader's connection to the log was last confirmed, by the log's clock.
+    ///
+    /// It must keep advancing while an idle log is read, and stop while the log is unreachable.
+    /// A broker derives its [lag](crate::Status::lag) from it.
     fn live_at(&self) -> Tick;
 }
 
@@ -349,14 +374,18 @@ pub trait SnapshotSource: Send + Debug {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if a block is damaged or cannot be read.
+    /// [`SnapshotError`] if a block is damaged or cannot be read. If a newer snapshot has replaced
+    /// this one and its blocks are gone, the error is [`SnapshotError::Unavailable`] with
+    /// [`NotFound`](std::io::ErrorKind::NotFound). It must not end early, or continue with blocks
+    /// of the newer one.
     fn next_block(&mut self) -> Result<Option<Vec<u8>>, SnapshotError>;
 }
 
 /// A snapshot that is being written. Dropping it without [`commit`](SnapshotSink::commit) removes
 /// it.
 pub trait SnapshotSink: Send + Debug {
-    /// Writes the next block. May block on disk or network I/O.
+    /// Writes the next block, which may be empty and has at most 512 KiB.
+    /// May block on disk or network I/O.
     ///
     /// # Errors
     ///
@@ -367,7 +396,10 @@ pub trait SnapshotSink: Send + Debug {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if a newer one was committed in the meantime, or the epoch has ended. The
-    /// horizon never decreases.
+    /// These conditions are checked atomically with the commit:
+    ///
+    /// - [`SnapshotError::Fenced`] if its epoch is not the leader's;
+    /// - [`SnapshotError::Stale`] if its horizon is not above the committed one;
+    /// - [`SnapshotError::BeyondEnd`] if its horizon is above the next position to be written.
     fn commit(self: Box<Self>) -> Result<(), SnapshotError>;
 }

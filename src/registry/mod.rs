@@ -108,14 +108,14 @@ impl Registration {
 /// Manages sessions and elects leaders. Calls may block on disk or network I/O, so make them from a
 /// worker thread.
 ///
-/// An implementation must:
+/// Each method states the rules that brokers rely on, and `testing::conformance` checks them. The
+/// manual's page `docs/engines.md` explains how to write an engine. These rules apply to all methods:
 ///
-/// - give each registration a token greater than any before it, and end earlier sessions of the
-///   same broker;
-/// - keep a session alive for at least [`ttl`](Registry::ttl) after the last accepted renewal was
-///   *sent*, unless it is asked to end it;
-/// - never revive a session that it has reported as ended;
-/// - give each election an epoch greater than any before it, and have only one leader at a time.
+/// - Each change is atomic, also among several processes.
+/// - An ended session is never revived, and its leadership ends with it, however it has ended.
+/// - Each change appends its [`Member`](crate::log::Member) record to the log in the same atomic
+///   step, unless the log [declares](crate::log::Limits::members_in_order) that it has none. The
+///   record's position is the session token or the epoch.
 ///
 /// Its member lists should also include the [protocol version](Members::with_rules) of each
 /// session, and how sessions [ended](Members::with_ends). Without the versions the cluster stays on
@@ -123,9 +123,16 @@ impl Registration {
 /// takeover waits for a whole session TTL.
 pub trait Registry: Send + Sync + Debug {
     /// How long a session lives without a renewal.
+    ///
+    /// A broker serves for this long after it *sent* its last accepted registration or renewal. The
+    /// session must not expire before that, and must expire soon after it.
     fn ttl(&self) -> Duration;
 
-    /// Starts a session.
+    /// Starts a session with a token greater than any before it, and ends the broker's earlier
+    /// session. The new session inherits nothing from that one.
+    ///
+    /// The earlier process may still be serving. Until its lease has run out, or it closes its
+    /// session, it must be [listed](Members::with_ends) as neither `Expired` nor `Closed`.
     ///
     /// # Errors
     ///
@@ -135,6 +142,8 @@ pub trait Registry: Send + Sync + Debug {
     /// Starts a session with the broker's registration details. The default calls
     /// [`register`](Registry::register), which ignores the protocol version. For a guest it then
     /// calls [`drain`](Registry::drain), so a guest may briefly be chosen as a destination.
+    ///
+    /// [List](Members::with_rules) the version that the session has announced, never your own.
     ///
     /// # Errors
     ///
@@ -177,33 +186,44 @@ pub trait Registry: Send + Sync + Debug {
 
     /// Returns the live sessions and the leader.
     ///
+    /// The list must show every change that any process had completed before the call, so it cannot
+    /// come from a replica that lags. A broker takes a session that is missing from it for dead.
+    /// The end of a session that has expired is [listed](Members::with_ends) as `Expired`, or not at all.
+    ///
     /// # Errors
     ///
     /// [`Error::Unavailable`].
     fn members(&self) -> Result<Members, Error>;
 
-    /// Tries to become the leader. Returns `None` if there is another leader.
+    /// Tries to become the leader. Returns `None` if there is another leader. Of concurrent calls at
+    /// most one wins, and its epoch is greater than any before it.
     ///
     /// # Errors
     ///
     /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error>;
 
-    /// Announces that the session is about to leave, so that it is no longer a destination.
+    /// Announces that the session is about to leave, so that it is no longer a destination. It is
+    /// listed as draining until it ends, and can still be renewed.
     ///
     /// # Errors
     ///
     /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn drain(&self, session: SessionToken) -> Result<(), Error>;
 
-    /// Ends an epoch, which need not be the caller's. Succeeds if it has already ended.
+    /// Ends an epoch, which need not be the caller's. Succeeds if it has already ended, and never
+    /// affects a later epoch. The leader's session stays alive.
     ///
     /// # Errors
     ///
     /// [`Error::Unavailable`].
     fn resign(&self, epoch: Epoch) -> Result<(), Error>;
 
-    /// Ends a session and its leadership. Succeeds if the session has already ended.
+    /// Ends a session and its leadership. Succeeds if the session has already ended, and never
+    /// affects a newer session of the same broker.
+    ///
+    /// Anyone may call this, so the session's process may still be serving. Until its lease has run
+    /// out, it must be [listed](Members::with_ends) as neither `Expired` nor `Closed`.
     ///
     /// # Errors
     ///
@@ -211,7 +231,8 @@ pub trait Registry: Send + Sync + Debug {
     fn leave(&self, session: SessionToken) -> Result<(), Error>;
 
     /// Ends the caller's own session after it has stopped serving, so that other brokers can take
-    /// over immediately. Default: [`leave`](Registry::leave).
+    /// over immediately. It differs from [`leave`](Registry::leave), which is the default, only in
+    /// that the session is listed as [`Closed`](crate::log::SessionEnd::Closed).
     ///
     /// # Errors
     ///

@@ -98,3 +98,15 @@ fn files_have_module_docs() {
 fn restricted_imports_stay_in_their_module() {
     check(rules::restricted_imports_stay_in_their_module);
 }
+
+#[test]
+fn every_conformance_rule_has_a_faulty_engine() {
+    let tests = include_str!("../log/contract/rejected.rs");
+    let rules = FILES["src/testing/conformance/rules.rs"].split('"');
+    for rule in rules.skip(1).step_by(2) {
+        assert!(
+            tests.contains(rule),
+            "add an engine to tests/log/contract that breaks the rule: {rule}"
+        );
+    }
+}

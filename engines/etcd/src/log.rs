@@ -95,18 +95,7 @@ impl EtcdLog {
         }
         // Write the floor before removing anything: a reader that finds it higher knows that
         // entries may be missing.
-        let floor = self.keys.key("floor");
-        let found = self.connection.get(&floor, &GetOptions::new()).await?;
-        if found
-            .kvs()
-            .first()
-            .and_then(position_in)
-            .unwrap_or_default()
-            < horizon
-        {
-            let put = TxnOp::put(floor, horizon.to_string(), None);
-            self.connection.txn(&Txn::new().and_then([put])).await?;
-        }
+        self.raise_floor(horizon).await?;
         let below = GetOptions::new().with_prefix().with_keys_only();
         let below = below.with_max_create_revision(self.keys.revision(horizon.previous().get()));
         let mut found = self.connection.list(&self.keys.log(""), &below).await?;
@@ -124,6 +113,25 @@ impl EtcdLog {
             self.compact_history(revision).await?;
         }
         Ok(())
+    }
+
+    /// The write is conditional, or a former leader that has stalled here could lower the floor.
+    async fn raise_floor(&self, horizon: Position) -> Result<(), Fault> {
+        let key = self.keys.key("floor");
+        loop {
+            let found = self.connection.get(&key, &GetOptions::new()).await?;
+            let floor = found.kvs().first();
+            if floor.and_then(position_in).unwrap_or_default() >= horizon {
+                return Ok(());
+            }
+            let revision = floor.map_or(0, etcd_client::KeyValue::mod_revision);
+            let is_unchanged = Compare::mod_revision(key.as_str(), CompareOp::Equal, revision);
+            let put = TxnOp::put(key.as_str(), horizon.to_string(), None);
+            let txn = Txn::new().when([is_unchanged]).and_then([put]);
+            if self.connection.txn(&txn).await?.succeeded() {
+                return Ok(());
+            }
+        }
     }
 
     async fn compact_history(&self, revision: i64) -> Result<(), TrimFailure> {

@@ -2,6 +2,24 @@
 
 use std::fmt;
 
+#[track_caller]
+pub(super) fn expect(guarantee: &str, holds: bool) {
+    if !holds {
+        violated(guarantee);
+    }
+}
+
+#[track_caller]
+pub(super) fn expect_eq<T: PartialEq + fmt::Debug>(guarantee: &str, found: T, expected: T) {
+    if found != expected {
+        // Entries and blocks can have a megabyte, which would bury the guarantee.
+        let [found, expected] = [found, expected].map(|value| format!("{value:?}"));
+        violated(&format!(
+            "{guarantee}\n   found: {found:.2000}\nexpected: {expected:.2000}"
+        ));
+    }
+}
+
 /// Returns the value, or panics with the violated guarantee.
 #[track_caller]
 pub(super) fn expect_ok<T, E: fmt::Display>(guarantee: &str, result: Result<T, E>) -> T {

@@ -1,10 +1,14 @@
 //! The contract of an engine, as tests that any engine can run.
 //!
 //! An engine is an [`EventLog`](crate::log::EventLog) with a
-//! [`Registry`](crate::registry::Registry). Each function here tests one guarantee of these traits
-//! on a [`Subject`], and panics if it is violated. [`conformance_tests!`](crate::conformance_tests)
+//! [`Registry`](crate::registry::Registry). Each function here tests some rules of these traits on
+//! a [`Subject`], and panics with the rule that is violated.
+//! [`conformance_tests!`](crate::conformance_tests)
 //! generates a test for each. The functions rely only on the traits and on the engine's
 //! [`Limits`](crate::log::Limits).
+//!
+//! Three tests check little or nothing if an engine lacks guards, wakers or membership records. The
+//! manual's page `docs/engines.md` explains how to write an engine, and what the suite cannot check.
 //!
 //! To test that the storage of your own data fences stale owners, use [`check_storage`].
 //!
@@ -32,23 +36,24 @@
 //! }
 //! ```
 
+mod appends;
 mod assertions;
 mod entries;
-mod log;
+mod leases;
 mod registry;
+mod rules;
 mod shared;
+mod snapshots;
 mod storage;
 mod subject;
+mod tails;
 
-pub use entries::{AtLimit, at_limits, broker, entry, entry_of};
-pub use log::{
+pub use appends::{
     a_batch_says_what_became_of_each_entry, a_guard_that_does_not_hold_is_refused,
-    a_reader_that_fell_behind_is_told_where_to_go_on, a_reader_that_waits_is_woken,
-    a_snapshot_is_read_as_it_was_written, a_snapshot_that_is_not_committed_leaves_nothing_behind,
-    a_tail_says_when_it_has_caught_up, an_append_that_is_repeated_is_the_same_append,
-    every_reader_sees_the_same, positions_grow_and_none_is_given_twice,
-    the_horizon_only_moves_forward, what_is_too_large_is_refused_and_the_largest_is_taken,
+    an_append_that_is_repeated_is_the_same_append, positions_grow_and_none_is_given_twice,
+    what_is_too_large_is_refused_and_the_largest_is_taken,
 };
+pub use entries::{AtLimit, at_limits, broker, entry, entry_of};
 pub use registry::{
     a_session_lives_while_it_is_renewed_and_never_again, expire_ends_only_the_given_session,
     members_stand_in_the_log, members_that_drain_or_leave_are_listed_so,
@@ -57,8 +62,15 @@ pub use registry::{
 pub use shared::{
     an_outage_longer_than_a_session_loses_nothing, writers_on_separate_connections_share_one_order,
 };
+pub use snapshots::{
+    a_reader_that_fell_behind_is_told_where_to_go_on, a_snapshot_is_read_as_it_was_written,
+    a_snapshot_that_is_not_committed_leaves_nothing_behind, the_horizon_only_moves_forward,
+};
 pub use storage::{FencedStorage, check_storage};
 pub use subject::Subject;
+pub use tails::{
+    a_reader_that_waits_is_woken, a_tail_says_when_it_has_caught_up, every_reader_sees_the_same,
+};
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `members_that_drain_or_leave_are_listed_so`")]

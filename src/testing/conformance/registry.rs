@@ -1,207 +1,373 @@
 //! The guarantees of a registry.
 
-use super::assertions::{expect_ok, violated};
-use super::entries::broker;
+use super::assertions::{expect, expect_eq, expect_ok, violated};
+use super::entries::{broker, entry_of};
+use super::leases::{Lease, STEPS_PER_TTL};
+use super::rules;
 use super::subject::Subject;
-use crate::ids::{Holder, Position, SessionToken};
-use crate::log::{Member, Members, Payload, SessionEnd};
+use crate::ids::{Epoch, Holder, Position, SessionToken};
+use crate::log::{AppendRefused, Guard, Leader, Members, Metadata, Payload, SessionEnd};
 use crate::registry::{Error, Registration};
+use std::thread;
 
-fn members(subject: &Subject) -> Members {
-    expect_ok("members can be listed", subject.registry.members())
-}
+/// How many calls race with each other, and how often.
+const RACERS: u64 = 4;
+const RACES: u32 = 5;
 
-fn has_ended(subject: &Subject, session: SessionToken) -> bool {
-    subject.registry.renew(session) == Err(Error::SessionLost { session })
-}
+/// Each registration gets a greater token, and ends the earlier session of the same broker. That
+/// session's process may still serve, so its bundles cannot be taken over at once.
+pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
+    let registry = &*subject.registry;
+    let replaced = Lease::register(subject, broker(1));
+    let first = replaced.holder.session;
+    let other = subject.register(&broker(2));
+    let second = subject.register(&broker(1));
+    expect(rules::TOKENS_GROW, first < other && other < second);
+    expect_eq(
+        rules::ONE_SESSION_PER_BROKER,
+        sessions(subject),
+        vec![other, second],
+    );
+    let listed = subject.members();
+    let by_name = [1, 2].map(|index| listed.session_of(&broker(index)));
+    expect_eq(
+        rules::ONE_SESSION_PER_BROKER,
+        by_name,
+        [Some(second), Some(other)],
+    );
+    replaced.expect_no_early_takeover(rules::REPLACED_MAY_SERVE, &listed);
+    expect_ended(subject, first);
 
-/// Lets every session end except one, which is renewed in time.
-fn expire_other_sessions(subject: &Subject, session: SessionToken) {
-    let renew = || {
-        let renewed = subject.registry.renew(session);
-        expect_ok("a session that is renewed in time stays alive", renewed);
-    };
-    renew();
-    for _ in 0..3 {
-        (subject.advance_time)(subject.registry.ttl().mul_f64(0.6));
-        renew();
+    expect_ok("leaving is idempotent", registry.leave(first));
+    replaced.expect_no_early_takeover(rules::LEFT_MAY_SERVE, &subject.members());
+    expect_ok("closing is idempotent", registry.close_session(first));
+    expect_eq(
+        rules::OTHER_SESSIONS_SPARED,
+        sessions(subject),
+        vec![other, second],
+    );
+    for session in [other, second] {
+        expect_ok(rules::OTHER_SESSIONS_SPARED, registry.renew(session));
+        expect_ok("a session can leave", registry.leave(session));
+    }
+    expect(rules::TOKENS_GROW, subject.register(&broker(1)) > second);
+
+    for _ in 0..RACES {
+        let mut tokens = race(0..RACERS, |_| registry.register(&broker(1)).ok());
+        tokens.sort();
+        expect(rules::TOKENS_GROW, tokens.is_sorted_by(|a, b| a < b));
+        expect(rules::ONE_SESSION_PER_BROKER, sessions(subject).len() <= 1);
     }
 }
 
-/// Each registration gets a greater token, and ends the earlier session of the same broker.
-pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
-    let a = broker(1);
-    let b = broker(2);
-    let first = subject.register(&a);
-    let other = subject.register(&b);
-    let second = subject.register(&a);
-    assert!(first < other && other < second);
-    assert!(has_ended(subject, first));
-    let listed = members(subject);
-    assert!(listed.sessions().keys().eq([&other, &second]));
-    assert_eq!(listed.session_of(&a), Some(second));
-    assert_eq!(listed.session_of(&b), Some(other));
-    expect_ok(
-        "other sessions are unaffected",
-        subject.registry.renew(other),
-    );
-    expect_ok("the new session is alive", subject.registry.renew(second));
-    // A late `leave` of the earlier session does not end the new one.
-    expect_ok("leaving is idempotent", subject.registry.leave(first));
-    assert!(members(subject).is_alive(second));
-}
-
-/// A session lives for its TTL after each renewal, and is never revived once it has ended.
+/// A session lives for its whole TTL after each renewal, and is never revived once it has ended.
+/// Its leadership ends with it.
 #[doc(alias = "expired_session_is_never_revived")]
 pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
-    let ttl = subject.registry.ttl();
-    assert!(ttl >= subject.log.limits().session_ttl_min);
-    let kept_alive = subject.register(&broker(1));
-    let expired = subject.register(&broker(2));
-    expire_other_sessions(subject, kept_alive);
-    assert!(members(subject).sessions().keys().eq([&kept_alive]));
-    assert!(has_ended(subject, expired));
-    assert!(
-        has_ended(subject, expired),
-        "an expired session stays expired"
+    let registry = &*subject.registry;
+    expect(
+        rules::TTL_MIN,
+        registry.ttl() >= subject.log.limits().session_ttl_min,
     );
-    let campaign = subject.registry.campaign(expired);
-    assert_eq!(campaign, Err(Error::SessionLost { session: expired }));
-    assert!(subject.register(&broker(2)) > kept_alive);
+    let leader = Lease::register(subject, broker(1));
+    let epoch = subject.elect(leader.holder.session);
+    let [mut survivor, mut renewed, mut replaced, mut left] =
+        [2, 3, 4, 5].map(|index| Lease::register(subject, broker(index)));
+
+    // From here on, three leases count from a renewal, and the leader's from its registration.
+    for _ in 0..STEPS_PER_TTL / 5 {
+        survivor.step(&[&leader]);
+    }
+    for lease in [&mut renewed, &mut replaced, &mut left] {
+        lease.keep_alive();
+    }
+    let successor = Lease::register(subject, replaced.holder.broker.clone());
+    expect_ok("a session can leave", registry.leave(left.holder.session));
+    survivor.outlive(&[&leader, &renewed, &successor], |listed| {
+        replaced.expect_no_early_takeover(rules::REPLACED_MAY_SERVE, listed);
+        left.expect_no_early_takeover(rules::LEFT_MAY_SERVE, listed);
+        expect(
+            rules::ENDS_DIFFER,
+            listed.end_of(&leader.holder) != SessionEnd::Closed,
+        );
+    });
+
+    expect_ended(subject, leader.holder.session);
+    if subject.log.limits().guards {
+        for guard in [Guard::Session(leader.holder.session), Guard::Epoch(epoch)] {
+            let appended = subject.append(&entry_of(leader.holder.clone(), 1), guard);
+            expect_eq(rules::GUARDS, appended, Err(AppendRefused::Fenced.into()));
+        }
+    }
+    survivor.keep_alive();
+    elect_successor(
+        subject,
+        rules::LEADERSHIP_ENDS,
+        survivor.holder.session,
+        epoch,
+    );
+    expect(
+        rules::TOKENS_GROW,
+        subject.register(&broker(1)) > successor.holder.session,
+    );
 }
 
 /// `expire` ends a session and its leadership, and lists it as expired. It is idempotent, and spares
 /// newer sessions of the same broker. A registry may instead keep the default, which does nothing.
 pub fn expire_ends_only_the_given_session(subject: &Subject) {
-    let expire = |session| {
-        expect_ok(
-            "any session can be expired",
-            subject.registry.expire(session),
-        )
-    };
-    let (dead, _) = subject.lead(&broker(1));
+    let registry = &*subject.registry;
+    let expire = |session| expect_ok("any session can be expired", registry.expire(session));
+    let (dead, epoch) = subject.lead(&broker(1));
     let other = Holder::new(broker(2), subject.register(&broker(2)));
-    let before = members(subject);
+    let before = subject.members();
 
     expire(dead.session);
-    let after = members(subject);
+    let after = subject.members();
     if after == before {
-        assert!(!after.end_of(&dead).proves_silence());
-        return expect_ok(
-            "a listed session is alive",
-            subject.registry.renew(dead.session),
-        );
+        expect(rules::EXPIRE, !after.end_of(&dead).proves_silence());
+        return expect_ok(rules::EXPIRE, registry.renew(dead.session));
     }
-    assert!(after.sessions().keys().eq([&other.session]));
-    assert_eq!(after.end_of(&dead), SessionEnd::Expired);
-    assert_eq!(after.leader(), None);
-    assert!(has_ended(subject, dead.session));
-
+    expect_eq(rules::EXPIRE, sessions(subject), vec![other.session]);
+    expect_eq(rules::EXPIRE, after.end_of(&dead), SessionEnd::Expired);
+    expect_ended(subject, dead.session);
     expire(dead.session);
-    assert_eq!(members(subject), after, "expiring is idempotent");
+    expect_eq(rules::EXPIRE, subject.members(), after);
+    elect_successor(subject, rules::LEADERSHIP_ENDS, other.session, epoch);
 
     let replaced = subject.register(&broker(1));
     let newest = subject.register(&broker(1));
     expire(dead.session);
     expire(replaced);
-    expect_ok("a newer session is spared", subject.registry.renew(newest));
-    assert_eq!(members(subject).end_of(&dead), SessionEnd::Expired);
+    expect_ok(rules::OTHER_SESSIONS_SPARED, registry.renew(newest));
+    expect_eq(
+        rules::EXPIRE,
+        subject.members().end_of(&dead),
+        SessionEnd::Expired,
+    );
 
     // A graceful exit must not turn into a crash.
-    expect_ok(
-        "a session can close",
-        subject.registry.close_session(other.session),
-    );
-    let end = members(subject).end_of(&other);
+    expect_ok("a session can close", registry.close_session(other.session));
+    let end = subject.members().end_of(&other);
     expire(other.session);
-    assert_eq!(members(subject).end_of(&other), end);
+    expect_eq(rules::ENDS_DIFFER, subject.members().end_of(&other), end);
+    expect_recorded(subject);
 }
 
 /// No session is elected while there is a leader, and each election has a greater epoch.
 pub fn there_is_one_leader_at_a_time(subject: &Subject) {
-    let (leader, first) = subject.lead(&broker(1));
-    let other = subject.register(&broker(2));
-    let campaign =
-        |session| expect_ok("a session may campaign", subject.registry.campaign(session));
-    assert_eq!(campaign(other), None);
-    let listed = members(subject).leader();
-    let listed = listed.map(|listed| (listed.epoch, listed.session));
-    assert_eq!(listed, Some((first, leader.session)));
+    let registry = &*subject.registry;
+    let leader = || subject.members().leader();
+    let [a, b, c] = [1, 2, 3].map(|index| subject.register(&broker(index)));
+    let first = subject.elect(a);
+    expect_eq(rules::ONE_LEADER, registry.campaign(b), Ok(None));
+    expect_eq(
+        rules::LEADER_LISTED,
+        leader(),
+        Some(Leader {
+            epoch: first,
+            session: a,
+        }),
+    );
 
-    expect_ok("a leader can resign", subject.registry.resign(first));
-    assert_eq!(members(subject).leader(), None);
-    let second = campaign(other);
-    assert!(second > Some(first));
-    // A late resignation does not end the epoch of the next leader.
-    expect_ok("resigning is idempotent", subject.registry.resign(first));
-    assert_eq!(members(subject).leader().map(|listed| listed.epoch), second);
+    expect_ok("a leader can resign", registry.resign(first));
+    expect_recorded(subject);
+    let second = elect_successor(subject, rules::RESIGN, b, first);
+    expect_ok("resigning is idempotent", registry.resign(first));
+    expect_eq(
+        rules::RESIGN,
+        leader().map(|leader| leader.epoch),
+        Some(second),
+    );
 
-    expect_ok("a leader can leave", subject.registry.leave(other));
-    assert_eq!(members(subject).leader(), None);
-    assert!(campaign(leader.session) > second);
-    // A leader that registers again is no longer the leader.
-    subject.register(&broker(1));
-    assert_eq!(members(subject).leader(), None);
+    expect_ok("a leader can leave", registry.leave(b));
+    let third = elect_successor(subject, rules::LEADERSHIP_ENDS, a, second);
+    let restarted = subject.register(&broker(1));
+    let fourth = elect_successor(subject, rules::LEADERSHIP_ENDS, c, third);
+    expect_ok("a leader can close", registry.close_session(c));
+    elect_successor(subject, rules::LEADERSHIP_ENDS, restarted, fourth);
+    expect_recorded(subject);
+
+    let candidates = Vec::from_iter((1..=RACERS).map(|index| subject.register(&broker(index))));
+    for _ in 0..RACES {
+        let epochs = race(&candidates, |session| registry.campaign(*session).ok()?);
+        expect(rules::ONE_LEADER, epochs.len() <= 1);
+        if let Some(leader) = leader() {
+            expect_ok("a leader can resign", registry.resign(leader.epoch));
+        }
+    }
 }
 
-/// A session that drains is listed as draining, and one that left is not listed.
+/// The member list shows what each session has announced, whether it drains, and how it has left.
 #[doc(alias = "member_list_shows_drain_and_leave")]
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
-    let leaving = subject.register(&broker(1));
-    let staying = subject.register(&broker(2));
-    expect_ok("a session can drain", subject.registry.drain(leaving));
+    let registry = &*subject.registry;
     let draining = |session| {
-        let listed = members(subject);
+        let listed = subject.members();
         listed.sessions().get(&session).map(|info| info.draining)
     };
-    assert_eq!(draining(leaving), Some(true));
-    assert_eq!(draining(staying), Some(false));
-    expect_ok(
-        "a draining session can be renewed",
-        subject.registry.renew(leaving),
+    let [left, closed] = [1, 2].map(|index| Lease::register(subject, broker(index)));
+    let (leaving, closing) = (left.holder.session, closed.holder.session);
+    expect_ok("a session can drain", registry.drain(leaving));
+    expect_eq(rules::DRAINING_LISTED, draining(leaving), Some(true));
+    expect_eq(rules::DRAINING_LISTED, draining(closing), Some(false));
+    expect_ok("a draining session can be renewed", registry.renew(leaving));
+    expect_eq(rules::DRAINING_LISTED, draining(leaving), Some(true));
+
+    expect_ok("a session can leave", registry.leave(leaving));
+    expect_eq(rules::DEPARTURE_LISTED, sessions(subject), vec![closing]);
+    left.expect_no_early_takeover(rules::LEFT_MAY_SERVE, &subject.members());
+    expect_ended(subject, leaving);
+
+    expect_ok("a session can close", registry.close_session(closing));
+    expect_eq(rules::DEPARTURE_LISTED, sessions(subject), vec![]);
+    let end = subject.members().end_of(&closed.holder);
+    expect(
+        rules::ENDS_DIFFER,
+        end != SessionEnd::Expired || !closed.is_running(),
     );
-    assert_eq!(draining(leaving), Some(true));
-    expect_ok("a session can leave", subject.registry.leave(leaving));
-    assert_eq!(draining(leaving), None);
-    let drain = subject.registry.drain(leaving);
-    assert_eq!(drain, Err(Error::SessionLost { session: leaving }));
-    // After a broker has left, its next session does not drain.
-    assert_eq!(draining(subject.register(&broker(1))), Some(false));
-    let guest = subject
-        .registry
-        .register_with(&broker(3), Registration::default().as_guest());
-    assert_eq!(draining(expect_ok("a guest can join", guest)), Some(true));
+    expect_ended(subject, closing);
+
+    let guest = registry.register_with(&broker(3), Registration::default().as_guest());
+    let guest = expect_ok("a guest can join", guest);
+    expect_eq(rules::DRAINING_LISTED, draining(guest), Some(true));
+    expect_recorded(subject);
+    // The next session does not drain, whether the earlier one has left or is replaced.
+    for name in [broker(1), broker(3)] {
+        expect_eq(
+            rules::DRAINING_LISTED,
+            draining(subject.register(&name)),
+            Some(false),
+        );
+    }
+    check_announcements(subject);
+}
+
+/// A registry may drop the protocol version and the metadata, but must not alter them.
+fn check_announcements(subject: &Subject) {
+    let name = broker(4);
+    let none = Metadata::default();
+    let large = Metadata {
+        address: Some("x".repeat(Metadata::BYTES_MAX - 100)),
+        ..Metadata::default()
+    };
+    let replaced = Lease::register(subject, name.clone());
+    // The second session is a rollback, and must inherit nothing from the first.
+    for (version, metadata) in [(2, &large), (1, &none)] {
+        let registration = Registration::knowing(version);
+        let text = metadata.to_string();
+        let session = subject
+            .registry
+            .register_with_metadata(&name, registration, &text);
+        let session = expect_ok("a broker can register with metadata", session);
+        let listed = subject.members();
+        replaced.expect_no_early_takeover(rules::REPLACED_MAY_SERVE, &listed);
+        expect(
+            rules::VERSION_LISTED,
+            [version, 1].contains(&listed.rules_of(session)),
+        );
+        expect(
+            rules::METADATA_LISTED,
+            [metadata, &none].contains(&listed.metadata_of(&name)),
+        );
+    }
 }
 
 /// If the engine declares that it records membership in the log, the log's payloads yield the
-/// listed members, and tokens and epochs are log positions.
+/// listed members, and tokens and epochs are log positions. On other engines, this checks only that
+/// [`Members::newest`] is not ahead of the log.
 #[doc(alias = "membership_is_recorded_in_the_log")]
 pub fn members_stand_in_the_log(subject: &Subject) {
+    let expired = Lease::register(subject, broker(1));
+    let mut survivor = Lease::register(subject, broker(2));
+    subject.elect(survivor.holder.session);
+    let newest = subject.members().newest();
+    let position = subject.must_append(9, 1);
+    if !subject.log.limits().members_in_order {
+        return expect(rules::NEWEST_RECORD, newest < position);
+    }
+    expect_recorded(subject);
+    survivor.outlive(&[&expired], |_| {});
+    expect_recorded(subject);
+    let drains = subject.register(&broker(3));
+    expect_ok("a session can drain", subject.registry.drain(drains));
+    expect_recorded(subject);
+}
+
+fn sessions(subject: &Subject) -> Vec<SessionToken> {
+    subject.members().sessions().keys().copied().collect()
+}
+
+#[track_caller]
+fn expect_ended(subject: &Subject, session: SessionToken) {
+    let registry = &*subject.registry;
+    // The second renewal shows that the refused calls have had no effect.
+    for result in [
+        registry.renew(session),
+        registry.campaign(session).map(drop),
+        registry.drain(session),
+        registry.renew(session),
+    ] {
+        expect_eq(
+            rules::NEVER_REVIVED,
+            result,
+            Err(Error::SessionLost { session }),
+        );
+    }
+}
+
+/// Elects a session after the epoch `previous`, which must have ended according to `rule`.
+#[track_caller]
+fn elect_successor(subject: &Subject, rule: &str, session: SessionToken, previous: Epoch) -> Epoch {
+    expect_eq(rule, subject.members().leader(), None);
+    let Some(epoch) = expect_ok(rule, subject.registry.campaign(session)) else {
+        violated(rule)
+    };
+    expect(rules::EPOCHS_GROW, epoch > previous);
+    epoch
+}
+
+/// Compares the member list with the membership records, if the engine declares that it has them.
+#[track_caller]
+fn expect_recorded(subject: &Subject) {
     if !subject.log.limits().members_in_order {
         return;
     }
-    let (leader, epoch) = subject.lead(&broker(1));
-    let expired = subject.register(&broker(2));
-    subject.must_append(9, 1);
-    expire_other_sessions(subject, leader.session);
-    let drains = subject.register(&broker(3));
-    expect_ok("a session can drain", subject.registry.drain(drains));
-    let listed = members(subject);
-    assert!(listed.sessions().keys().eq([&leader.session, &drains]));
-
+    // On a slow machine, a session may expire while the log is read.
+    let (listed, records) = loop {
+        let listed = subject.members();
+        let records = subject.read(Position::ZERO);
+        if subject.members().sessions() == listed.sessions() {
+            break (listed, records);
+        }
+    };
     let mut replayed = Members::default();
-    let mut lost = None;
-    for (position, payload) in subject.read(Position::ZERO) {
+    for (position, payload) in records {
         if let Payload::Member(member) = payload {
-            if member == (Member::Left { session: expired }) {
-                lost = Some(position);
-            }
             replayed.apply(position, &member);
         }
     }
-    assert_eq!(replayed, listed);
-    assert_eq!(replayed.leader().map(|leader| leader.epoch), Some(epoch));
-    if lost.is_none() {
-        violated("the expiry of a session is in the log");
-    }
+    expect_eq(
+        rules::MEMBERS_RECORDED,
+        replayed.sessions(),
+        listed.sessions(),
+    );
+    expect_eq(rules::MEMBERS_RECORDED, replayed.leader(), listed.leader());
+    expect_eq(rules::NEWEST_RECORD, listed.newest(), replayed.newest());
+}
+
+/// Makes a call for each input, each on its own thread, and returns the results of those that
+/// succeed. An engine may refuse calls that conflict.
+fn race<I: Send, T: Send>(
+    inputs: impl IntoIterator<Item = I>,
+    call: impl Fn(I) -> Option<T> + Sync,
+) -> Vec<T> {
+    let call = &call;
+    thread::scope(|scope| {
+        let spawn = |input| scope.spawn(move || call(input));
+        let threads = Vec::from_iter(inputs.into_iter().map(spawn));
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .filter_map(|result| result.unwrap_or_else(|_| violated("no call panics")))
+            .collect()
+    })
 }

@@ -1,5 +1,12 @@
 //! The engine contract, tested for the log in memory and the log in files. Also a guarantee that
 //! only in-process logs give: entries that are submitted together are checked in that order.
+//! The submodules test the conformance suite itself.
+
+mod accepted;
+mod engine;
+mod faulty_log;
+mod faulty_registry;
+mod rejected;
 
 use crate::support::files;
 use crate::support::files::{LOG, broker, entries, entry, open};

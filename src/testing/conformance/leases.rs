@@ -1,0 +1,97 @@
+//! Checks how long sessions last, in a way that a slow machine cannot fail.
+//!
+//! Like a broker, a test reads the time before it sends a request. It reads it again after it has
+//! seen the session end. The engine is at fault only if even that span is shorter than the TTL.
+
+use super::assertions::{expect, expect_ok, violated};
+use super::rules;
+use super::subject::Subject;
+use crate::clock::Tick;
+use crate::ids::{BrokerId, Holder};
+use crate::log::Members;
+use crate::protocol::Config;
+use crate::registry::Error;
+
+/// How often the members are listed during one TTL.
+pub(super) const STEPS_PER_TTL: u32 = 50;
+
+/// After how many TTLs a session must have expired. Late expiry only delays a takeover.
+const EXPIRY_TTLS_MAX: u32 = 4;
+
+/// A session as its broker sees it.
+pub(super) struct Lease<'a> {
+    subject: &'a Subject,
+    pub(super) holder: Holder,
+    /// When the last accepted registration or renewal was sent.
+    sent_at: Tick,
+}
+
+impl<'a> Lease<'a> {
+    pub(super) fn register(subject: &'a Subject, broker: BrokerId) -> Self {
+        let sent_at = subject.now();
+        let session = subject.register(&broker);
+        let holder = Holder::new(broker, session);
+        Self {
+            subject,
+            holder,
+            sent_at,
+        }
+    }
+
+    /// Whether its broker would still serve.
+    pub(super) fn is_running(&self) -> bool {
+        let ttl = self.subject.registry.ttl();
+        self.subject.now().since(self.sent_at) < ttl.mul_f64(1.0 - Config::default().drift)
+    }
+
+    /// Checks that the list allows no immediate takeover while the broker would still serve.
+    #[track_caller]
+    pub(super) fn expect_no_early_takeover(&self, rule: &str, listed: &Members) {
+        let end = listed.end_of(&self.holder);
+        if end.proves_silence() && self.is_running() {
+            violated(&format!("{rule}: found {end:?}"));
+        }
+    }
+
+    /// Renews the session. If the test itself was too late for that, it registers again.
+    pub(super) fn keep_alive(&mut self) {
+        let sent_at = self.subject.now();
+        match self.subject.registry.renew(self.holder.session) {
+            Err(Error::SessionLost { .. }) if !self.is_running() => {
+                *self = Self::register(self.subject, self.holder.broker.clone());
+            }
+            renewed => {
+                expect_ok(rules::LEASE_LASTS, renewed);
+                self.sent_at = sent_at;
+            }
+        }
+    }
+
+    /// Lets a little time pass, in which this session stays alive and `others` must not end early.
+    pub(super) fn step(&mut self, others: &[&Self]) -> Members {
+        self.subject
+            .advance(self.subject.registry.ttl() / STEPS_PER_TTL);
+        self.keep_alive();
+        let listed = self.subject.members();
+        for lease in others.iter().copied().chain([&*self]) {
+            let is_alive = listed.is_alive(lease.holder.session);
+            expect(rules::LEASE_LASTS, is_alive || !lease.is_running());
+        }
+        listed
+    }
+
+    /// Keeps this session alive until `others` have expired, and passes each list to `check`.
+    pub(super) fn outlive(&mut self, others: &[&Self], check: impl Fn(&Members)) {
+        for _ in 0..EXPIRY_TTLS_MAX * STEPS_PER_TTL {
+            let listed = self.step(others);
+            check(&listed);
+            if !others
+                .iter()
+                .any(|lease| listed.is_alive(lease.holder.session))
+            {
+                return;
+            }
+        }
+        violated(rules::LEASE_ENDS)
+    }
+}

@@ -1,0 +1,189 @@
+//! The guarantees of tails.
+
+use super::assertions::{expect, expect_eq, expect_ok, violated};
+use super::entries::{broker, entry};
+use super::rules;
+use super::subject::{Subject, TIMEOUT, next_item, read_to_end};
+use crate::ids::Position;
+use crate::log::{Append, Guard, Payload, Replayed, Tail, TailItem};
+use crate::sync::mpsc;
+use std::sync::Arc;
+use std::task::{Poll, Wake, Waker};
+use std::time::Duration;
+
+/// More entries than the usual pages of 1,000 or 1,024 hold.
+const BACKLOG: u64 = 1_100;
+
+/// How many appends are in flight while the backlog is written.
+const IN_FLIGHT: usize = 20;
+
+/// How often an idle tail is read before its `live_at` counts as frozen.
+const IDLE_READS: u32 = 300;
+
+/// A tail that takes a waker wakes it for the next entry.
+pub fn a_reader_that_waits_is_woken(subject: &Subject) {
+    struct Signal(mpsc::Sender<()>);
+
+    impl Wake for Signal {
+        fn wake(self: Arc<Self>) {
+            let _ = self.0.send(());
+        }
+    }
+
+    let mut tail = subject.tail(Position::ZERO);
+    let (sender, woken) = mpsc::channel();
+    let waker = Waker::from(Arc::new(Signal(sender)));
+    for (counter, waker) in (1..).zip([waker.clone(), waker]) {
+        while let Poll::Ready(item) = tail.poll_ready(&waker) {
+            if item.is_none() {
+                return;
+            }
+        }
+        // If the log has kept no waker either, the last wait fails without a timeout.
+        drop(waker);
+        let position = subject.must_append(9, counter);
+        expect_ok(rules::WAKER, woken.recv_timeout(TIMEOUT));
+        expect_entry(&mut *tail, position, counter);
+    }
+}
+
+/// All readers see the same payloads at the same positions, from wherever they begin and whichever
+/// method they call.
+#[doc(alias = "readers_see_the_same_log")]
+pub fn every_reader_sees_the_same(subject: &Subject) {
+    (1..=3).for_each(|n| _ = subject.register(&broker(n)));
+    let written = Vec::from_iter((1..=30).map(|n| (subject.must_append(9, n), entry(9, n))));
+    expect_eq(
+        rules::SAME_RECORDS,
+        subject.entries(Position::ZERO),
+        written,
+    );
+    let all = subject.read(Position::ZERO);
+    expect(rules::POSITIONS_GROW, all.is_sorted_by(|a, b| a.0 < b.0));
+    for (position, _) in all.iter().step_by(7) {
+        for from in [*position, position.next()] {
+            let later = all.iter().filter(|(position, _)| *position >= from);
+            expect_eq(
+                rules::SAME_RECORDS,
+                subject.read(from),
+                later.cloned().collect(),
+            );
+        }
+    }
+
+    // Each of the other methods may have nothing to return, and leave the next item to `next`.
+    let mut tail = subject.tail(Position::ZERO);
+    let polled = read_to_end(|| {
+        let item = expect_ok("a tail can be read", tail.poll());
+        item.unwrap_or_else(|| next_item(&mut *tail))
+    });
+    expect_eq(rules::SAME_BY_ANY_METHOD, &polled, &all);
+    let mut tail = subject.tail(Position::ZERO);
+    let ready = read_to_end(|| match tail.poll_ready(Waker::noop()) {
+        Poll::Ready(Some(item)) => item,
+        _ => next_item(&mut *tail),
+    });
+    expect_eq(rules::SAME_BY_ANY_METHOD, &ready, &all);
+    let positions = all.iter().map(|(position, _)| *position).collect();
+    expect_eq(
+        rules::SAME_BY_ANY_METHOD,
+        replayed_positions(subject),
+        positions,
+    );
+}
+
+fn replayed_positions(subject: &Subject) -> Vec<Position> {
+    let mut tail = subject.tail(Position::ZERO);
+    let mut positions = Vec::new();
+    loop {
+        let mut take = |first: Position, replayed: Replayed<'_>| {
+            positions.extend((first.get()..replayed.end(first).get()).map(Position::new));
+        };
+        if !expect_ok("a tail can be read", tail.replay(&mut take)) {
+            match next_item(&mut *tail) {
+                TailItem::Payload { position, .. } => positions.push(position),
+                TailItem::CaughtUp { .. } => return positions,
+            }
+        }
+    }
+}
+
+/// A tail reports once that it has caught up after the last payload, however many there are, and
+/// again after later payloads. While the log is idle, it keeps confirming its connection.
+#[doc(alias = "tail_reports_caught_up")]
+pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
+    let first = subject.must_append(9, 1);
+    let mut tail = subject.tail(first);
+    expect_entry(&mut *tail, first, 1);
+    let next = expect_caught_up(&mut *tail, first);
+    let second = subject.must_append(9, 2);
+    expect(rules::CAUGHT_UP_POSITION, next <= second);
+    expect_entry(&mut *tail, second, 2);
+    expect_caught_up(&mut *tail, second);
+
+    // The first confirmation may still be that of the last entry.
+    for _ in 0..2 {
+        expect_confirmation(subject, &mut *tail);
+    }
+    drop(tail);
+
+    write_backlog(subject);
+    let other = (subject.connect)();
+    let mut tail = expect_ok("a log can be read", other.tail(second.next()));
+    let read = read_to_end(|| next_item(&mut *tail));
+    let entries = read
+        .iter()
+        .filter(|(_, payload)| matches!(payload, Payload::Entry(_)));
+    expect_eq(rules::CAUGHT_UP_AT_END, entries.count() as u64, BACKLOG);
+}
+
+#[track_caller]
+fn expect_entry(tail: &mut dyn Tail, position: Position, counter: u64) {
+    let payload = Payload::Entry(entry(9, counter));
+    let expected = TailItem::Payload { position, payload };
+    expect_eq(rules::SAME_RECORDS, tail.next(TIMEOUT), Ok(Some(expected)));
+}
+
+/// Returns the position at which the tail says that the log continues.
+#[track_caller]
+fn expect_caught_up(tail: &mut dyn Tail, last: Position) -> Position {
+    let TailItem::CaughtUp { next } = next_item(tail) else {
+        violated(rules::CAUGHT_UP_ONCE)
+    };
+    expect(rules::CAUGHT_UP_POSITION, next > last);
+    expect_eq(rules::CAUGHT_UP_ONCE, tail.next(Duration::ZERO), Ok(None));
+    next
+}
+
+/// Waits until `live_at` advances. That may take both the engine's time and real time.
+fn expect_confirmation(subject: &Subject, tail: &mut dyn Tail) {
+    let before = tail.live_at();
+    let pause = TIMEOUT / IDLE_READS;
+    for _ in 0..IDLE_READS {
+        subject.advance(pause);
+        expect_ok("a tail can be read", tail.next(pause));
+        if tail.live_at() > before {
+            return;
+        }
+    }
+    violated(rules::LIVE_AT)
+}
+
+fn write_backlog(subject: &Subject) {
+    for counters in Vec::from_iter(1..=BACKLOG).chunks(IN_FLIGHT) {
+        let appends = counters.iter().map(|counter| Append {
+            entry: entry(8, *counter),
+            guard: Guard::None,
+        });
+        let answer = subject
+            .log
+            .append_batch(appends.collect())
+            .wait_for(TIMEOUT);
+        // The engine may be too busy for a batch.
+        if !matches!(answer, Some(Ok(results)) if results.is_ok()) {
+            for counter in counters {
+                subject.must_append(8, *counter);
+            }
+        }
+    }
+}
