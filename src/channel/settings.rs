@@ -321,6 +321,7 @@ impl Settings {
             config.hook_limit,
             self.metadata.clone(),
             Arc::clone(&cluster.engine_failures),
+            cluster.log.limits().members_in_order,
         );
         let address = self.metadata.address.as_deref();
         let address = address.unwrap_or(self.broker.as_str());

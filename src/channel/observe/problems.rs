@@ -22,6 +22,7 @@ pub(crate) struct Problems {
     unhealthy: Mutex<Option<Error>>,
     /// The failures of the engine, which all brokers on its connection share.
     engine: Arc<Failures>,
+    has_membership_records: bool,
 }
 
 impl Problems {
@@ -30,6 +31,7 @@ impl Problems {
         hook_limit: Duration,
         metadata: Metadata,
         engine: Arc<Failures>,
+        has_membership_records: bool,
     ) -> Self {
         Self {
             rules,
@@ -37,6 +39,7 @@ impl Problems {
             metadata,
             unhealthy: Mutex::default(),
             engine,
+            has_membership_records,
         }
     }
 
@@ -80,6 +83,14 @@ impl Problems {
             problems.push(
                 "the registry does not list this broker's address, namespaces and jobs; implement \
                  `Registry::register_with_metadata` and `Members::with_metadata`"
+                    .to_owned(),
+            );
+        }
+        if !self.has_membership_records {
+            problems.push(
+                "the log has no membership records, so commands return before `acquire` ends, and \
+                 placement misjudges restarts and failing brokers; append a `Member` record with \
+                 each change of membership, and set `Limits::members_in_order`"
                     .to_owned(),
             );
         }

@@ -1,0 +1,168 @@
+//! The store, which stands in for your database or replicated state machine.
+//!
+//! It lives in memory, and holding its lock is a transaction. A real store must make each
+//! transaction durable before it answers.
+
+use deedbook::clock::{Clock, Tick};
+use deedbook::ids::{EntryId, Epoch, LogId, Position, SessionToken};
+use deedbook::log::{AppendError, AppendRefused, Members, SessionEnd};
+use deedbook::log::{ReadError, SnapshotError, TrimError};
+use deedbook::registry;
+use parking_lot::{Condvar, Mutex, MutexGuard};
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+/// Errors name the store in their `path`.
+const ADDRESS: &str = "example://store";
+
+#[derive(Debug)]
+pub(super) struct Store {
+    pub(super) id: LogId,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) ttl: Duration,
+    data: Mutex<Data>,
+}
+
+/// What a transaction reads and writes.
+#[derive(Debug, Default)]
+pub(super) struct Data {
+    /// The encoded entries and membership records.
+    pub(super) records: BTreeMap<Position, Vec<u8>>,
+    /// The last position that was issued. It outlasts a trim of all records.
+    pub(super) last: Position,
+    pub(super) trimmed_below: Position,
+    /// The positions of the retained entries, for recognising retries.
+    pub(super) positions: HashMap<EntryId, Position>,
+    pub(super) snapshot: Option<Snapshot>,
+    /// The result of all membership records. Snapshots do not include it.
+    pub(super) members: Members,
+    /// The leases that are still running, even if their sessions have ended.
+    pub(super) leases: BTreeMap<SessionToken, Lease>,
+    /// The sessions that have certainly stopped serving: how they ended, and when.
+    pub(super) ends: BTreeMap<SessionToken, (SessionEnd, Tick)>,
+    /// Wakes the readers after each record.
+    pub(super) grew: Arc<Condvar>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Snapshot {
+    pub(super) horizon: Position,
+    pub(super) blocks: VecDeque<Vec<u8>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Lease {
+    pub(super) expires_at: Tick,
+    pub(super) protocol_version: u32,
+    pub(super) metadata: String,
+}
+
+impl Store {
+    pub(super) fn new(clock: Arc<dyn Clock>, ttl: Duration) -> Arc<Self> {
+        Arc::new(Self {
+            id: LogId::random(),
+            clock,
+            ttl,
+            data: Mutex::default(),
+        })
+    }
+
+    pub(super) fn connect(self: &Arc<Self>) -> Arc<Connection> {
+        Arc::new(Connection {
+            store: Arc::clone(self),
+            is_cut: Arc::default(),
+        })
+    }
+}
+
+impl Data {
+    pub(super) fn horizon(&self) -> Position {
+        self.snapshot
+            .as_ref()
+            .map_or(Position::ZERO, |snapshot| snapshot.horizon)
+    }
+
+    pub(super) fn is_current(&self, epoch: Epoch) -> bool {
+        self.members
+            .leader()
+            .is_some_and(|leader| leader.epoch == epoch)
+    }
+
+    /// Stores a record at the next position. The first one is 1.
+    pub(super) fn push(&mut self, record: Vec<u8>) -> Position {
+        self.last = self.last.next();
+        self.records.insert(self.last, record);
+        self.grew.notify_all();
+        self.last
+    }
+}
+
+/// One process's connection to the store. It is both its log and its registry.
+#[derive(Clone, Debug)]
+pub(super) struct Connection {
+    pub(super) store: Arc<Store>,
+    is_cut: Arc<AtomicBool>,
+}
+
+impl Connection {
+    pub(super) fn transaction(&self) -> Result<MutexGuard<'_, Data>, Unreachable> {
+        if self.is_cut.load(Ordering::Relaxed) {
+            return Err(Unreachable);
+        }
+        Ok(self.store.data.lock())
+    }
+
+    /// Simulates the loss of the network.
+    pub(super) fn cut(&self) {
+        self.is_cut.store(true, Ordering::Relaxed);
+    }
+}
+
+/// A request could not be sent.
+pub(super) struct Unreachable;
+
+impl From<Unreachable> for AppendError {
+    // If a request was sent but not answered, the error must be `AppendError::Unknown` instead.
+    fn from(_: Unreachable) -> Self {
+        Self::Refused(AppendRefused::Unavailable {
+            path: ADDRESS.into(),
+            kind: ErrorKind::NotConnected,
+        })
+    }
+}
+
+impl From<Unreachable> for registry::Error {
+    fn from(error: Unreachable) -> Self {
+        Self::Unavailable(error.into())
+    }
+}
+
+impl From<Unreachable> for ReadError {
+    fn from(_: Unreachable) -> Self {
+        Self::Unavailable {
+            path: ADDRESS.into(),
+            kind: ErrorKind::NotConnected,
+        }
+    }
+}
+
+impl From<Unreachable> for SnapshotError {
+    fn from(_: Unreachable) -> Self {
+        Self::Unavailable {
+            path: ADDRESS.into(),
+            kind: ErrorKind::NotConnected,
+        }
+    }
+}
+
+impl From<Unreachable> for TrimError {
+    fn from(_: Unreachable) -> Self {
+        Self::Unavailable {
+            path: ADDRESS.into(),
+            kind: ErrorKind::NotConnected,
+        }
+    }
+}
