@@ -207,7 +207,8 @@ impl<T> Builder<T> {
     /// Sets the placement, which chooses a broker within the [constraints](Config::constraints)
     /// when a command names none. It receives the load of all brokers whenever this one
     /// [reports](Channel::report) its own. Default: with a [balancer](Self::balance) in safe mode,
-    /// the emptiest broker; otherwise [`AtRandom`](crate::planner::AtRandom).
+    /// the least loaded broker by that strategy's scores; otherwise
+    /// [`AtRandom`](crate::planner::AtRandom).
     ///
     /// The placement runs while the broker's state is locked, so it must not call the channel,
     /// except for [`is_mine`](Channel::is_mine). If it does, or panics, `AtRandom` is used.

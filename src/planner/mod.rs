@@ -82,12 +82,12 @@ pub use output::plan::{
     Amount, BrokerVerdict, Move, PairVerdict, Plan, Score, SearchVerdict, Unload,
 };
 pub use output::reason::{DenyReason, Hits, KeepReason, Measure, StopReason, Trigger, Wanted};
+pub(crate) use placement::SpreadJobs;
 pub use placement::{
     AtRandom, ByPlan, Constrained, InTurn, LeastLoaded, LeastLongTermMessageRate,
     LeastReportedUsage, LeastResourceUsage, Placement, PlacementKind, RoundRobin, Shared, Sticky,
     UsageConfig,
 };
-pub(crate) use placement::{Emptiest, SpreadJobs};
 pub(crate) use round::plan_round;
 pub use shedder::{BoxedClone, Shedder};
 pub use strategies::mode::Mode;

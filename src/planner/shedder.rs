@@ -1,6 +1,8 @@
 //! The interface of every strategy.
 
-use super::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Strategy};
+use super::engine::model::Scoring;
+use super::placement::ByLoad;
+use super::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Strategy, Weights};
 use std::fmt::Debug;
 use std::time::Duration;
 
@@ -81,6 +83,13 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
     /// Default: that one.
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
         given
+    }
+
+    /// Returns the placement that measures load as this strategy does. A safe strategy uses it if
+    /// [`placement`](Self::placement) returns none.
+    #[doc(hidden)]
+    fn default_placement(&self) -> Box<dyn Placement> {
+        Box::new(ByLoad::new(Scoring::by_resources(Weights::default())))
     }
 }
 

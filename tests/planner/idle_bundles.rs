@@ -1,198 +1,14 @@
-//! Default placements spread the idle bundles, whatever the load of the others.
+//! The default placement spreads the idle bundles, and the strategies keep them spread.
 
+use crate::placed_cluster::{BY_LOAD, Cluster, Shape, Source, node, placement_of};
 use crate::support::cases::case_count;
-use crate::support::{broker, bundle_of, namespace};
+use crate::support::{bundle_of, namespace};
 use deedbook::internal::placement_for;
+use deedbook::planner::Strategy;
 use deedbook::planner::payback::{self, PaybackPlanner, Places};
-use deedbook::planner::{
-    BundleLoad, ClusterLoad, LoadReport, Mode, Placement, Profiles, Resource, Strategy,
-};
-use deedbook::{BrokerId, BundleId};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::Strategy as _;
-use std::collections::BTreeMap;
-
-/// All other safe strategies have the placement of `avg`.
-const BY_LOAD: [Strategy; 2] = [Strategy::Avg, Strategy::Payback];
-
-#[derive(Clone, Copy, Debug)]
-enum Shape {
-    Silent,
-    Even,
-    Zipf,
-    FewActive,
-    OneGiant,
-    /// The idle bundles add up to as much as 15 % of the load.
-    Trickle,
-}
-
-impl Shape {
-    const ALL: [Self; 6] = [
-        Self::Silent,
-        Self::Even,
-        Self::Zipf,
-        Self::FewActive,
-        Self::OneGiant,
-        Self::Trickle,
-    ];
-
-    /// The messages per second of a bundle. The busiest come first.
-    fn rate(self, rank: u32) -> f64 {
-        match (self, rank) {
-            (Self::Even, _) => 5.0,
-            (Self::Zipf, _) => 300.0 / f64::from(rank + 1).powf(1.5),
-            (Self::FewActive | Self::Trickle, 0..2) => 100.0,
-            (Self::OneGiant, 0) => 600.0,
-            (Self::OneGiant, _) => 0.1,
-            (Self::Trickle, _) => 0.1 * f64::from(1 + rank % 3),
-            (Self::Silent | Self::FewActive, _) => 0.0,
-        }
-    }
-}
-
-/// What brokers report.
-#[derive(Clone, Copy, Debug)]
-enum Source {
-    TrafficAndCpu,
-    /// Also a metric without a limit.
-    All,
-    /// `balance_by_traffic` where it cannot measure the CPU.
-    Traffic,
-    /// `balance_by`.
-    Gauge,
-}
-
-fn node(number: u32) -> BrokerId {
-    broker(&format!("node-{number:02}"))
-}
-
-fn placement_of(strategy: Strategy) -> Box<dyn Placement> {
-    placement_for(&*strategy.settings(Mode::Safe).build().unwrap(), None).unwrap()
-}
-
-struct Cluster {
-    placement: Box<dyn Placement>,
-    source: Source,
-    /// How many messages per second each broker can handle.
-    capacities: BTreeMap<BrokerId, f64>,
-    /// The rate and the owner of each bundle.
-    bundles: BTreeMap<BundleId, (f64, BrokerId)>,
-}
-
-impl Cluster {
-    /// Deals 30 bundles to each broker in turn. Nothing is reported yet.
-    fn new(placement: Box<dyn Placement>, shape: Shape, brokers: u32, namespaces: u32) -> Self {
-        let bundles = (0..30 * brokers).map(|rank| (shape.rate(rank), rank % brokers));
-        Self::with_bundles(placement, brokers, namespaces, bundles)
-    }
-
-    /// Takes the rate and the owner of each bundle.
-    fn with_bundles(
-        mut placement: Box<dyn Placement>,
-        brokers: u32,
-        namespaces: u32,
-        bundles: impl Iterator<Item = (f64, u32)>,
-    ) -> Self {
-        let bundles = BTreeMap::from_iter((0..).zip(bundles).map(|(rank, (rate, owner))| {
-            let bundle = bundle_of(&format!("t/n{}", rank % namespaces), rank, rank + 1);
-            placement.follow(&bundle, Some(&node(owner)));
-            (bundle, (rate, node(owner)))
-        }));
-        Self {
-            placement,
-            source: Source::TrafficAndCpu,
-            capacities: (0..brokers).map(|number| (node(number), 1_000.0)).collect(),
-            bundles,
-        }
-    }
-
-    /// Four brokers. The first two have one active bundle each, and 29 idle ones.
-    fn at_night(strategy: Strategy) -> Self {
-        Self::new(placement_of(strategy), Shape::FewActive, 4, 1)
-    }
-
-    fn owned_by(&self, broker: &BrokerId) -> Vec<(BundleId, f64)> {
-        let owned = self
-            .bundles
-            .iter()
-            .filter(|(_, (_, owner))| owner == broker);
-        owned
-            .map(|(bundle, (rate, _))| (bundle.clone(), *rate))
-            .collect()
-    }
-
-    fn busy_counts(&self) -> Vec<usize> {
-        let busy = |broker| self.owned_by(broker).len() - self.idle_count(broker);
-        self.capacities.keys().map(busy).collect()
-    }
-
-    /// Counts by a fixed rate, to be independent of the placement's own threshold.
-    fn idle_count(&self, broker: &BrokerId) -> usize {
-        let owned = self.owned_by(broker);
-        owned.iter().filter(|(_, rate)| *rate <= 2.0).count()
-    }
-
-    fn idle_counts(&self) -> Vec<usize> {
-        self.capacities
-            .keys()
-            .map(|it| self.idle_count(it))
-            .collect()
-    }
-
-    fn report(&mut self) {
-        let mut load = ClusterLoad::default();
-        let mut profiles = Profiles::new();
-        // The base load differs between brokers.
-        for (base, (broker, capacity)) in (1..).zip(&self.capacities) {
-            let owned = self.owned_by(broker);
-            let mut report = LoadReport::new().label("name", broker.as_str());
-            if !matches!(self.source, Source::Gauge) {
-                for (bundle, rate) in &owned {
-                    let mut each = BundleLoad::default();
-                    each.short_term.message_rate_in = *rate;
-                    report.load.traffic.message_rate_in += rate;
-                    report.load.bundles.insert(bundle.clone(), Some(each));
-                }
-            }
-            if matches!(self.source, Source::TrafficAndCpu | Source::All) {
-                let usage = f64::from(base) + report.load.traffic.messages();
-                report.load.cpu = Some(Resource::new(usage, *capacity));
-            }
-            if !matches!(self.source, Source::TrafficAndCpu) {
-                report = report.amounts("load", owned);
-            }
-            load.brokers.insert(broker.clone(), report.load);
-            profiles.insert(broker.clone(), report.profile.into());
-        }
-        self.placement.observe_profiles(&profiles);
-        self.placement.observe(&load);
-    }
-
-    fn place(&mut self, bundle: BundleId, rate: f64) -> BrokerId {
-        let candidates = Vec::from_iter(self.capacities.keys().cloned());
-        let owner = self.placement.place(&bundle, &candidates).unwrap();
-        self.placement.follow(&bundle, Some(&owner));
-        self.bundles.insert(bundle, (rate, owner.clone()));
-        owner
-    }
-
-    fn remove(&mut self, number: u32) {
-        self.capacities.remove(&node(number));
-        for (bundle, rate) in self.owned_by(&node(number)) {
-            self.place(bundle, rate);
-        }
-    }
-
-    /// Whether no broker has more than 1.3 times its share of the idle bundles.
-    fn is_spread(&self) -> bool {
-        let counts = self.idle_counts();
-        let total: usize = counts.iter().sum();
-        counts
-            .iter()
-            .all(|count| 10 * count * counts.len() <= 13 * total)
-    }
-}
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(case_count(64)))]
@@ -223,6 +39,12 @@ proptest! {
             prop_assert!(cluster.is_spread(), "deploy, {}", case(&cluster));
             let idle: usize = cluster.idle_counts().iter().sum();
             prop_assert!(10 * moves <= 12 * idle, "{moves} moves, {}", case(&cluster));
+
+            // `greedy` follows the rules of its original, which has no idle bundles.
+            if strategy != Strategy::Greedy {
+                cluster.balance_for_an_hour(strategy);
+                prop_assert!(cluster.is_spread(), "an hour later, {}", case(&cluster));
+            }
 
             cluster.report();
             cluster.remove(brokers + order[0]);
@@ -408,5 +230,52 @@ fn payback_spreads_idle_bundles_within_its_placement_rules() {
         cluster.report();
         cluster.remove(3);
         assert_eq!(cluster.idle_counts(), [44, 44, 30]);
+    }
+}
+
+/// Four brokers have 30 idle bundles each. Three of them also run an import at this rate.
+fn beside_imports(strategy: Strategy, source: Source, rate: f64) -> Cluster {
+    let bundles = (0..123).map(|n| (if n < 3 { rate } else { 1.0 }, n % 4));
+    let mut cluster = Cluster::with_bundles(placement_of(strategy), 4, 1, bundles);
+    cluster.source = source;
+    cluster
+}
+
+#[test]
+fn balancing_leaves_idle_bundles_beside_large_ones() {
+    for strategy in BY_LOAD {
+        for source in [Source::TrafficAndCpu, Source::Gauge, Source::GaugeWithLimit] {
+            for rate in [500.0, 820.0] {
+                let moves = beside_imports(strategy, source, rate).balance_for_an_hour(strategy);
+                assert_eq!(moves, 0, "{strategy}, {source:?}, {rate}");
+            }
+        }
+    }
+}
+
+#[test]
+fn balancing_takes_idle_bundles_from_a_broker_near_its_limit() {
+    for strategy in BY_LOAD {
+        for source in [Source::TrafficAndCpu, Source::GaugeWithLimit] {
+            let mut cluster = beside_imports(strategy, source, 500.0);
+            cluster.capacities.insert(node(0), 550.0);
+            cluster.capacities.insert(node(3), 550.0);
+            cluster.balance_for_an_hour(strategy);
+            let counts = cluster.idle_counts();
+            assert!(counts[0] < 15, "{strategy}, {source:?}: {counts:?}");
+        }
+    }
+}
+
+#[test]
+fn balancing_gives_a_new_broker_about_its_share_of_idle_bundles() {
+    for strategy in BY_LOAD {
+        let mut cluster = beside_imports(strategy, Source::GaugeWithLimit, 500.0);
+        cluster.report();
+        cluster.remove(3);
+        cluster.capacities.insert(node(4), 1_000.0);
+        cluster.balance_for_an_hour(strategy);
+        let counts = cluster.idle_counts();
+        assert!((25..=35).contains(&counts[3]), "{strategy}: {counts:?}");
     }
 }

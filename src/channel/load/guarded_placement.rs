@@ -47,6 +47,10 @@ impl Placement for GuardedPlacement {
         catch_panic(&self.failures, || self.inner.follow(bundle, broker));
     }
 
+    fn anticipate(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        catch_panic(&self.failures, || self.inner.anticipate(bundle, candidates))?
+    }
+
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
         catch_panic(&self.failures, || self.inner.deny(bundle, broker))?
     }

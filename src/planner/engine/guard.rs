@@ -4,6 +4,7 @@
 //! it, both brokers are better off afterwards, and the gain is worth a move. Each accepted move
 //! counts for the checks after it.
 
+use super::idle_spread::IdleSpread;
 use super::legality::{Legality, ProposedMove};
 use super::model::LastingLoad;
 use super::projection::{LoadShare, Projection, Scores};
@@ -28,6 +29,8 @@ pub(crate) struct Guard<'a> {
     pub(crate) legality: Legality<'a>,
     /// The bundles that move. Used for lookups only, so its order is never visible.
     moving: IdMap<&'a BundleId, ()>,
+    /// Computed when the first move passes the other checks. Most rounds have none.
+    idle: Option<IdleSpread<'a>>,
 }
 
 /// A broker that may shed or receive bundles.
@@ -142,6 +145,7 @@ impl<'a> Guard<'a> {
             lasting: None,
             legality: Legality::new(constraints, load),
             moving: IdMap::default(),
+            idle: None,
         }
     }
 
@@ -214,6 +218,9 @@ impl<'a> Guard<'a> {
                 lasting.uncertainty(from.id),
                 lasting.uncertainty(to.id),
             )?;
+            let idle = self.idle.get_or_insert_with(|| lasting.idle_spread());
+            let headroom = lasting.limit_points - from.score();
+            idle.check(movable.bundle, (from.id, to.id), headroom)?;
         }
         self.permit(movable, from, to).map(|()| after)
     }
@@ -249,6 +256,9 @@ impl<'a> Guard<'a> {
         to: &'a BrokerId,
     ) {
         self.record(movable.bundle, movable.load.topics, (from, Some(to)));
+        if let Some(idle) = &mut self.idle {
+            idle.record_move(movable.bundle, (from, to));
+        }
     }
 
     /// Records that a bundle leaves, to a destination or to one that placement chooses later.
@@ -284,6 +294,9 @@ impl<'a> Guard<'a> {
     ) {
         self.legality.record_move(movable.proposed(to, from));
         self.moving.remove(movable.bundle);
+        if let Some(idle) = &mut self.idle {
+            idle.record_move(movable.bundle, (to, from));
+        }
     }
 }
 

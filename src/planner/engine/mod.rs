@@ -4,6 +4,7 @@ pub(super) mod candidates;
 pub(super) mod demand;
 pub(super) mod draft;
 pub(super) mod guard;
+mod idle_spread;
 pub(super) mod kept_bundles;
 pub(super) mod legality;
 pub(super) mod model;

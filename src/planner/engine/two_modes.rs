@@ -49,12 +49,11 @@ macro_rules! with_settings {
 /// Generates everything that strategies with two modes have in common, [`Shedder`] included.
 ///
 /// The strategy itself provides `decide_safely`, which plans moves with destinations, and
-/// `decide_like_reference`, which sheds without destinations. The second argument gives the weights
-/// of the scores.
+/// `decide_like_reference`, which sheds without destinations. The second argument gives its `Scoring`.
 ///
 /// [`Shedder`]: crate::planner::Shedder
 macro_rules! two_modes {
-    ($shedder:ident as $variant:ident, $config:pat => $weights:expr) => {
+    ($shedder:ident as $variant:ident, $config:pat => $scoring:expr) => {
         $crate::planner::engine::two_modes::with_settings!($shedder);
 
         impl $crate::planner::Shedder for $shedder {
@@ -76,12 +75,14 @@ macro_rules! two_modes {
                 use $crate::planner::engine::{draft::Draft, rebalancer::Rebalancer};
                 use $crate::planner::{Mode, score};
                 let $config = &self.config;
-                let weights = $weights;
+                let scoring = $scoring;
+                let weights = scoring.weights;
                 match self.config.mode {
                     Mode::Safe => {
                         let unsettled = self.unreported.unsettled(load);
-                        let lasting =
+                        let mut lasting =
                             LastingLoad::observe(&mut self.estimator, load, weights, context);
+                        lasting.limit_points = scoring.limit_points;
                         let mut rebalancer =
                             Rebalancer::new(&lasting, constraints, weights, &unsettled);
                         rebalancer.draft.explained = self.config.explain_bundles;
@@ -109,6 +110,11 @@ macro_rules! two_modes {
 
             fn noise(&self) -> f64 {
                 self.estimator.noise()
+            }
+
+            fn default_placement(&self) -> Box<dyn $crate::planner::Placement> {
+                let $config = &self.config;
+                Box::new($crate::planner::placement::ByLoad::new($scoring))
             }
 
             fn is_reference(&self) -> bool {

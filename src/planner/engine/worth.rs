@@ -2,9 +2,9 @@
 
 use crate::planner::KeepReason;
 
-/// A bundle with less than this share of its broker's average bundle is idle. However many there
-/// are, all of them together carry less than this share of the broker's load.
-const IDLE_SIZE: f64 = 0.01;
+/// A bundle with less than this share of its broker's average bundle relieves nobody. However many
+/// there are, all of them together carry less than this share of the broker's load.
+const NEGLIGIBLE_SIZE: f64 = 0.01;
 
 /// How many standard errors of the estimate are deducted from a gain.
 pub(crate) const ERRORS_DEDUCTED: f64 = 1.5;
@@ -63,7 +63,7 @@ pub(crate) fn check(
     source: Uncertainty,
     destination: Uncertainty,
 ) -> Result<(), KeepReason> {
-    if size.lasting < IDLE_SIZE {
+    if size.lasting < NEGLIGIBLE_SIZE {
         return Err(KeepReason::Negligible);
     }
     let noise = f64::midpoint(source.noise, destination.noise);

@@ -17,13 +17,17 @@ impl AtRandom {
     pub const fn new(seed: u64) -> Self {
         Self { seed }
     }
-}
 
-impl Placement for AtRandom {
-    fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+    /// Returns the candidate whose broker has the highest hash.
+    pub(super) fn choose<'a, T>(
+        self,
+        bundle: &BundleId,
+        candidates: &'a [T],
+        broker: impl Fn(&T) -> &BrokerId,
+    ) -> Option<&'a T> {
         use std::hash::{Hash, Hasher};
         if let [only] = candidates {
-            return Some(only.clone());
+            return Some(only);
         }
         let mut of_bundle = siphasher::sip::SipHasher13::new_with_keys(self.seed, 0);
         bundle.namespace().as_str().hash(&mut of_bundle);
@@ -33,10 +37,13 @@ impl Placement for AtRandom {
             broker.as_str().hash(&mut hasher);
             hasher.finish()
         };
-        candidates
-            .iter()
-            .max_by_key(|broker| score(broker))
-            .cloned()
+        candidates.iter().max_by_key(|it| score(broker(it)))
+    }
+}
+
+impl Placement for AtRandom {
+    fn place(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.choose(bundle, candidates, |broker| broker).cloned()
     }
 }
 

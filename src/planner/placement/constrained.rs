@@ -160,6 +160,15 @@ impl Constrained {
         self.constraints.topics_max.is_some_and(|max| topics > max)
     }
 
+    fn legal<'a>(&self, bundle: &BundleId, candidates: &'a [BrokerId]) -> Cow<'a, [BrokerId]> {
+        let barred = self.barred(bundle, candidates);
+        let mut legal = Cow::Borrowed(candidates);
+        if !barred.is_empty() {
+            legal.to_mut().retain(|broker| !barred.contains_key(broker));
+        }
+        legal
+    }
+
     fn bar_by(
         &self,
         rules: &Rules<'_>,
@@ -210,11 +219,7 @@ impl Placement for Constrained {
         if self.constraints.allows_every_broker(bundle.namespace()) {
             return self.inner.place(bundle, candidates);
         }
-        let barred = self.barred(bundle, candidates);
-        let mut legal = Cow::Borrowed(candidates);
-        if !barred.is_empty() {
-            legal.to_mut().retain(|broker| !barred.contains_key(broker));
-        }
+        let legal = self.legal(bundle, candidates);
         let chosen = self.inner.place(bundle, &legal)?;
         self.note(bundle, &chosen);
         Some(chosen)
@@ -285,6 +290,15 @@ impl Placement for Constrained {
                 }
             }
         }
+    }
+
+    fn anticipate(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        if self.constraints.allows_every_broker(bundle.namespace()) {
+            return self.inner.anticipate(bundle, candidates);
+        }
+        // The constraints do not count it, because a guess must not bar a real move.
+        let legal = self.legal(bundle, candidates);
+        self.inner.anticipate(bundle, &legal)
     }
 
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {

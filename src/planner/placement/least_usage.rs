@@ -46,6 +46,10 @@ check_numbers!(UsageConfig: difference_points, history_ratio; weights);
 /// Smooths the load of the candidates with each placement, so the history is one of placements, not
 /// of time. A broker without bundles or messages has just started and has no history. Like Apache
 /// Pulsar's `LeastResourceUsageWithWeight` of the modular load manager.
+///
+/// Like Pulsar, it computes loads in single precision, so a broker exactly at the threshold may be
+/// left out: of the loads 10, 30 and 80, only the first qualifies.
+/// [`LeastLoaded::pool`](crate::planner::LeastLoaded::pool) is exact.
 #[derive(Clone, Debug, Default)]
 pub struct LeastResourceUsage {
     config: UsageConfig,

@@ -3,11 +3,11 @@
 mod at_random;
 mod below_average;
 mod build;
+mod by_load;
 mod by_plan;
 mod constrained;
 mod emptiest;
 mod expected_loads;
-mod idle_shares;
 mod kind;
 mod least_loaded;
 mod least_long_term;
@@ -19,10 +19,10 @@ mod sticky;
 mod unloads;
 
 pub use at_random::AtRandom;
+pub(super) use by_load::{Account, ByLoad};
 pub use by_plan::ByPlan;
 pub use constrained::Constrained;
-pub(crate) use emptiest::{Emptiest, is_about_as_empty};
-pub(super) use idle_shares::{Activity, IdleShares};
+pub(super) use emptiest::Emptiest;
 pub use kind::PlacementKind;
 pub use least_loaded::LeastLoaded;
 pub use least_long_term::LeastLongTermMessageRate;
@@ -64,6 +64,14 @@ pub trait Placement: Debug + Send + Sync {
     #[doc(hidden)]
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         let _ = (bundle, broker);
+    }
+
+    /// Counts a bundle for the broker on which another instance of this placement is about to place
+    /// it, and returns that broker. Default: predicts nothing.
+    #[doc(hidden)]
+    fn anticipate(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let _ = (bundle, candidates);
+        None
     }
 
     /// Returns the rule by which this placement never chooses a broker for a bundle.

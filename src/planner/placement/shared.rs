@@ -47,6 +47,10 @@ impl Placement for Shared {
         self.0.lock().follow(bundle, broker);
     }
 
+    fn anticipate(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        self.0.lock().anticipate(bundle, candidates)
+    }
+
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
         self.0.lock().deny(bundle, broker)
     }

@@ -63,6 +63,13 @@ impl Placement for SpreadJobs {
         self.jobs.locate(bundle, broker);
     }
 
+    fn anticipate(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        match bundle.namespace().job() {
+            Some(_) => self.place(bundle, candidates),
+            None => self.inner.anticipate(bundle, candidates),
+        }
+    }
+
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {
         self.inner.deny(bundle, broker)
     }

@@ -1,9 +1,12 @@
 //! The greedy balancer of Uber's shard manager, written from its public description.
 
 use super::seconds;
-use crate::planner::engine::model::{Item, Model, Observer, Smoothing, Step};
+use crate::planner::engine::model::{Item, Model, Observer, Scoring, Smoothing, Step};
 use crate::planner::engine::two_modes::{check_numbers, with_settings};
-use crate::planner::{ClusterLoad, Constraints, Context, Plan, Shedder, StopReason, Weights};
+use crate::planner::placement::ByLoad;
+use crate::planner::{
+    ClusterLoad, Constraints, Context, Placement, Plan, Shedder, StopReason, Weights,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -60,9 +63,17 @@ pub struct GreedyShedder {
 
 with_settings!(GreedyShedder);
 
+fn scoring() -> Scoring {
+    Scoring::by_resources(Weights::default()).with_metrics(BTreeMap::new())
+}
+
 impl Shedder for GreedyShedder {
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan {
         self.plan_with(load, constraints, &Context::default())
+    }
+
+    fn default_placement(&self) -> Box<dyn Placement> {
+        Box::new(ByLoad::new(scoring()))
     }
 
     fn settings_json(&self) -> Option<String> {
@@ -83,10 +94,9 @@ impl Shedder for GreedyShedder {
             .div_duration_f64(config.smoothing);
         let mut smoothing = Smoothing::after(context.elapsed);
         smoothing.history_ratio = Some((-age).exp().max(0.0));
-        let weights = (Weights::default(), &BTreeMap::new());
         let mut model = self
             .observer
-            .model((load, constraints, context), weights, smoothing);
+            .model((load, constraints, context), &scoring(), smoothing);
         let bundles: usize = load
             .brokers
             .values()

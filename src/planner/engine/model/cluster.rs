@@ -1,14 +1,17 @@
 //! A cluster model on which a strategy makes and undoes moves.
 
+use super::amounts::Amounts;
 use super::dimension::{Dimension, Report};
 use super::node::{Gauge, Item, Node};
 use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::planner::engine::idle_spread::IdleSpread;
 use crate::planner::engine::legality::{Legality, ProposedMove};
 use crate::planner::engine::worth::{self, RelativeSize};
 use crate::planner::{
     BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Newcomers, Plan, Score,
     StopReason, Trigger,
 };
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -27,6 +30,10 @@ pub(in crate::planner) struct Model<'a> {
     moving: IdMap<&'a BundleId, ()>,
     /// The [movable](Self::movable) bundles of the nodes that were asked for them.
     movable: BTreeMap<usize, Rc<Vec<Item<'a>>>>,
+    /// Computed when the first move passes the other checks. Most rounds have none.
+    idle: OnceCell<IdleSpread<'a>>,
+    /// The score that no broker should exceed.
+    limit_points: f64,
     pub(in crate::planner) moves_max: usize,
     pub(in crate::planner) plan: Plan,
 }
@@ -45,6 +52,7 @@ impl<'a> Model<'a> {
         (load, constraints, budget): (&'a ClusterLoad, &'a Constraints, &Budget),
         dimensions: Vec<Dimension>,
         nodes: Vec<Node<'a>>,
+        limit_points: f64,
     ) -> Self {
         let mut model = Self {
             dimensions,
@@ -54,6 +62,8 @@ impl<'a> Model<'a> {
             steps: Vec::new(),
             moving: IdMap::default(),
             movable: BTreeMap::new(),
+            idle: OnceCell::new(),
+            limit_points,
             moves_max: budget.moves,
             plan: Plan::default(),
         };
@@ -292,7 +302,13 @@ impl<'a> Model<'a> {
             size,
             source.uncertainty(),
             self.node(step.to).uncertainty(),
-        )
+        )?;
+        let gauges = self.dimensions.iter().zip(&source.gauges);
+        let limited = gauges.filter(|(dimension, _)| dimension.has_limit);
+        let points = limited.map(|(_, gauge)| gauge.usage * gauge.slope);
+        let headroom = self.limit_points - points.fold(0.0, f64::max);
+        let idle = self.idle.get_or_init(|| self.idle_spread());
+        idle.check(step.item.bundle, self.brokers_of(step), headroom)
     }
 
     /// The same for a gain during a burst, in which the bundle rises by `rise` in one dimension.
@@ -407,6 +423,15 @@ impl<'a> Model<'a> {
 
     /// Applies a move to both nodes: forward with 1, backward with -1.
     fn shift(&mut self, step: &Step<'a>, direction: i8) {
+        let (from, to) = self.brokers_of(step);
+        if let Some(idle) = self.idle.get_mut() {
+            let brokers = if direction > 0 {
+                (from, to)
+            } else {
+                (to, from)
+            };
+            idle.record_move(step.item.bundle, brokers);
+        }
         let amounts: Vec<_> = self.node(step.from).amounts(&step.item).collect();
         for (index, sign) in [(step.from, -direction), (step.to, direction)] {
             let Some(node) = self.nodes.get_mut(index) else {
@@ -419,6 +444,20 @@ impl<'a> Model<'a> {
             node.moves_left = node.moves_left.saturating_add_signed((-direction).into());
             self.order.insert((node.score().to_bits(), index));
         }
+    }
+
+    fn idle_spread(&self) -> IdleSpread<'a> {
+        let reports = Vec::from_iter(self.nodes.iter().map(|node| node.report));
+        let amounts = Amounts::lasting(&self.nodes, self.dimensions.len());
+        let mut spread = IdleSpread::new(&reports, &self.dimensions, &amounts);
+        for step in &self.steps {
+            spread.record_move(step.item.bundle, self.brokers_of(step));
+        }
+        spread
+    }
+
+    fn brokers_of(&self, step: &Step<'a>) -> (&'a BrokerId, &'a BrokerId) {
+        (self.node(step.from).report.id, self.node(step.to).report.id)
     }
 
     fn proposed(&self, item: &Item<'a>, from: usize, to: usize) -> ProposedMove<'a> {

@@ -32,6 +32,8 @@ pub(in crate::planner) struct Dimension {
     weight: f64,
     /// The limit of a broker that reports none.
     limit: f64,
+    /// Whether any broker reports a limit. Without one, points only compare the brokers.
+    pub(in crate::planner) has_limit: bool,
     /// How the amount of a bundle follows from its traffic; `None` if brokers list the amounts.
     rates: Option<Rates>,
 }
@@ -50,15 +52,19 @@ enum Rate {
     MessagesOut,
     BytesIn,
     BytesOut,
+    Messages,
+    Bytes,
 }
 
 impl Rate {
-    const fn of(self, traffic: &Traffic) -> f64 {
+    fn of(self, traffic: &Traffic) -> f64 {
         match self {
             Self::MessagesIn => traffic.message_rate_in,
             Self::MessagesOut => traffic.message_rate_out,
             Self::BytesIn => traffic.throughput_in,
             Self::BytesOut => traffic.throughput_out,
+            Self::Messages => traffic.messages(),
+            Self::Bytes => traffic.bytes(),
         }
     }
 }
@@ -148,8 +154,32 @@ impl Dimension {
             source: Source::Traffic(rate),
             weight: 0.0,
             limit: 1.0,
+            has_limit: false,
             rates: None,
         })
+    }
+
+    /// Returns messages and bytes as dimensions without limits.
+    pub(super) fn scored_traffic(reports: &[Report<'_>]) -> Vec<Self> {
+        let rates = [("messages", Rate::Messages), ("bytes", Rate::Bytes)].into_iter();
+        rates
+            .filter_map(|(name, rate)| {
+                Self::new((name.into(), Source::Traffic(rate), 1.0), reports)
+            })
+            .collect()
+    }
+
+    /// Returns the capacity of each broker relative to the average one, by its limit in the fullest
+    /// dimension that has limits. Usage would not do: without traffic, it is mostly base load.
+    pub(in crate::planner) fn sizes(all: &[Self], reports: &[Report<'_>]) -> Vec<f64> {
+        let limited = all.iter().filter(|it| it.has_limit);
+        let with_points = limited.map(|dimension| {
+            let points = |report| Some(dimension.usage(report)? * dimension.slope(report));
+            (reports.iter().filter_map(points).sum::<f64>(), dimension)
+        });
+        let fullest = with_points.min_by(|a, b| b.0.total_cmp(&a.0));
+        let size = |report| fullest.and_then(|(_, it)| Some(it.limit_of(report)? / it.limit));
+        reports.iter().map(|it| size(it).unwrap_or(1.0)).collect()
     }
 
     /// Returns `None` if no broker reports it.
@@ -159,6 +189,7 @@ impl Dimension {
             source,
             weight,
             limit: 0.0,
+            has_limit: false,
             rates: None,
         };
         let known = reports
@@ -167,7 +198,8 @@ impl Dimension {
         let known: Vec<_> = known.collect();
         known.first()?;
         new.limit = score::average(reports.iter().filter_map(|report| new.limit_of(report)));
-        if new.limit == 0.0 {
+        new.has_limit = new.limit > 0.0;
+        if !new.has_limit {
             let average = known.iter().map(|usage| usage.1).sum::<f64>() / reports.len() as f64;
             new.limit = (average * 100.0 / AVERAGE_POINTS).max(1.0 / AMOUNT_MAX);
         }
@@ -230,6 +262,11 @@ impl Dimension {
         self.weight * 100.0 / self.limit_of(report).unwrap_or(self.limit)
     }
 
+    /// Returns the points per unit of a broker of average size.
+    pub(in crate::planner) fn average_slope(&self) -> f64 {
+        self.weight * 100.0 / self.limit
+    }
+
     /// Returns the amount of a bundle; `None` without a usable number.
     #[inline]
     pub(in crate::planner) fn amount(
@@ -246,11 +283,6 @@ impl Dimension {
             Some(rates) => rates.usage_for(traffic?, 1),
             None => *self.metric(report)?.bundles.get(bundle)?,
         })
-    }
-
-    /// Whether any broker reports a limit. Without one, points only compare the brokers.
-    pub(in crate::planner) fn has_limit(&self, reports: &[Report<'_>]) -> bool {
-        reports.iter().any(|report| self.limit_of(report).is_some())
     }
 
     fn limit_of(&self, report: &Report<'_>) -> Option<f64> {

@@ -1,10 +1,13 @@
 //! The estimate in the form of load reports, for the strategies that plan by resources and traffic.
 
+use super::amounts::Amounts;
 use super::dimension::{Dimension, Report};
 use super::estimator::Estimator;
 use super::level::{ROUNDING, Smoothing};
 use super::node::Node;
+use super::scoring::FULL_POINTS;
 use crate::ids::{BrokerId, BundleId};
+use crate::planner::engine::idle_spread::IdleSpread;
 use crate::planner::engine::worth::Uncertainty;
 use crate::planner::{
     BrokerLoad, ClusterLoad, Context, Mode, Plan, Profiles, Traffic, Weights, score,
@@ -12,6 +15,8 @@ use crate::planner::{
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+static NO_METRICS: Profiles = Profiles::new();
 
 /// The reports of one round, with the lasting load in place of the present one.
 #[derive(Debug)]
@@ -22,6 +27,8 @@ pub(crate) struct LastingLoad<'a> {
     pub(crate) equalizes_scores: bool,
     /// See [`Context::uses_level`].
     pub(crate) uses_level: bool,
+    /// The score that no broker should exceed; infinite if scores only compare the brokers.
+    pub(crate) limit_points: f64,
     reported: Cow<'a, ClusterLoad>,
     weights: Weights,
     /// Empty if no broker has noise.
@@ -37,8 +44,7 @@ impl<'a> LastingLoad<'a> {
         context: &Context,
     ) -> Self {
         let reported = reported.with_totals();
-        let no_metrics = Profiles::new();
-        let reports = Report::all(&reported, &no_metrics);
+        let reports = Report::all(&reported, &NO_METRICS);
         let mut dimensions = Vec::from(Dimension::of_traffic());
         dimensions.extend(Dimension::all(&reports, weights, &BTreeMap::new()));
         let smoothing = Smoothing::after(context.elapsed);
@@ -67,6 +73,7 @@ impl<'a> LastingLoad<'a> {
             estimated,
             equalizes_scores: context.equalizes_scores,
             uses_level: context.uses_level(),
+            limit_points: FULL_POINTS,
             reported,
             weights,
             uncertainties,
@@ -75,6 +82,16 @@ impl<'a> LastingLoad<'a> {
 
     pub(crate) fn load(&self) -> &ClusterLoad {
         self.estimated.as_deref().unwrap_or(&self.reported)
+    }
+
+    pub(in crate::planner) fn idle_spread(&self) -> IdleSpread<'_> {
+        let reports = Report::all(self.load(), &NO_METRICS);
+        let dimensions = Dimension::all(&reports, self.weights, &BTreeMap::new());
+        IdleSpread::new(
+            &reports,
+            &dimensions,
+            &Amounts::reported(&reports, &dimensions),
+        )
     }
 
     pub(crate) fn uncertainty(&self, broker: &BrokerId) -> Uncertainty {

@@ -5,6 +5,7 @@
 //! [`LastingLoad`], and so do splits and merges. `avg` cannot plan on the `Model`: its settings and
 //! its plans are in units of traffic, and it promises a gain whether CPU follows messages or bytes.
 
+mod amounts;
 mod average_traffic;
 mod background;
 mod cluster;
@@ -17,10 +18,12 @@ mod node;
 mod noise;
 mod observer;
 mod scaling;
+mod scoring;
 mod series;
 mod shortfall;
 mod trend;
 
+pub(in crate::planner) use amounts::{Activity, Amounts};
 pub(crate) use average_traffic::AverageTraffic;
 pub(in crate::planner) use background::BURST_MEMORY;
 pub(in crate::planner) use cluster::{Model, Step};
@@ -31,3 +34,6 @@ pub(in crate::planner) use lasting::LastingLoad;
 pub(in crate::planner) use level::{REPORT_INTERVAL, Smoothing};
 pub(in crate::planner) use node::{Item, Node};
 pub(in crate::planner) use observer::Observer;
+pub(crate) use scoring::MEASURED_METRIC;
+pub(in crate::planner) use scoring::{Scoring, substitute_metric};
+pub(in crate::planner) use series::INFERENCE_FACTOR_MAX;

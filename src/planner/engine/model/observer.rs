@@ -1,12 +1,12 @@
 //! Builds the model of each round from current and earlier reports.
 
 use super::cluster::Model;
-use super::dimension::{Dimension, Report};
+use super::dimension::Report;
 use super::estimator::Estimator;
 use super::level::Smoothing;
+use super::scoring::Scoring;
 use crate::planner::engine::unsettled::UnreportedMoves;
-use crate::planner::{ClusterLoad, Constraints, Context, Plan, StopReason, Weights};
-use std::collections::BTreeMap;
+use crate::planner::{ClusterLoad, Constraints, Context, Plan, StopReason};
 
 /// What a strategy remembers of loads and of its own moves.
 #[derive(Clone, Debug, Default)]
@@ -24,15 +24,20 @@ impl Observer {
     pub(in crate::planner) fn model<'a>(
         &'a mut self,
         (load, constraints, context): (&'a ClusterLoad, &'a Constraints, &'a Context),
-        (weights, metric_weights): (Weights, &BTreeMap<String, f64>),
+        scoring: &Scoring,
         smoothing: Smoothing,
     ) -> Model<'a> {
         let reports = Report::all(load, &context.profiles);
-        let dimensions = Dimension::all(&reports, weights, metric_weights);
+        let dimensions = scoring.dimensions(&reports);
         let nodes = self
             .estimator
             .observe(&reports, &dimensions, smoothing, context.noise);
-        let mut model = Model::new((load, constraints, &context.budget), dimensions, nodes);
+        let mut model = Model::new(
+            (load, constraints, &context.budget),
+            dimensions,
+            nodes,
+            scoring.limit_points,
+        );
         for broker in self.unreported.unsettled(load) {
             model.hold(&broker, StopReason::Unsettled);
         }

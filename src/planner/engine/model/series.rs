@@ -12,7 +12,7 @@ use crate::planner::engine::worth::Uncertainty;
 use std::time::Duration;
 
 /// A bundle takes along at most this many times its inferred amount.
-pub(super) const INFERENCE_FACTOR_MAX: f64 = 2.0;
+pub(in crate::planner) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 
 /// An estimate is forgotten if it stays this many times above the reports. After absurd reports, or
 /// when noisy load ends, the fall does not stand out from the noise, and averaging would take hours.

@@ -83,7 +83,8 @@ pub enum KeepReason {
         /// Within how many seconds a move must repay its cost.
         payback: f64,
     },
-    /// It has less than a hundredth of the load of its broker's average bundle.
+    /// It has less than a hundredth of the load of its broker's average bundle, or it is idle and
+    /// the destination has its share of idle bundles already.
     #[error("has too little load to be worth a move")]
     Negligible,
     /// The load varies too much for the gain to be worth a move.

@@ -2,24 +2,11 @@
 //!
 //! The metric replaces both: it scores the brokers, and it sizes the bundles.
 
-use crate::planner::engine::model::{Dimension, Report};
-use crate::planner::input::score::score;
+use crate::planner::engine::model::{Dimension, Report, substitute_metric};
 use crate::planner::{
-    BrokerLoad, BrokerVerdict, BundleLoad, ClusterLoad, Findings, KeepReason, Mode, Plan, Profiles,
+    BrokerLoad, BrokerVerdict, BundleLoad, ClusterLoad, Findings, KeepReason, Plan, Profiles,
     Resource, Score, StopReason, Traffic, Weights,
 };
-use std::collections::BTreeMap;
-
-/// Leaves only the metrics as dimensions.
-const NO_RESOURCES: Weights = Weights {
-    cpu: 0.0,
-    direct_memory: 0.0,
-    bandwidth_in: 0.0,
-    bandwidth_out: 0.0,
-};
-
-/// The metric of [`balance_by`](crate::channel::Builder::balance_by).
-pub(crate) const PREFERRED: &str = "load";
 
 /// A cluster with one metric in place of CPU usage and message rates.
 pub(super) struct MetricLoad {
@@ -27,33 +14,14 @@ pub(super) struct MetricLoad {
     /// The score of every broker if all were equally loaded, in points.
     level: f64,
     name: String,
+    pub(super) has_limit: bool,
 }
 
 impl MetricLoad {
-    /// Uses the metric `load`, or else the first by name. `None` if there is none, or if the
-    /// reports have both resource usage and traffic.
+    /// Returns `None` if no metric is a [substitute](substitute_metric) in these reports.
     pub(super) fn new(load: &ClusterLoad, profiles: &Profiles, weights: Weights) -> Option<Self> {
-        let has_scores = load
-            .brokers
-            .values()
-            .any(|broker| score(broker, weights, Mode::Safe).is_some());
-        let has_traffic = load
-            .brokers
-            .values()
-            .any(|broker| broker.traffic != Traffic::default());
-        if has_scores && has_traffic {
-            return None;
-        }
         let reports = Report::all(load, profiles);
-        let dimensions = Dimension::all(&reports, NO_RESOURCES, &BTreeMap::new());
-        let metric = dimensions
-            .into_iter()
-            .min_by_key(|metric| metric.name != PREFERRED)?;
-        // Without any metric, the only dimension is the number of bundles.
-        if !metric.is_metric() {
-            return None;
-        }
-
+        let metric = substitute_metric(&reports, weights)?;
         let convert = |report: &Report<'_>| (report.id.clone(), convert(report, &metric));
         let mut converted: ClusterLoad = reports.iter().map(convert).collect();
         converted.recently_moved.clone_from(&load.recently_moved);
@@ -64,6 +32,7 @@ impl MetricLoad {
             level: 100.0 * usage / limit,
             load: converted,
             name: metric.name,
+            has_limit: metric.has_limit,
         })
     }
 

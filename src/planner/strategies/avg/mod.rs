@@ -14,16 +14,17 @@ mod reference;
 mod safe;
 mod select;
 
+pub(crate) use crate::planner::engine::model::MEASURED_METRIC;
 pub use crate::planner::{Mode, Weights};
 pub use config::Config;
 pub use hits::HitCounts;
-pub(crate) use metric::PREFERRED as MEASURED_METRIC;
 
 use crate::ids::BrokerId;
-use crate::planner::engine::model::{Estimator, LastingLoad};
+use crate::planner::engine::model::{Estimator, LastingLoad, Scoring};
 use crate::planner::engine::two_modes::with_settings;
 use crate::planner::engine::unsettled::UnreportedMoves;
-use crate::planner::{ClusterLoad, Constraints, Context, Findings, Plan, Shedder};
+use crate::planner::placement::ByLoad;
+use crate::planner::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder};
 use hits::HitCounter;
 use metric::MetricLoad;
 use safe::{Basis, Round};
@@ -99,7 +100,10 @@ impl AvgShedder {
         basis: Basis,
     ) -> Plan {
         let weights = basis.weights(&self.config);
-        let lasting = LastingLoad::observe(&mut self.estimator, load, weights, context);
+        let mut lasting = LastingLoad::observe(&mut self.estimator, load, weights, context);
+        if let Basis::Metric { has_limit: false } = basis {
+            lasting.limit_points = f64::INFINITY;
+        }
         let mut round = Round::new(self, &lasting, constraints, basis);
         round.admit(&context.newcomers);
         let mut plan = round.plan();
@@ -161,7 +165,10 @@ impl Shedder for AvgShedder {
         let Some(by_metric) = MetricLoad::new(load, &context.profiles, self.config.weights) else {
             return self.plan_safely(load, constraints, context, Basis::Resources);
         };
-        let mut plan = self.plan_safely(&by_metric.load, constraints, context, Basis::Metric);
+        let basis = Basis::Metric {
+            has_limit: by_metric.has_limit,
+        };
+        let mut plan = self.plan_safely(&by_metric.load, constraints, context, basis);
         self.findings = Some(by_metric.restore(&mut plan, load));
         plan
     }
@@ -181,6 +188,10 @@ impl Shedder for AvgShedder {
 
     fn noise(&self) -> f64 {
         self.estimator.noise()
+    }
+
+    fn default_placement(&self) -> Box<dyn Placement> {
+        Box::new(ByLoad::new(Scoring::by_resources(self.config.weights)))
     }
 
     fn is_reference(&self) -> bool {

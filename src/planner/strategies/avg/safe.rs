@@ -31,7 +31,7 @@ pub(super) enum Basis {
     /// Resources score the brokers, and traffic sizes the bundles.
     Resources,
     /// A metric does both.
-    Metric,
+    Metric { has_limit: bool },
 }
 
 impl Basis {
@@ -39,7 +39,7 @@ impl Basis {
         match self {
             Self::Resources => config.weights,
             // The metric takes the place of CPU usage, and must count even if CPU has no weight.
-            Self::Metric => Weights::default(),
+            Self::Metric { .. } => Weights::default(),
         }
     }
 }

@@ -11,8 +11,8 @@ pub use config::Config;
 use crate::planner::avg::AvgShedder;
 use crate::planner::engine::model::LastingLoad;
 use crate::planner::{
-    ClusterLoad, Constraints, Context, Error, Mode, PairVerdict, Plan, SearchVerdict, Shedder,
-    StopReason,
+    ClusterLoad, Constraints, Context, Error, Mode, PairVerdict, Placement, Plan, SearchVerdict,
+    Shedder, StopReason,
 };
 use state::SearchState;
 use std::collections::BTreeSet;
@@ -103,6 +103,10 @@ impl Shedder for GlobalPlanner {
 
     fn spread_tolerated(&self) -> Option<f64> {
         self.avg.spread_tolerated()
+    }
+
+    fn default_placement(&self) -> Box<dyn Placement> {
+        self.avg.default_placement()
     }
 
     fn noise(&self) -> f64 {

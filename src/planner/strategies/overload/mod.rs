@@ -7,7 +7,7 @@ pub use config::Config;
 
 use crate::planner::engine::demand::Demand;
 use crate::planner::engine::draft::{Draft, until};
-use crate::planner::engine::model::Estimator;
+use crate::planner::engine::model::{Estimator, Scoring};
 use crate::planner::engine::rebalancer::Rebalancer;
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
@@ -49,7 +49,9 @@ pub struct OverloadShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(OverloadShedder as Overload, config => config.weights);
+two_modes!(OverloadShedder as Overload, config => {
+    Scoring::by_resources(config.weights).with_limit(config.limit_points)
+});
 
 impl OverloadShedder {
     fn decide_safely(&self, rebalancer: &mut Rebalancer<'_>) {

@@ -2,7 +2,7 @@
 
 use super::places::Places;
 use crate::ids::Namespace;
-use crate::planner::engine::model::{Model, Smoothing};
+use crate::planner::engine::model::{Model, Scoring, Smoothing};
 use crate::planner::engine::thresholds;
 use crate::planner::strategies::seconds;
 use crate::planner::{Context, Error, Weights};
@@ -118,6 +118,12 @@ impl Config {
             config.to_mut().tolerance_points *= scale;
         }
         config
+    }
+
+    pub(super) fn scoring(&self) -> Scoring {
+        Scoring::by_resources(self.weights)
+            .with_metrics(self.metric_weights.clone())
+            .with_limit(self.limit_points)
     }
 
     /// Returns how to smooth a round that comes so long after the one before.

@@ -3,6 +3,7 @@
 use super::config::Config;
 use super::placement::ByPlaces;
 use crate::ids::{BrokerId, BundleId, Namespace};
+use crate::planner::placement::Account;
 use crate::planner::{ClusterLoad, Placement, Profiles};
 
 /// A cluster as reported, with its metrics and placement rules, on which to try any moves: those of
@@ -23,13 +24,14 @@ impl Forecast {
     /// Returns the points of a broker's fullest resource or metric; `None` without a valid report.
     #[must_use]
     pub fn score(&self, broker: &BrokerId) -> Option<f64> {
-        self.0.highest(broker, None, |usage, _| usage)
+        Some(self.account(broker)?.points())
     }
 
     /// Returns the points that a bundle adds to a broker, in the metric where it adds the most.
     #[must_use]
     pub fn points(&self, bundle: &BundleId, broker: &BrokerId) -> Option<f64> {
-        self.0.highest(broker, Some(bundle), |_, amount| amount)
+        let amounts = self.0.by_load.ledger.reported(bundle);
+        Some(self.account(broker)?.points_of(amounts))
     }
 
     /// Returns the namespaces that break the rule `require` or `spread` on these brokers.
@@ -46,8 +48,10 @@ impl Forecast {
 
     /// Moves a bundle.
     pub fn shift(&mut self, bundle: &BundleId, (from, to): (&BrokerId, &BrokerId)) {
-        let amounts = self.0.reported(bundle).to_vec();
-        self.0.adjust_load(bundle, from, &amounts, -1);
-        self.0.adjust_load(bundle, to, &amounts, 1);
+        self.0.by_load.ledger.shift(bundle, from, to);
+    }
+
+    fn account(&self, broker: &BrokerId) -> Option<&Account> {
+        Some(self.0.by_load.ledger.account(broker)).filter(|account| account.is_reported)
     }
 }

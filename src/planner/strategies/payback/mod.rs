@@ -67,11 +67,10 @@ impl Shedder for PaybackPlanner {
         context: &Context,
     ) -> Plan {
         let config = &self.config;
-        let weights = (config.weights, &config.metric_weights);
         let smoothing = config.smoothing(context.elapsed);
-        let mut model = self
-            .observer
-            .model((load, constraints, context), weights, smoothing);
+        let mut model =
+            self.observer
+                .model((load, constraints, context), &config.scoring(), smoothing);
         self.emptied.retain(|_, rounds| {
             *rounds = rounds.saturating_add(1);
             *rounds <= config.restart_rounds

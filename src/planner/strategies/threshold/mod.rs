@@ -8,7 +8,7 @@ pub use config::Config;
 
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::{Draft, until};
-use crate::planner::engine::model::Estimator;
+use crate::planner::engine::model::{Estimator, Scoring};
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::input::score;
@@ -75,7 +75,7 @@ pub struct ThresholdShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(ThresholdShedder as Threshold, config => config.weights);
+two_modes!(ThresholdShedder as Threshold, config => Scoring::by_resources(config.weights));
 
 /// What all brokers are compared with, as ratios.
 #[derive(Clone, Copy, Debug)]

@@ -13,7 +13,7 @@ pub use reason::{Skip, Uneven};
 pub use statistics::Statistics;
 
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::model::Estimator;
+use crate::planner::engine::model::{Estimator, Scoring};
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::{Hits, StopReason, Trigger};
@@ -54,7 +54,7 @@ pub struct TransferShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(TransferShedder as Transfer, config => config.weights);
+two_modes!(TransferShedder as Transfer, config => Scoring::by_resources(config.weights));
 
 impl TransferShedder {
     /// Returns for how many rounds in a row the cluster was uneven, as far as they count for the

@@ -8,7 +8,7 @@ pub use config::Config;
 
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
-use crate::planner::engine::model::Estimator;
+use crate::planner::engine::model::{Estimator, Scoring};
 use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::{BrokerLoad, KeepReason, Measure, StopReason, Trigger, Wanted, Weights};
@@ -37,7 +37,7 @@ pub struct UniformShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(UniformShedder as Uniform, _ => Weights::default());
+two_modes!(UniformShedder as Uniform, _ => Scoring::by_resources(Weights::default()));
 
 impl UniformShedder {
     fn decide_like_reference(&self, draft: &mut Draft<'_>) {

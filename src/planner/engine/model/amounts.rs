@@ -1,0 +1,127 @@
+//! The loads of all bundles, and the one definition of an idle bundle.
+//!
+//! Load cannot distribute idle bundles. A broker stays the least loaded however many it gets, so it
+//! would get them all, with their memory and their later traffic. Placement therefore spreads them
+//! by count, and the strategies keep them spread.
+
+use super::dimension::{Dimension, Report};
+use super::node::Node;
+use std::slice::ChunksExact;
+
+/// All idle bundles together have at most this share of the load.
+const IDLE_SHARE: f64 = 0.2;
+
+/// An idle bundle has at most this share of the average load, so an even load has none.
+const IDLE_RATIO: f64 = 0.5;
+
+/// Fewer light bundles do no harm on one broker, so they go by load.
+const IDLE_COUNT_MIN: usize = 10;
+
+/// What the reports say about a bundle. Of several dimensions, the greatest result applies.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::planner) enum Activity {
+    #[default]
+    Unknown,
+    Idle,
+    Busy,
+}
+
+/// A row for each bundle, with its amount in each dimension. An unknown amount is not a number.
+#[derive(Debug, Default)]
+pub(in crate::planner) struct Amounts {
+    values: Vec<f64>,
+    width: usize,
+}
+
+impl Amounts {
+    /// The reported amounts, in the order of the reports and their bundles.
+    pub(in crate::planner) fn reported(reports: &[Report<'_>], dimensions: &[Dimension]) -> Self {
+        let width = dimensions.len();
+        let rows: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
+        let mut values = Vec::with_capacity(rows * width);
+        for report in reports {
+            for (bundle, load) in &report.load.bundles {
+                let traffic = load.as_ref().map(|load| &load.short_term);
+                let amount = |it: &Dimension| it.amount(report, bundle, traffic);
+                values.extend(dimensions.iter().map(|it| amount(it).unwrap_or(f64::NAN)));
+            }
+        }
+        Self { values, width }
+    }
+
+    /// The lasting amounts, in the order of the nodes and their bundles.
+    pub(super) fn lasting(nodes: &[Node<'_>], width: usize) -> Self {
+        let levels = nodes.iter().flat_map(|node| node.levels);
+        let values = levels.map(|it| if it.is_known() { it.value() } else { f64::NAN });
+        let values = values.collect();
+        Self { values, width }
+    }
+
+    pub(in crate::planner) fn rows(&self) -> ChunksExact<'_, f64> {
+        self.values.chunks_exact(self.width.max(1))
+    }
+
+    pub(in crate::planner) fn row(&self, index: u32) -> Option<&[f64]> {
+        self.rows().nth(index as usize)
+    }
+
+    /// Returns the activity of each row.
+    pub(in crate::planner) fn activities(&self, dimensions: &[Dimension]) -> Vec<Activity> {
+        let mut activities = vec![Activity::Unknown; self.rows().len()];
+        for (index, dimension) in dimensions.iter().enumerate() {
+            if dimension.is_shared_equally() {
+                continue;
+            }
+            let column = self.values.iter().skip(index).step_by(self.width).copied();
+            let threshold = busy_threshold(column.clone().filter(|amount| !amount.is_nan()));
+            for (activity, amount) in activities.iter_mut().zip(column) {
+                if amount >= threshold {
+                    *activity = Activity::Busy;
+                } else if amount < threshold {
+                    *activity = Activity::Idle.max(*activity);
+                }
+            }
+        }
+        activities
+    }
+
+    /// Adds a row, and returns its index.
+    pub(in crate::planner) fn push(&mut self, row: &[f64]) -> u32 {
+        let index = self.rows().len() as u32;
+        self.values.extend_from_slice(row);
+        index
+    }
+
+    /// Replaces the unknown amounts with 0, and frees the spare memory.
+    pub(in crate::planner) fn finish(&mut self) {
+        for value in self.values.iter_mut().filter(|value| value.is_nan()) {
+            *value = 0.0;
+        }
+        self.values.shrink_to_fit();
+    }
+}
+
+/// Returns the load from which one of these bundles is busy. Equal loads are treated alike.
+fn busy_threshold(loads: impl Iterator<Item = f64> + Clone) -> f64 {
+    let (count, total) = loads.clone().fold((0.0, 0.0), |(count, total), load| {
+        (count + 1.0, total + load)
+    });
+    let load_max: f64 = IDLE_RATIO * total / count;
+    let mut light = Vec::from_iter(loads.filter(|load| *load <= load_max));
+    let mut threshold = load_max.next_up();
+    if light.iter().sum::<f64>() > IDLE_SHARE * total {
+        light.sort_unstable_by(f64::total_cmp);
+        let mut sum = 0.0;
+        let first_busy = light.iter().copied().find(|load| {
+            sum += load;
+            sum > IDLE_SHARE * total
+        });
+        threshold = first_busy.unwrap_or(threshold);
+        light.retain(|load| *load < threshold);
+    }
+    if light.len() < IDLE_COUNT_MIN {
+        0.0
+    } else {
+        threshold
+    }
+}

@@ -1,0 +1,184 @@
+//! Chooses the broker for one bundle: by load if the bundle is busy, and by count if it is idle.
+
+use super::account::Account;
+use super::ledger::{Expected, Ledger};
+use crate::ids::{BrokerId, BundleId};
+use crate::planner::AtRandom;
+use crate::planner::engine::model::Activity;
+
+/// Bundles of unknown load may all be busy, so they are spread only up to this share of a limit.
+const UNKNOWN_UTILISATION_MAX: f64 = 0.5;
+
+/// Smaller relative differences are rounding errors, and must not break a tie.
+const TIE: f64 = 1e-9;
+
+/// One bundle that needs a broker.
+pub(super) struct Choice<'a> {
+    ledger: &'a Ledger,
+    bundle: &'a BundleId,
+    expected: Expected<'a>,
+    limit_points: f64,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    broker: &'a BrokerId,
+    account: &'a Account,
+    /// Its load with the bundle.
+    points: f64,
+    /// By how many points it may be hotter than the others, if it is preferred.
+    preference: Option<f64>,
+}
+
+impl<'a> Choice<'a> {
+    pub(super) fn new(ledger: &'a Ledger, bundle: &'a BundleId, limit_points: f64) -> Self {
+        Self {
+            ledger,
+            bundle,
+            expected: ledger.expected(bundle),
+            limit_points,
+        }
+    }
+
+    pub(super) fn among(
+        &self,
+        brokers: &'a [BrokerId],
+        preference: impl Fn(&BrokerId) -> Option<f64>,
+    ) -> Option<&'a BrokerId> {
+        let all = Vec::from_iter(brokers.iter().map(|broker| {
+            let account = self.ledger.account(broker);
+            Candidate {
+                broker,
+                account,
+                points: account.rank_with(self.expected.amounts, self.limit_points),
+                preference: preference(broker),
+            }
+        }));
+        let mut best = self.coldest(all.clone())?;
+        if self.expected.is_new {
+            best = self.coldest(self.spread_namespace(all.clone(), best))?;
+        }
+        let goes_by_count = match self.expected.activity {
+            // It is probably like most.
+            Activity::Unknown => self.ledger.is_mostly_idle,
+            Activity::Idle => true,
+            Activity::Busy => false,
+        };
+        if goes_by_count {
+            best = self.coldest(self.fewest_idle(all, best)).unwrap_or(best);
+        }
+        Some(best.broker)
+    }
+
+    /// Among equally loaded brokers, the number of bundles decides, then that of the namespace's
+    /// bundles, and then a hash.
+    fn coldest(&self, mut all: Vec<Candidate<'a>>) -> Option<Candidate<'a>> {
+        keep_least(&mut all, |it| {
+            it.points - it.preference.filter(|_| self.has_room(it)).unwrap_or(0.0)
+        });
+        keep_least(&mut all, Candidate::bundles);
+        keep_least(&mut all, |it| self.of_namespace(it));
+        AtRandom::default()
+            .choose(self.bundle, &all, |it| it.broker)
+            .copied()
+    }
+
+    /// Of the candidates that are about as good as the coldest one, returns those with the fewest
+    /// bundles of the namespace.
+    fn spread_namespace(
+        &self,
+        mut all: Vec<Candidate<'a>>,
+        coldest: Candidate<'a>,
+    ) -> Vec<Candidate<'a>> {
+        let needs_room = self.has_room(&coldest);
+        all.retain(|it| {
+            it.preference == coldest.preference
+                && is_about_as_empty(it.points, coldest.points)
+                && (!needs_room || self.has_room(it))
+                // Without any load, only the number of bundles says something.
+                && (coldest.points > 0.0 || is_about_as_empty(it.bundles(), coldest.bundles()))
+        });
+        keep_least(&mut all, |it| self.of_namespace(it));
+        all
+    }
+
+    /// Returns the candidates with the fewest idle bundles for their size and, among those, with the
+    /// fewest of the bundle's namespace. For a new bundle, the namespace decides among all that are
+    /// about as empty.
+    ///
+    /// A bundle of unknown load may turn out to be busy. So it goes to the broker chosen `by_load`,
+    /// unless that one already has more such bundles.
+    fn fewest_idle(
+        &self,
+        mut all: Vec<Candidate<'a>>,
+        by_load: Candidate<'a>,
+    ) -> Vec<Candidate<'a>> {
+        let is_unknown = self.expected.activity == Activity::Unknown;
+        let utilisation = |it: &Candidate<'_>| {
+            it.account.limited_points_with(self.expected.amounts) / self.limit_points
+        };
+        if by_load.preference.is_some() {
+            all.retain(|it| it.preference.is_some());
+        }
+        if is_unknown {
+            all.retain(|it| {
+                it.broker == by_load.broker || utilisation(it) <= UNKNOWN_UTILISATION_MAX
+            });
+        } else if utilisation(&by_load) <= 1.0 {
+            all.retain(|it| utilisation(it) <= 1.0);
+        }
+        if self.expected.is_new {
+            let fewest = least(&all, Candidate::idle);
+            all.retain(|it| is_about_as_empty(it.idle(), fewest));
+            keep_least(&mut all, |it| self.of_namespace(it));
+        }
+        keep_least(&mut all, Candidate::idle);
+        if is_unknown {
+            all.retain(|it| it.unknown() < by_load.unknown());
+        }
+        keep_least(&mut all, |it| self.of_namespace(it));
+        all
+    }
+
+    fn has_room(&self, candidate: &Candidate<'_>) -> bool {
+        candidate.account.points_with(self.expected.amounts) <= self.limit_points
+    }
+
+    fn of_namespace(&self, candidate: &Candidate<'_>) -> f64 {
+        candidate.account.count_of(self.bundle.namespace()) as f64
+    }
+}
+
+/// Its numbers of bundles, for its size.
+impl Candidate<'_> {
+    fn bundles(&self) -> f64 {
+        self.account.for_size(self.account.bundles)
+    }
+
+    fn idle(&self) -> f64 {
+        self.account.for_size(self.account.idle)
+    }
+
+    fn unknown(&self) -> f64 {
+        self.account.for_size(self.account.unknown)
+    }
+}
+
+/// Whether a load is less than a tenth above the lowest one.
+///
+/// Among hundreds of bundles, a few percent are worth all bundles of a new tenant. Their load is only
+/// a guess, so spreading them matters more than closing such a gap.
+fn is_about_as_empty(load: f64, lowest: f64) -> bool {
+    load <= lowest || (load - lowest) * 10.0 < lowest * (1.0 - TIE)
+}
+
+fn least<T>(all: &[T], key: impl Fn(&T) -> f64) -> f64 {
+    all.iter().map(key).fold(f64::INFINITY, f64::min)
+}
+
+fn keep_least<T>(all: &mut Vec<T>, key: impl Fn(&T) -> f64) {
+    if all.len() > 1 {
+        let least = least(all, &key);
+        all.retain(|it| key(it) <= least + TIE * least.abs());
+    }
+}

@@ -1,0 +1,354 @@
+//! The expected load of all brokers: their reports, corrected by the moves since.
+//!
+//! A report is outdated as soon as a bundle moves, but the loads of its bundles are not. So each
+//! bundle takes its last known load along, however many brokers leave between two reports.
+
+use super::account::Account;
+use crate::ids::{BrokerId, BundleId, IdMap};
+use crate::planner::Traffic;
+use crate::planner::engine::model::{Activity, Amounts, Dimension, Report, Scoring};
+use crate::planner::input::score;
+
+/// For how many rounds of reports the load of a bundle without a broker is remembered.
+const REPORTS_KEPT: u8 = 3;
+
+/// The row of a bundle whose load is unknown. An `Option` would enlarge every entry.
+const NO_ROW: u32 = u32::MAX;
+
+/// Where each bundle is, and how much load it has. The order of the maps is never visible.
+#[derive(Debug)]
+pub(in crate::planner) struct Ledger {
+    bundles: IdMap<BundleId, Entry>,
+    accounts: Accounts,
+    loads: Loads,
+    /// The names of the dimensions.
+    dimensions: Vec<String>,
+    /// Whether most bundles of known load are idle.
+    pub(super) is_mostly_idle: bool,
+    /// Whether it follows the table, which is more current than any report.
+    pub(super) follows_table: bool,
+}
+
+#[derive(Debug)]
+struct Entry {
+    broker: Option<BrokerId>,
+    /// Its row of [`Loads::amounts`].
+    row: u32,
+    activity: Activity,
+    /// [`REPORTS_KEPT`] if its load is from the last reports.
+    reports_left: u8,
+    /// Whether the usage in its broker's report included it when the reports were read.
+    is_included: bool,
+}
+
+static UNKNOWN: Entry = Entry::new();
+
+#[derive(Debug)]
+struct Accounts {
+    known: IdMap<BrokerId, Account>,
+    /// The account of every other broker.
+    unreported: Account,
+}
+
+#[derive(Debug, Default)]
+struct Loads {
+    amounts: Amounts,
+    /// The amounts of the average bundle.
+    average: Vec<f64>,
+}
+
+/// What is known about a bundle that is to be placed.
+pub(in crate::planner) struct Expected<'a> {
+    pub(in crate::planner) amounts: &'a [f64],
+    pub(super) activity: Activity,
+    /// Whether it has no broker, and is in no recent report.
+    pub(super) is_new: bool,
+}
+
+impl Ledger {
+    pub(super) fn new() -> Self {
+        Self {
+            bundles: IdMap::default(),
+            accounts: Accounts {
+                known: IdMap::default(),
+                unreported: Account::unreported(&[]),
+            },
+            loads: Loads::default(),
+            dimensions: Vec::new(),
+            is_mostly_idle: false,
+            follows_table: false,
+        }
+    }
+
+    pub(in crate::planner) fn account(&self, broker: &BrokerId) -> &Account {
+        let known = self.accounts.known.get(broker);
+        known.unwrap_or(&self.accounts.unreported)
+    }
+
+    pub(in crate::planner) fn expected(&self, bundle: &BundleId) -> Expected<'_> {
+        let known = self.bundles.get(bundle);
+        let entry = known.unwrap_or(&UNKNOWN);
+        Expected {
+            amounts: self.loads.expected(entry),
+            activity: entry.activity,
+            is_new: known.is_none(),
+        }
+    }
+
+    /// Returns the amounts of a bundle; those of the average one if no report has listed it.
+    pub(in crate::planner) fn reported(&self, bundle: &BundleId) -> &[f64] {
+        self.loads
+            .reported(self.bundles.get(bundle).unwrap_or(&UNKNOWN))
+    }
+
+    /// Counts a bundle for another broker, or for none. Returns its previous broker.
+    pub(in crate::planner) fn locate(
+        &mut self,
+        bundle: &BundleId,
+        broker: Option<&BrokerId>,
+    ) -> Option<BrokerId> {
+        let entry = match self.bundles.get_mut(bundle) {
+            Some(entry) => entry,
+            None if broker.is_none() => return None,
+            None => self.bundles.entry(bundle.clone()).or_insert(Entry::new()),
+        };
+        let before = std::mem::replace(&mut entry.broker, broker.cloned());
+        if before != entry.broker {
+            let amounts = self.loads.expected(entry);
+            self.accounts
+                .shift(bundle, entry.activity, amounts, before.as_ref(), broker);
+        }
+        before
+    }
+
+    /// Removes a bundle from its broker. Its load is remembered for a while, as it may get another.
+    pub(super) fn release(&mut self, bundle: &BundleId) {
+        self.locate(bundle, None);
+        if self.bundles.get(bundle).is_some_and(|it| it.row == NO_ROW) {
+            self.bundles.remove(bundle);
+        }
+    }
+
+    /// Moves the reported load of a bundle between two accounts, wherever the bundle is.
+    pub(in crate::planner) fn shift(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) {
+        let entry = self.bundles.get(bundle).unwrap_or(&UNKNOWN);
+        let amounts = self.loads.reported(entry);
+        self.accounts
+            .shift(bundle, entry.activity, amounts, Some(from), Some(to));
+    }
+
+    pub(super) fn observe(&mut self, reports: &[Report<'_>], scoring: &Scoring) {
+        let dimensions = &scoring.dimensions(reports);
+        if !self.follows_table {
+            self.locate_as_reported(reports);
+        }
+        self.read_bundles(reports, dimensions, scoring.lacks_traffic(dimensions));
+        let usable = reports.iter().filter(|it| it.is_usable(dimensions));
+        let usable = Vec::from_iter(usable.copied());
+        self.read_brokers(&usable, dimensions);
+        self.calibrate(reports, dimensions);
+        self.remove_departed(reports);
+        self.add_arrived();
+    }
+
+    fn locate_as_reported(&mut self, reports: &[Report<'_>]) {
+        self.accounts.known.clear();
+        for entry in self.bundles.values_mut() {
+            entry.broker = None;
+        }
+        for report in reports {
+            for bundle in report.load.bundles.keys() {
+                self.locate(bundle, Some(report.id));
+            }
+        }
+    }
+
+    /// Takes the loads from the reports, and keeps those of the bundles that are between two reports.
+    fn read_bundles(
+        &mut self,
+        reports: &[Report<'_>],
+        dimensions: &[Dimension],
+        lacks_traffic: bool,
+    ) {
+        let names = Vec::from_iter(dimensions.iter().map(|it| it.name.clone()));
+        let is_comparable = names == self.dimensions;
+        self.dimensions = names;
+        for entry in self.bundles.values_mut() {
+            entry.reports_left = entry.reports_left.saturating_sub(1);
+            entry.is_included = false;
+            if !is_comparable {
+                (entry.row, entry.activity) = (NO_ROW, Activity::Unknown);
+            }
+        }
+
+        let mut amounts = Amounts::reported(reports, dimensions);
+        let mut rows = (0..).zip(amounts.activities(dimensions));
+        for report in reports {
+            for ((bundle, load), (row, activity)) in report.load.bundles.iter().zip(&mut rows) {
+                let entry = self.bundles.entry(bundle.clone()).or_insert(Entry::new());
+                // The report of a former owner may still list the bundle.
+                if entry.reports_left == REPORTS_KEPT && entry.broker.as_ref() != Some(report.id) {
+                    continue;
+                }
+                let is_silent = load.is_some_and(|load| load.short_term == Traffic::default());
+                entry.activity = match activity {
+                    Activity::Unknown if is_silent || lacks_traffic => Activity::Idle,
+                    activity => activity,
+                };
+                (entry.row, entry.reports_left) = (row, REPORTS_KEPT);
+            }
+        }
+
+        self.bundles.retain(|_, entry| {
+            let is_kept = entry.broker.is_some() || entry.reports_left > 0;
+            if is_kept
+                && entry.reports_left < REPORTS_KEPT
+                && let Some(earlier) = self.loads.amounts.row(entry.row)
+            {
+                entry.row = amounts.push(earlier);
+            }
+            is_kept
+        });
+        amounts.finish();
+        self.loads.amounts = amounts;
+
+        let activities = || self.bundles.values().map(|entry| entry.activity);
+        let count = |activity| activities().filter(|it| *it == activity).count();
+        self.is_mostly_idle = count(Activity::Idle) > count(Activity::Busy);
+    }
+
+    /// Starts each account with the usage in its report.
+    fn read_brokers(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
+        let accounts = &mut self.accounts;
+        accounts.unreported = Account::unreported(dimensions);
+        accounts.known.retain(|_, account| {
+            account.reset(&accounts.unreported);
+            account.bundles > 0
+        });
+        for (report, size) in reports.iter().zip(Dimension::sizes(dimensions, reports)) {
+            accounts.open(report.id).read(report, dimensions, size);
+        }
+
+        let bundles: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
+        let average = |dimension: &Dimension| {
+            let usages = reports.iter().filter_map(|report| dimension.usage(report));
+            usages.sum::<f64>() / bundles.max(1) as f64
+        };
+        self.loads.average = dimensions.iter().map(average).collect();
+    }
+
+    fn calibrate(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
+        let dimensions = dimensions.iter().enumerate();
+        for (index, _) in dimensions.filter(|(_, dimension)| dimension.resource().is_some()) {
+            let mut column = self.loads.amounts.rows().filter_map(|row| row.get(index));
+            let sum = |report: &Report<'_>| column.by_ref().take(report.load.bundles.len()).sum();
+            let sums: Vec<f64> = reports.iter().map(sum).collect();
+            let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
+            for (report, sum) in reports.iter().zip(sums) {
+                if let Some(account) = self.accounts.reported(report.id) {
+                    let listed = (!report.load.bundles.is_empty()).then_some(sum);
+                    account.calibrate(index, listed, typical);
+                }
+            }
+        }
+    }
+
+    /// Subtracts the bundles that have left a broker since its report.
+    fn remove_departed(&mut self, reports: &[Report<'_>]) {
+        let mut rows = self.loads.amounts.rows();
+        for report in reports {
+            let mut account = self.accounts.reported(report.id);
+            for (bundle, amounts) in report.load.bundles.keys().zip(&mut rows) {
+                let (Some(account), Some(entry)) = (&mut account, self.bundles.get_mut(bundle))
+                else {
+                    continue;
+                };
+                if entry.broker.as_ref() == Some(report.id) {
+                    entry.is_included = true;
+                    account.count_activity(entry.activity, 1);
+                } else {
+                    account.add_load(amounts, -1);
+                }
+            }
+        }
+    }
+
+    /// Adds the bundles that the report of their broker does not show yet.
+    fn add_arrived(&mut self) {
+        let arrived = self.bundles.values().filter(|entry| !entry.is_included);
+        let mut arrived = Vec::from_iter(arrived.filter_map(|entry| {
+            Some((
+                self.loads.expected(entry),
+                entry.broker.as_ref()?,
+                entry.activity,
+            ))
+        }));
+        // Sums depend on the order of their terms, and that of the map differs between processes.
+        let bits = |amount: &f64| amount.to_bits();
+        arrived.sort_unstable_by(|a, b| a.0.iter().map(bits).cmp(b.0.iter().map(bits)));
+        for (amounts, broker, activity) in arrived {
+            let account = self.accounts.open(broker);
+            account.add_load(amounts, 1);
+            account.count_activity(activity, 1);
+        }
+    }
+}
+
+impl Entry {
+    const fn new() -> Self {
+        Self {
+            broker: None,
+            row: NO_ROW,
+            activity: Activity::Unknown,
+            reports_left: 0,
+            is_included: false,
+        }
+    }
+}
+
+impl Accounts {
+    fn open(&mut self, broker: &BrokerId) -> &mut Account {
+        let account = self.known.entry(broker.clone());
+        account.or_insert_with(|| self.unreported.clone())
+    }
+
+    fn reported(&mut self, broker: &BrokerId) -> Option<&mut Account> {
+        self.known.get_mut(broker).filter(|it| it.is_reported)
+    }
+
+    fn shift(
+        &mut self,
+        bundle: &BundleId,
+        activity: Activity,
+        amounts: &[f64],
+        from: Option<&BrokerId>,
+        to: Option<&BrokerId>,
+    ) {
+        for (broker, sign) in [(from, -1), (to, 1)] {
+            let Some(broker) = broker else { continue };
+            let account = self.open(broker);
+            account.add_load(amounts, sign);
+            account.count_activity(activity, sign);
+            account.count_bundle(bundle.namespace(), sign);
+            if account.bundles == 0 && !account.is_reported {
+                self.known.remove(broker);
+            }
+        }
+    }
+}
+
+impl Loads {
+    fn reported(&self, entry: &Entry) -> &[f64] {
+        self.amounts.row(entry.row).unwrap_or(&self.average)
+    }
+
+    /// A bundle that is listed without its load counts as an average one.
+    fn expected(&self, entry: &Entry) -> &[f64] {
+        let amounts = self.reported(entry);
+        if entry.activity != Activity::Unknown || amounts.iter().any(|amount| *amount > 0.0) {
+            amounts
+        } else {
+            &self.average
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! The default placement measures brokers and bundles as the strategy beside it does.
+
+use crate::placed_cluster::{BY_LOAD, Cluster, Source, node, placement_of};
+use crate::support::bundle_of;
+use deedbook::internal::placement_for;
+use deedbook::planner::avg::{self, AvgShedder};
+use deedbook::planner::{BundleLoad, Context, LoadReport, Placement, Resource, Strategy};
+
+/// Three brokers have 300 messages per second each, from 3, 10 and 30 bundles.
+fn skewed(strategy: Strategy) -> Cluster {
+    let counts = (0..).zip([3, 10, 30]);
+    let bundles = counts
+        .flat_map(|(owner, count)| (0..count).map(move |_| (300.0 / f64::from(count), owner)));
+    Cluster::with_bundles(placement_of(strategy), 3, 1, bundles)
+}
+
+fn uniform(strategy: Strategy, rate: f64) -> Cluster {
+    Cluster::with_bundles(placement_of(strategy), 3, 1, (0..90).map(|n| (rate, n % 3)))
+}
+
+#[test]
+fn successors_without_a_report_get_the_load_of_their_predecessors() {
+    for strategy in Strategy::all() {
+        for source in [Source::Traffic, Source::Gauge] {
+            let mut cluster = skewed(strategy);
+            cluster.source = source;
+            cluster.report();
+            for old in (0..3).rev() {
+                cluster.capacities.insert(node(3 + old), 1_000.0);
+                cluster.remove(old);
+            }
+            assert_eq!(cluster.loads(), [300.0; 3], "{strategy}, {source:?}");
+        }
+    }
+}
+
+#[test]
+fn brokers_get_load_in_proportion_to_their_limits() {
+    for strategy in Strategy::all() {
+        let bundles = (0..90).map(|n| (10.0, n / 40));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 3, 1, bundles);
+        cluster.source = Source::GaugeWithLimit;
+        cluster.capacities.insert(node(2), 250.0);
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads(), [720.0, 180.0], "{strategy}");
+    }
+}
+
+/// Each process uses 6 points by itself, and its bundles add 3.
+#[test]
+fn base_load_does_not_make_a_successor_seem_full() {
+    for strategy in BY_LOAD {
+        let mut cluster = uniform(strategy, 1.0);
+        cluster.base_loads = (0..4).map(|number| (node(number), 60.0)).collect();
+        cluster.capacities.insert(node(3), 1_000.0);
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads(), [30.0; 3], "{strategy}");
+    }
+}
+
+#[test]
+fn successor_that_is_busy_starting_is_filled_up_to_its_limit() {
+    for strategy in BY_LOAD {
+        for (usage, load) in [(600.0, 300.0), (895.0, 100.0)] {
+            let mut cluster = uniform(strategy, 10.0);
+            cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
+            cluster.capacities.insert(node(3), 1_000.0);
+            cluster.report();
+            cluster.remove(0);
+            assert_eq!(cluster.loads()[2], load, "{strategy}");
+        }
+    }
+}
+
+/// All are at 50 points, but the last needs twice the CPU for a message. Equal shares of the 500
+/// messages would take it to 100 points, and the best ones to 83.
+#[test]
+fn slower_machine_gets_less() {
+    for strategy in BY_LOAD {
+        let bundles = (0..125).map(|n| (10.0, n / 50));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 3, 1, bundles);
+        cluster.base_loads.insert(node(2), 250.0);
+        cluster.report();
+        cluster.remove(0);
+        let points = cluster.loads()[1] / 5.0;
+        assert!((80.0..=90.0).contains(&points), "{strategy}: {points}");
+    }
+}
+
+#[test]
+fn noise_of_a_cluster_without_traffic_does_not_attract_a_whole_tenant() {
+    let reports = (0..).zip([0.7, 1.0, 1.3]).map(|(number, cpu)| {
+        let mut report = LoadReport::new();
+        let bundles = (0..40).map(|key| bundle_of(&format!("t/n{number}"), key, key + 1));
+        report.load.bundles = bundles.map(|bundle| (bundle, None)).collect();
+        report.load.cpu = Some(Resource::new(cpu, 100.0));
+        (node(number), report)
+    });
+    let mut placement = placement_of(Strategy::Avg);
+    placement.observe(&Context::split(reports).0);
+    let place = |key| placement.place(&bundle_of("t/new", key, key + 1), &[0, 1, 2].map(node));
+    assert_eq!(
+        (0..12)
+            .filter_map(place)
+            .filter(|it| *it == node(0))
+            .count(),
+        4
+    );
+}
+
+#[test]
+fn placement_uses_the_weights_and_metrics_of_its_strategy() {
+    // The CPU, the direct memory and the connections of each broker, in percent.
+    let usages = [(20.0, 90.0, 90.0), (25.0, 10.0, 90.0), (30.0, 90.0, 10.0)];
+    let reports = (0..)
+        .zip(usages)
+        .map(|(number, (cpu, memory, connections))| {
+            let bundles = (0..20).map(|key| bundle_of(&format!("t/n{number}"), key, key + 1));
+            let mut report = LoadReport::new()
+                .limit("connections", 100.0)
+                .amounts("connections", bundles.map(|it| (it, connections / 20.0)));
+            let mut each = BundleLoad::default();
+            each.short_term.message_rate_in = cpu;
+            report
+                .load
+                .bundles
+                .values_mut()
+                .for_each(|load| *load = Some(each));
+            report.load.cpu = Some(Resource::new(cpu, 100.0));
+            report.load.direct_memory = Some(Resource::new(memory, 100.0));
+            (node(number), report)
+        });
+    let (load, context) = Context::split(reports);
+    let chosen = |mut placement: Box<dyn Placement>| {
+        placement.observe_profiles(&context.profiles);
+        placement.observe(&load);
+        placement.place(&bundle_of("t/new", 0, 1), &[0, 1, 2].map(node))
+    };
+
+    let mut config = avg::Config::default();
+    config.weights.direct_memory = 1.0;
+    let with_memory = placement_for(&AvgShedder::new(config).unwrap(), None).unwrap();
+    assert_eq!(chosen(placement_of(Strategy::Avg)), Some(node(0)));
+    assert_eq!(chosen(with_memory), Some(node(1)));
+    assert_eq!(chosen(placement_of(Strategy::Payback)), Some(node(2)));
+}
