@@ -49,6 +49,13 @@ pub trait LoadStore: Debug + Send + Sync {
     fn collect_now(&self) -> Option<Vec<Reported>> {
         None
     }
+
+    /// Like [`collect`](Self::collect), for a caller that reads too rarely to justify the memory of
+    /// a cache. `None` if the reports are unavailable.
+    #[doc(hidden)]
+    fn collect_uncached(&self) -> Option<Vec<Reported>> {
+        Some(self.collect())
+    }
 }
 
 /// The load store of a cluster within one process.

@@ -1,7 +1,7 @@
 //! The load store that the engines for PostgreSQL and etcd share.
 
 use super::load_store::{LoadStore, Reported};
-use crate::clock::Clock;
+use crate::clock::{Clock, Tick};
 use crate::ids::BrokerId;
 use crate::pending::Pending;
 use crate::planner::{BrokerLoad, LoadReport, Profile, Profiles};
@@ -44,7 +44,9 @@ struct Sender<T> {
 #[derive(Debug)]
 struct Known {
     stamp: u64,
-    reported: Reported,
+    arrived_at: Tick,
+    /// `None` if only [`LoadStore::collect_uncached`] has read the reports of this broker.
+    load: Option<BrokerLoad>,
     profile: Arc<Profile>,
 }
 
@@ -62,15 +64,51 @@ impl<T: Transport> RemoteLoads<T> {
         }
     }
 
-    fn arrive(&self, broker: BrokerId, stamp: u64, report: LoadReport) -> Known {
-        let load = report.load;
-        let at = self.clock.now();
-        Known {
-            stamp,
-            reported: Reported { broker, load, at },
-            profile: Arc::new(report.profile),
+    /// Reads the reports that are not in the cache. `None` if the server is unavailable.
+    fn fetch(&self) -> Option<Vec<Fetched>> {
+        let known = self.known.lock();
+        let cached = known.iter().filter(|(_, it)| it.load.is_some());
+        let stamps = cached
+            .map(|(broker, it)| (broker.clone(), it.stamp))
+            .collect();
+        drop(known);
+        self.sender.transport.fetch(&stamps)
+    }
+
+    fn update(&self, known: &mut BTreeMap<BrokerId, Known>, fetched: Vec<Fetched>) {
+        let mut before = std::mem::take(known);
+        for (broker, report) in fetched {
+            let old = before.remove(&broker);
+            let newest = match report {
+                Some((stamp, report)) => Some(Known {
+                    stamp,
+                    // An unchanged report keeps its arrival time, so that it can become stale.
+                    arrived_at: old
+                        .filter(|old| old.stamp == stamp)
+                        .map_or_else(|| self.clock.now(), |old| old.arrived_at),
+                    load: Some(report.load),
+                    profile: Arc::new(report.profile),
+                }),
+                None => old,
+            };
+            known.extend(newest.map(|newest| (broker, newest)));
         }
     }
+}
+
+/// Returns the reports. `load` copies each one from the cache, or takes it out.
+fn reports(
+    known: &mut BTreeMap<BrokerId, Known>,
+    load: impl Fn(&mut Option<BrokerLoad>) -> Option<BrokerLoad>,
+) -> Vec<Reported> {
+    let reports = known.iter_mut().filter_map(|(broker, known)| {
+        Some(Reported {
+            broker: broker.clone(),
+            load: load(&mut known.load)?,
+            at: known.arrived_at,
+        })
+    });
+    reports.collect()
 }
 
 impl<T: Transport> Sender<T> {
@@ -108,33 +146,31 @@ impl<T: Transport> LoadStore for RemoteLoads<T> {
     }
 
     fn profiles(&self) -> Profiles {
-        let profile = |known: &Known| (known.reported.broker.clone(), Arc::clone(&known.profile));
-        self.known.lock().values().map(profile).collect()
+        let known = self.known.lock();
+        known
+            .iter()
+            .map(|(broker, it)| (broker.clone(), Arc::clone(&it.profile)))
+            .collect()
     }
 
     fn collect(&self) -> Vec<Reported> {
-        let stamp = |known: &Known| (known.reported.broker.clone(), known.stamp);
-        let stamps = self.known.lock().values().map(stamp).collect();
-        let fetched = self.sender.transport.fetch(&stamps);
+        let fetched = self.fetch();
         let mut known = self.known.lock();
         if let Some(fetched) = fetched {
-            let mut before = std::mem::take(&mut *known);
-            for (broker, report) in fetched {
-                let old = before.remove(&broker);
-                let old_stamp = old.as_ref().map(|old| old.stamp);
-                let newest = match report {
-                    Some((stamp, report)) if Some(stamp) != old_stamp => {
-                        Some(self.arrive(broker.clone(), stamp, report))
-                    }
-                    // An unchanged report keeps its arrival time, so that it can become stale.
-                    _ => old,
-                };
-                if let Some(newest) = newest {
-                    known.insert(broker, newest);
-                }
-            }
+            self.update(&mut known, fetched);
         }
-        known.values().map(|entry| entry.reported.clone()).collect()
+        reports(&mut known, |load| load.clone())
+    }
+
+    fn collect_uncached(&self) -> Option<Vec<Reported>> {
+        let fetched = self.fetch()?;
+        let mut known = self.known.lock();
+        // A balancer in this process relies on the cache that it has filled.
+        let is_cached = known.values().any(|it| it.load.is_some());
+        self.update(&mut known, fetched);
+        Some(reports(&mut known, |load| {
+            if is_cached { load.clone() } else { load.take() }
+        }))
     }
 }
 
@@ -185,6 +221,28 @@ mod tests {
         assert_eq!(fail_send(), []);
         publish("fourth");
         assert_eq!(fail_send(), [report("fourth")]);
+    }
+
+    #[test]
+    fn uncached_read_keeps_no_load_unless_a_balancer_uses_the_cache() {
+        let server = Arc::new(Server::default());
+        let clock = ManualClock::default();
+        let store = RemoteLoads::new(Arc::clone(&server), Arc::new(clock.clone()));
+        let answer_once = || {
+            clock.advance(Duration::from_secs(1));
+            *server.answer.lock() = Some(vec![("a:1".parse().unwrap(), Some((1, report("a"))))]);
+        };
+        answer_once();
+        let first = store.collect_uncached().unwrap();
+        assert_eq!((first.len(), store.profiles().len()), (1, 1));
+        assert_eq!(store.collect_uncached(), None);
+        assert_eq!(store.collect(), []);
+
+        answer_once();
+        assert_eq!(store.collect(), first);
+        answer_once();
+        assert_eq!(store.collect_uncached().unwrap(), first);
+        assert_eq!(store.collect(), first);
     }
 
     #[test]

@@ -160,6 +160,7 @@ impl Protocol {
     ) -> (Self, Vec<Effect>) {
         let startup = Startup {
             behavior: Behavior::LEGACY,
+            may_lose_answers: true,
             ..Startup::default()
         };
         let mut protocol = Self::new(me, config, startup, placement, now);

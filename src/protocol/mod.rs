@@ -90,3 +90,4 @@ pub(crate) use io::ask::Ask;
 pub(crate) use io::event::{Checkup, Command, Event, RegistryCall};
 pub(crate) use io::hook::HookEnd;
 pub(crate) use io::startup::{Behavior, Startup};
+pub(crate) use io::waiting_calls::WaitingCalls;

@@ -25,6 +25,7 @@ impl LoadStore for ManualStore {
 
 /// A leader with one bundle, an empty broker, and a follower with eight that has skipped reads.
 struct Idle {
+    cluster: Cluster,
     reads: Receiver<Sender<Vec<Reported>>>,
     leader: Channel,
     empty: Channel,
@@ -41,8 +42,8 @@ impl Idle {
         until(|| leader.status().rules_version == 2);
         let empty = start(join(&cluster, "empty"));
         let (sender, reads) = mpsc::channel();
-        let cluster = cluster.loads_in(Arc::new(ManualStore(sender)));
-        let follower = start(join(&cluster, "follower").balance(Strategy::Avg));
+        let with_store = cluster.clone().loads_in(Arc::new(ManualStore(sender)));
+        let follower = start(join(&with_store, "follower").balance(Strategy::Avg));
         let all = deedbook::BundleId::new("acme/events".parse().unwrap(), KeyRange::FULL);
         let cuts = Cuts::even(KeyRange::FULL, 8);
         follower
@@ -66,6 +67,7 @@ impl Idle {
         }
         assert!(reads.try_recv().is_err(), "an idle follower has read");
         Self {
+            cluster,
             reads,
             leader,
             empty,
@@ -123,9 +125,57 @@ fn drain_causes_a_read() {
 }
 
 #[test]
+fn drain_places_bundles_by_fresh_reports() {
+    let idle = Idle::start();
+    let reports = vec![
+        idle.report(&idle.leader, 1_000.0),
+        idle.report(&idle.follower, 1.0),
+    ];
+    let drained = idle.leader.drain(&name("follower"));
+    let read = idle.reads.recv_timeout(LIMIT).unwrap();
+    read.send(reports).unwrap();
+    drained.wait_result().unwrap();
+    assert_eq!(idle.empty.owned().len(), 8);
+}
+
+#[test]
 fn change_of_the_log_causes_a_read_with_the_next_report() {
     let idle = Idle::start();
     idle.follower.unload(&whole()).wait_result().unwrap();
     idle.follower.report(LoadReport::new());
     assert!(idle.reads.recv_timeout(LIMIT).is_ok());
+}
+
+/// Among fifteen brokers, five read in each interval, so each has every third turn.
+#[test]
+fn follower_of_a_large_cluster_reads_in_turns_and_still_spreads_new_tenants() {
+    let idle = Idle::start();
+    let join = |number| Channel::join(idle.cluster.clone(), name(&format!("more-{number}")));
+    let more = Vec::from_iter((0..12).map(|number| start(join(number))));
+    until(|| idle.follower.members().sessions().len() == 15);
+    // No report of this test shows the new tenants.
+    let reports = vec![
+        idle.report(&idle.leader, 1.0),
+        idle.report(&idle.follower, 1.0),
+    ];
+
+    for tenant in 1..=27 {
+        let namespace = format!("tenant-{tenant}/data").parse().unwrap();
+        idle.follower
+            .ensure_namespace(&namespace, None)
+            .wait_result()
+            .unwrap();
+        let bundle = deedbook::BundleId::new(namespace, KeyRange::FULL);
+        idle.follower.place(&bundle).wait_result().unwrap();
+        idle.follower.report(LoadReport::new());
+        if tenant % 3 == 0 {
+            let read = idle.reads.recv_timeout(LIMIT).unwrap();
+            read.send(reports.clone()).unwrap();
+        }
+    }
+    catch_up(&idle.follower);
+    assert!(idle.reads.try_recv().is_err(), "it has read out of turn");
+    for broker in more.iter().chain([&idle.leader, &idle.empty]) {
+        until(|| broker.owned().len() == 2);
+    }
 }

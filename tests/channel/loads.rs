@@ -1,6 +1,6 @@
 //! Load reports of brokers on real threads: owners split by them, and placement chooses by them.
 
-use crate::setup::pause;
+use crate::setup::until;
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Splitter, Switch};
 use deedbook::channel::{Channel, Cluster, CommandError, Splitting};
 use deedbook::clock::ManualClock;
@@ -26,13 +26,8 @@ fn whole() -> BundleId {
 
 /// Waits until splits have ended.
 fn wait_for_splits(channel: &Channel) -> Splitting {
-    loop {
-        let splitting = channel.splitting().unwrap();
-        if !splitting.reports.is_empty() {
-            return splitting;
-        }
-        pause();
-    }
+    until(|| !channel.splitting().unwrap().reports.is_empty());
+    channel.splitting().unwrap()
 }
 
 /// Waits until a broker accepts another one as a destination, which it learns from the log. The

@@ -36,6 +36,7 @@ mod runtimes;
 mod serving;
 mod setup;
 mod skipped_entries;
+mod slow_registry;
 mod snapshot_format;
 mod spreading;
 mod stepping_aside;

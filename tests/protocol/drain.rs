@@ -299,3 +299,27 @@ fn drain_repeats_a_lost_registry_call() {
     let answer = wait(&mut cluster, ticket);
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
 }
+
+/// Every broker lists the members, so these lists grow with the square of a deploy's size.
+#[test]
+fn departure_makes_a_follower_list_the_members_at_most_four_times() {
+    let [idle, with_departure] = [false, true].map(|departs| {
+        let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c"]);
+        let mut followers = vec!["a", "b", "c"];
+        followers.retain(|name| leader(&cluster).as_deref() != Some(name));
+        let (leaving, observer) = (followers[0], followers[1]);
+        if departs {
+            cluster.ask(&broker(leaving), drain(leaving));
+        }
+        cluster.advance(seconds(2)).unwrap();
+        if departs {
+            cluster.close(&broker(leaving), seconds(30));
+        }
+        cluster.advance(seconds(5)).unwrap();
+        assert_eq!(cluster.members().sessions().len(), 3 - usize::from(departs));
+        lines(&cluster, &[&format!(" {observer}."), "> members"]).len()
+    });
+    // The drain and the close each mark the session, the drain sets a signal, and the session ends.
+    let lists = with_departure - idle;
+    assert!((2..=4).contains(&lists), "{lists} lists");
+}

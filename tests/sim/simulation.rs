@@ -52,6 +52,15 @@ fn seeds_from_45() {
     check(seeds.take(quick_or_full(2, usize::MAX)));
 }
 
+#[test]
+fn sessions_end_while_the_registry_is_slow() {
+    let kinds = [FaultKind::EndedSession, FaultKind::SlowRegistry];
+    for seed in 0..quick_or_full(1, 10) {
+        let chaos = Chaos::new(seed, STEPS).with_faults(kinds);
+        chaos.run(|_| {}).unwrap();
+    }
+}
+
 /// `DEEDBOOK_SEEDS`: one number, or `from..to`.
 fn chosen_seeds() -> std::ops::Range<u64> {
     let text = std::env::var("DEEDBOOK_SEEDS").unwrap_or_default();

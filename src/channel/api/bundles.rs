@@ -15,6 +15,10 @@ impl<T> Channel<T> {
     /// it is served. It then stays wanted until it is unloaded. To choose the broker, call
     /// [`on(bundle).assign(broker)`](crate::channel::Command::assign).
     ///
+    /// If that broker's `acquire` fails, the result is
+    /// [`Superseded`](crate::channel::CommandError::Superseded), even if the next broker then serves
+    /// the bundle.
+    ///
     /// # Examples
     ///
     /// The result has the new fencing token.

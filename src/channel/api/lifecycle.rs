@@ -1,8 +1,10 @@
 //! Waiting until a broker is ready, and closing it.
 
 use crate::channel::handle::Channel;
+use crate::channel::runtime::queue::Message;
 use crate::pending::Pending;
 use crate::protocol::CloseReport;
+use crate::protocol::Event;
 use std::time::Duration;
 
 /// # Readiness and shutdown
@@ -54,12 +56,10 @@ impl<T> Channel<T> {
     /// the session is left to expire, which delays the takeover.
     pub fn close(&self, within: Duration) -> Pending<CloseReport> {
         let (completer, pending) = self.core().pending();
-        let parts = self.parts();
-        if parts.core.shutdown.request(completer) {
-            parts
-                .reporter
-                .load_reports
-                .refresh_and_close(&parts.core, within);
+        let core = self.core();
+        if core.shutdown.request(completer) {
+            let deadline = core.clock.now().after(within);
+            core.queue.push(Message::Step(Event::Close { deadline }));
         }
         pending
     }

@@ -12,6 +12,10 @@ const FAILURES_MAX: u32 = 5;
 
 /// Checks all partitions once in each retry interval. Every broker that runs a job does this, so it
 /// does not depend on the leader; of conflicting requests the first one wins.
+///
+/// Workers that start a new job together therefore each create all of its partitions. A worker cannot
+/// see the others' entries in flight, so it could avoid that only by waiting for them. That would
+/// delay the partitions whenever one of those workers has died.
 #[derive(Debug, Default)]
 pub(crate) struct Keeper {
     due: Tick,

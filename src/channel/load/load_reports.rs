@@ -1,7 +1,8 @@
 //! Publishes load reports, and passes them to placement.
 //!
 //! If every broker kept reading all reports, a server's traffic would grow with the square of the
-//! brokers. A follower places nothing while the log is idle, so it skips these reads. It catches up
+//! brokers. So followers skip these reads while the log is idle, and otherwise take turns. In between,
+//! their placement follows the table, with the last known load of each bundle. A follower catches up
 //! when it is about to place many bundles: when it is elected, drained or closed.
 
 use super::guarded_placement::GuardedPlacement;
@@ -9,11 +10,13 @@ use crate::balance::{LeaderBalancer, LoadStore, Reported, placement_for};
 use crate::channel::observe::failures::{Failures, Source};
 use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
-use crate::channel::runtime::deferred::Retry;
 use crate::channel::runtime::queue::Message;
 use crate::channel::runtime::spawn::spawn;
-use crate::clock::Tick;
-use crate::planner::{AtRandom, ClusterLoad, LoadReport, Placement, Shared, SpreadJobs};
+use crate::ids::BrokerId;
+use crate::log::Members;
+use crate::planner::{
+    AtRandom, ClusterLoad, LoadReport, Placement, Settings, Shared, Shedder, SpreadJobs,
+};
 use crate::protocol::Event;
 use crate::sync::Mutex;
 use crate::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -23,8 +26,8 @@ use std::time::Duration;
 
 const THREAD: &str = "deedbook-loads";
 
-/// How long `close` waits for the reports at most, and no more than a tenth of its timeout.
-const CLOSE_WAIT_MAX: Duration = Duration::from_millis(500);
+/// About this many followers read the reports in each interval, however large the cluster is.
+const READERS: usize = 5;
 
 /// Publishes the load reports of a broker, and passes those of all brokers to placement.
 #[derive(Debug)]
@@ -35,18 +38,13 @@ pub(crate) struct LoadReports {
     report_ttl: Duration,
     /// Guards the sender to the thread that reads reports from a blocking store. The thread starts
     /// on first use, and ends with the last handle.
-    reader: Mutex<Option<Sender<ReadRequest>>>,
+    reader: Mutex<Option<Sender<()>>>,
     /// The table's next position when a report last caused a read.
     read_at: AtomicU64,
+    /// How many reports this broker has published.
+    published: AtomicU64,
     /// Whether a read was skipped since the last one.
     is_stale: AtomicBool,
-}
-
-/// Asks the thread to read the reports.
-#[derive(Clone, Copy, Debug, Default)]
-struct ReadRequest {
-    /// The deadline of a `close` that waits for them.
-    close_by: Option<Tick>,
 }
 
 /// Whether placement uses load, even if no constraint needs it.
@@ -55,10 +53,31 @@ pub(crate) enum PlacementKind {
     ByLoad {
         /// A second handle to the placement, for passing it the profiles.
         placement: Shared,
-        /// Whether the application has set it. It then gets the load with every report.
-        is_custom: bool,
+        reads: Reads,
     },
     IgnoresLoad,
+}
+
+/// With which of its own reports a follower reads those of all brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Reads {
+    Always,
+    /// If the log has changed since its last read.
+    AfterChanges,
+    /// The same, but only when it has its turn.
+    InTurns,
+}
+
+impl Reads {
+    /// Placement rules need the labels of new brokers, and so may the application's own strategy.
+    fn for_strategy(shedder: &dyn Shedder) -> Self {
+        let json = shedder.settings_json();
+        match json.and_then(|json| serde_json::from_str(&json).ok()) {
+            Some(Settings::Payback(config)) if !config.places.is_empty() => Self::AfterChanges,
+            None if shedder.placement(None).is_some() => Self::AfterChanges,
+            _ => Self::InTurns,
+        }
+    }
 }
 
 /// Returns the placement of a broker: the given one as adapted by its balancer, or random placement
@@ -68,7 +87,10 @@ pub(crate) fn placement(
     balancer: Option<&LeaderBalancer>,
     failures: &Arc<Failures>,
 ) -> (Box<dyn Placement>, PlacementKind) {
-    let is_custom = given.is_some();
+    let reads = match (&given, balancer) {
+        (None, Some(balancer)) => Reads::for_strategy(balancer.shedder()),
+        _ => Reads::Always,
+    };
     let chosen = match balancer {
         Some(balancer) if given.is_none() => {
             placement_for(balancer.shedder(), None).map(SpreadJobs::around)
@@ -82,7 +104,7 @@ pub(crate) fn placement(
             Box::new(shared.clone()),
             PlacementKind::ByLoad {
                 placement: shared,
-                is_custom,
+                reads,
             },
         ),
         None => (
@@ -116,6 +138,7 @@ impl LoadReports {
             report_ttl,
             reader: Mutex::default(),
             read_at: AtomicU64::new(u64::MAX),
+            published: AtomicU64::new(0),
             is_stale: AtomicBool::new(false),
         }
     }
@@ -133,66 +156,55 @@ impl LoadReports {
                 self.placement.update_profiles(core, &*self.store);
                 update_placement(core, reports, self.report_ttl);
             }
-            None if self.is_read_due(core) => self.read_later(core, ReadRequest::default()),
-            None => self.is_stale.store(true, Ordering::Relaxed),
+            None if self.is_read_due(core) => self.read_later(core),
+            None => {
+                core.queue.push(Message::Step(Event::LoadSkipped));
+                self.is_stale.store(true, Ordering::Relaxed);
+            }
         }
     }
 
     /// Reads the reports in the background, if a read was skipped.
     pub(crate) fn refresh(&self, core: &Arc<Core>) {
         if self.is_stale.load(Ordering::Relaxed) {
-            self.read_later(core, ReadRequest::default());
+            self.read_later(core);
         }
-    }
-
-    /// Begins to close the broker, once placement has the reports to choose destinations by.
-    pub(crate) fn refresh_and_close(&self, core: &Arc<Core>, within: Duration) {
-        let now = core.clock.now();
-        let deadline = now.after(within);
-        if !self.is_stale.load(Ordering::Relaxed) {
-            return close(core, deadline);
-        }
-        let close_by = Some(deadline);
-        self.read_later(core, ReadRequest { close_by });
-        // The store may not answer. A second request to close changes nothing.
-        let later = Arc::clone(core);
-        core.queue.push(Message::Defer(Retry {
-            deadline: now.after(CLOSE_WAIT_MAX.min(within / 10)),
-            waits_for_readiness: false,
-            submit: Box::new(move |_| close(&later, deadline)),
-        }));
     }
 
     fn is_read_due(&self, core: &Core) -> bool {
         let protocol = core.protocol.read();
-        let is_custom = matches!(
-            self.placement,
-            PlacementKind::ByLoad {
-                is_custom: true,
-                ..
+        let published = self.published.fetch_add(1, Ordering::Relaxed);
+        let reads = match self.placement {
+            PlacementKind::ByLoad { reads, .. }
+                if protocol.epoch().is_none() && !protocol.constraints().need_load() =>
+            {
+                reads
             }
-        );
-        let needs_fresh_load =
-            is_custom || protocol.epoch().is_some() || protocol.constraints().need_load();
+            _ => Reads::Always,
+        };
+        let has_turn = |members| has_turn(members, &core.broker, published);
+        if reads == Reads::InTurns && !protocol.members().is_none_or(has_turn) {
+            return false;
+        }
         let position = protocol.table().next().get();
         let has_log_changed = self.read_at.swap(position, Ordering::Relaxed) != position;
-        needs_fresh_load || has_log_changed
+        reads == Reads::Always || has_log_changed
     }
 
     /// Requests a read of the reports on a background thread.
-    fn read_later(&self, core: &Arc<Core>, request: ReadRequest) {
+    fn read_later(&self, core: &Arc<Core>) {
         self.is_stale.store(false, Ordering::Relaxed);
         let mut reader = self.reader.lock();
         if reader
             .as_ref()
-            .is_some_and(|sender| sender.send(request).is_ok())
+            .is_some_and(|sender| sender.send(()).is_ok())
         {
             return;
         }
         // A panic of the store has ended the last thread, if there was one.
         core.failures.set(Source::Thread(THREAD), None);
         let (sender, requests) = mpsc::channel();
-        let _ = sender.send(request);
+        let _ = sender.send(());
         let store = Arc::clone(&self.store);
         let ttl = self.report_ttl;
         let placement = self.placement.clone();
@@ -212,22 +224,25 @@ fn read(
     store: &dyn LoadStore,
     placement: &PlacementKind,
     ttl: Duration,
-    requests: &Receiver<ReadRequest>,
+    requests: &Receiver<()>,
 ) {
-    while let Ok(first) = requests.recv() {
-        let all = requests.try_iter().chain([first]);
-        let close_by = all.filter_map(|request| request.close_by).min();
-        let reports = store.collect();
-        placement.update_profiles(core, store);
-        update_placement(core, reports, ttl);
-        if let Some(deadline) = close_by {
-            close(core, deadline);
+    while requests.recv().is_ok() {
+        requests.try_iter().for_each(drop);
+        // During an outage, placement keeps the load that it knows.
+        if let Some(reports) = store.collect_uncached() {
+            placement.update_profiles(core, store);
+            update_placement(core, reports, ttl);
         }
     }
 }
 
-fn close(core: &Core, deadline: Tick) {
-    core.queue.push(Message::Step(Event::Close { deadline }));
+/// Whether a follower may read with its next report, after it has published this many. It always
+/// reads with its first.
+fn has_turn(members: &Members, broker: &BrokerId, published: u64) -> bool {
+    let mut all = members.sessions().values();
+    let turns = all.len().div_ceil(READERS).max(1) as u64;
+    let rank = all.position(|member| member.broker == *broker).unwrap_or(0);
+    published == 0 || (published + rank as u64).is_multiple_of(turns)
 }
 
 /// Passes the unexpired reports to placement.

@@ -375,6 +375,7 @@ impl Stepper {
         };
         let wake = protocol.next_wake();
         self.reporting.health.watch(now, &protocol);
+        let awaits_load = protocol.machine.awaits_load();
         let may_cancel = !core.cancellations.is_empty()
             && protocol.machine.startup().behavior.cancels_overdue_hooks;
         let overdue = may_cancel.then(|| protocol.hooks_to_cancel());
@@ -382,7 +383,7 @@ impl Stepper {
         for bundle in overdue.into_iter().flatten() {
             core.cancellations.remove(&bundle);
         }
-        if state.epoch.is_some() || self.reporting.health.expects_drain() {
+        if state.epoch.is_some() || awaits_load || self.reporting.health.expects_drain() {
             self.reporting.load.load_reports.refresh(core);
         }
         let mut while_ready = [None; 2];

@@ -7,7 +7,7 @@ use super::queue::Message;
 use crate::channel::observe::failures::Source;
 use crate::clock::Tick;
 use crate::ids::SessionToken;
-use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall};
+use crate::protocol::{Checkup, Event, RegistryAnswer, RegistryCall, WaitingCalls};
 use crate::registry::{Error, Registry};
 use crate::sync::Mutex;
 use crate::sync::mpsc::Receiver;
@@ -33,7 +33,8 @@ pub(crate) fn run(
     let mut registered = None;
     let mut is_retry = false;
     let mut check_due = Tick::ZERO;
-    for call in calls {
+    let mut waiting = WaitingCalls::default();
+    while let Some(call) = next_call(&mut waiting, calls) {
         if let (Some(check), RegistryCall::Register(_)) = (health_check, call) {
             check_health(core, &mut check.lock());
         }
@@ -55,6 +56,14 @@ pub(crate) fn run(
             check_health(core, &mut check.lock());
         }
     }
+}
+
+/// Merges the calls that have arrived during the last one, and takes the first or waits for one.
+fn next_call(waiting: &mut WaitingCalls, calls: &Receiver<RegistryCall>) -> Option<RegistryCall> {
+    while let Ok(call) = calls.try_recv() {
+        waiting.push(call);
+    }
+    waiting.pop().or_else(|| calls.recv().ok())
 }
 
 fn check_health(core: &Core, check: &mut HealthCheck) {

@@ -50,6 +50,8 @@ pub(crate) enum Event {
     FenceRejected { bundle: BundleId, fence: Fence },
     /// The load of all brokers, for placement.
     Load(Box<ClusterLoad>),
+    /// The driver has skipped a read of the load reports.
+    LoadSkipped,
     /// New constraints, which replace the old ones.
     Constrain(Box<Constraints>),
     /// The application's health check has run.
@@ -109,11 +111,12 @@ pub(crate) enum Command {
 /// A call to the registry. The first four are answered with a [`RegistryAnswer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RegistryCall {
-    /// Start a session.
+    /// Start a session. The protocol requests no other one until it has the answer.
     Register(Registration),
     /// Renew the session's lease.
     Renew(SessionToken),
-    /// List the members. The number comes back with the answer.
+    /// List the members. The number comes back with the answer. A driver may skip it in favour of
+    /// a later request.
     Members(u64),
     /// Run for leader.
     Campaign(SessionToken),

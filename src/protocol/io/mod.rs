@@ -11,6 +11,7 @@ pub(super) mod output;
 pub(super) mod startup;
 pub(super) mod timers;
 pub(super) mod touched;
+pub(super) mod waiting_calls;
 
 use crate::clock::Tick;
 use crate::ids::{

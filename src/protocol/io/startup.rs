@@ -18,6 +18,8 @@ pub(crate) struct Startup {
     pub(crate) is_guest: bool,
     /// Whether it has a handler that may flush the writes of requests in `release`.
     pub(crate) caches_writes: bool,
+    /// Whether its driver may leave a registration unanswered, as one outside the library may.
+    pub(crate) may_lose_answers: bool,
 }
 
 /// The behaviors in which the ways to start a broker differ.
@@ -61,6 +63,7 @@ impl Default for Startup {
             behavior: Behavior::CURRENT,
             is_guest: false,
             caches_writes: false,
+            may_lose_answers: false,
         }
     }
 }

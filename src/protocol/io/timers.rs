@@ -35,6 +35,8 @@ pub(crate) enum Timer {
     Reconcile(BundleId),
     /// Compare a batch of planned moves with its deadline.
     Moves(u64),
+    /// Handovers have waited long enough for the load reports.
+    Load,
     /// The close deadline is near: further handovers skip `prepare`.
     CloseSkipPrepares,
     /// Only the reserve of the close timeout is left.

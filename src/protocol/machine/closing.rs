@@ -1,6 +1,7 @@
 //! Graceful shutdown: the broker hands its bundles over, resigns and ends its session.
 
 use super::Machine;
+use super::load::LOAD_WAIT_MAX;
 use crate::clock::Tick;
 use crate::protocol::io::RegistryAnswer;
 use crate::protocol::io::close_report::CloseReport;
@@ -36,6 +37,7 @@ impl Machine {
                 .add_departure(view, &mut self.output, &view.me, deadline);
             self.bundles.tried.clear();
             self.membership().list_members();
+            self.await_load(LOAD_WAIT_MAX.min(deadline.since(self.view.now) / 10));
         }
     }
 

@@ -171,10 +171,18 @@ impl Machine {
             | Fact::NamespaceMarked(namespace)
             | Fact::NamespaceEnded(namespace),
         ) = fact
-            && SessionSignal::parse(namespace).is_some()
+            && let Some((signal, _)) = SessionSignal::parse(namespace)
         {
             self.announce_drains();
-            self.on_members_changed();
+            // Each departure removes a signal, in two entries. That changes the member list only if
+            // the signal overrode a drain. The leader reconsiders waiting bundles after each list.
+            let is_set = self.view.is_live(namespace);
+            if is_set || signal == SessionSignal::Undrained || self.leadership.is_some() {
+                self.on_members_changed();
+            } else if self.view.caught_up {
+                self.touch_offers();
+                self.preparations.drain_probes.on_members(&self.view);
+            }
             if self.view.leaving.is_standby() {
                 self.touch_own();
             }
@@ -206,6 +214,9 @@ impl Machine {
             Member::Opened => {
                 self.view.gone_below = SessionToken::at(position);
                 self.touch_own();
+            }
+            Member::Draining { session } => {
+                self.destinations.departures.on_mark(*session, position)
             }
             Member::Left { session } => {
                 let view = &mut self.view;

@@ -45,6 +45,7 @@ mod closing;
 mod draining;
 mod exits;
 mod health;
+mod load;
 mod log;
 mod readers;
 mod registry;
@@ -369,7 +370,8 @@ impl Machine {
                 }
             }
             Event::GraceExpired(id) => self.bundles.on_grace_expired(&self.view, id),
-            Event::Load(load) => self.destinations.observe(&load),
+            Event::Load(load) => self.on_load(&load),
+            Event::LoadSkipped => self.on_load_skipped(),
             Event::Constrain(constraints) => self.destinations.constrain(*constraints),
             Event::Close { deadline } => self.on_close(deadline),
             Event::Checkup(checkup) => self.on_checkup(checkup),
@@ -405,6 +407,7 @@ impl Machine {
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
             Timer::Moves(batch) => self.urge_late_moves(batch),
+            Timer::Load => self.end_load_wait(),
             Timer::CloseSkipPrepares => self.enter_phase(Phase::SkippingPrepares),
             Timer::CloseReserve { until } => self.step_aside_until(until),
         }
@@ -474,7 +477,7 @@ impl Machine {
             reads: self.view.reads() && self.view.log.left_at.is_none(),
             read_to: self.view.table.next(),
             me: &self.view.me,
-            registration: self.view.startup.registration(),
+            startup: &self.view.startup,
             config: &self.view.config,
             now: self.view.now,
             session: &mut self.view.session,

@@ -1,6 +1,7 @@
 //! Events from the registry: this broker's session, the members, and who leads.
 
 use super::Machine;
+use super::load::LOAD_WAIT_MAX;
 use crate::clock::Tick;
 use crate::ids::{Holder, Position, SessionToken};
 use crate::log::{AppendError, Members};
@@ -46,6 +47,7 @@ impl Machine {
     }
 
     fn on_registered(&mut self, sent_at: Tick, result: Result<SessionToken, Error>) {
+        self.view.session.is_registering = false;
         if let Err(Error::Unavailable(AppendError::Refused(refusal))) = &result {
             self.view.log.record_refusal(self.view.now, refusal);
             self.view.outage.on_session_refused(self.view.now);
@@ -163,6 +165,9 @@ impl Machine {
         let takes_over = self.view.table.holders().any(is_earlier);
         // A drained broker stays so in later sessions of its process.
         let begins_drain = member.draining && self.view.leaving.on_mark(own);
+        if begins_drain {
+            self.await_load(LOAD_WAIT_MAX);
+        }
         if begins_drain || ends_doubt || takes_over {
             self.touch_own();
         }

@@ -5,6 +5,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::protocol::destinations::Rank;
 use crate::protocol::destinations::windows::{BACKOFF_MAX, BACKOFF_MIN};
 use crate::protocol::io::timers::Timer;
+use crate::protocol::session::leaving::LoadState;
 use crate::state::{Change, Record, Row, StopOrder};
 use crate::table::{Destination, Notice};
 use std::ops::RangeInclusive;
@@ -18,7 +19,7 @@ impl Ownership<'_> {
     pub(super) fn hand_over(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         let is_early = |holder| view.config.is_system(bundle) && view.holds_ordinary(holder);
-        if row.record.holder().is_some_and(is_early) {
+        if row.record.holder().is_some_and(is_early) || view.leaving.load == LoadState::Awaited {
             return;
         }
         // The command came first, and takes the bundle away too.
@@ -62,6 +63,7 @@ impl Ownership<'_> {
                 && self.destinations.rank(view, broker, bundle) == Rank::Healthy
         });
         let offered = offered.cloned();
+        self.destinations.anticipate_departures(view);
         match offered.or_else(|| self.destinations.choose(view, bundle, None, worst)) {
             Some(destination) => {
                 self.delay_next_attempt(bundle, 1..=OFFER_INTERVALS_MAX);

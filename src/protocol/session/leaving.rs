@@ -21,7 +21,18 @@ pub(crate) struct Leaving {
     pub(crate) releases_until: Option<Tick>,
     /// Since when it hands over because its health check fails. This ends with the session.
     pub(crate) unhealthy_since: Option<Tick>,
+    pub(crate) load: LoadState,
     closing: Option<Closing>,
+}
+
+/// How recent the load reports are by which this broker would choose destinations.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum LoadState {
+    #[default]
+    Current,
+    Outdated,
+    /// They are outdated, and the handovers wait for new ones.
+    Awaited,
 }
 
 /// What a broker waits for, to be sure that it knows of every drain that has begun.

@@ -33,6 +33,9 @@ pub(crate) struct MemberList {
     pub(crate) ask_at: Tick,
     /// The periodic requests since the last list.
     unanswered_polls: u64,
+    /// The requests that have failed since the last list. One that the driver has skipped in favour
+    /// of a later one is no sign of an outage.
+    failures: u64,
     /// The outstanding request that a membership change has triggered.
     urgent_request: Option<u64>,
     /// Whether the membership has changed again since then.
@@ -149,13 +152,13 @@ impl MemberList {
         output: &mut Output,
     ) -> Option<ListUpdate> {
         let read_to = self.read_to.remove(&request);
-        if self.urgent_request == Some(request) {
-            self.urgent_request = None;
-            if std::mem::take(&mut self.again) {
-                self.request_now(read_to_now, output);
-            }
+        let urgent = self.urgent_request.take_if(|urgent| *urgent <= request);
+        if urgent.is_some() && std::mem::take(&mut self.again) {
+            self.request_now(read_to_now, output);
         }
-        let (Ok(list), Some(read_to)) = (result, read_to) else {
+        let read_to = read_to?;
+        let Ok(list) = result else {
+            self.failures += 1;
             return None;
         };
         if request < self.answered {
@@ -165,7 +168,7 @@ impl MemberList {
         self.read_to.retain(|open, _| *open > request);
         // A frozen registry fails no request, but answers each after the next ones were due.
         let polls = std::mem::take(&mut self.unanswered_polls);
-        let missed = (request - self.answered).max(polls).saturating_sub(1);
+        let missed = std::mem::take(&mut self.failures).max(polls.saturating_sub(1));
         let ends_outage = self.list.is_some() && missed >= MISSED_IN_OUTAGE;
         self.answered = request;
         let changed = self.list.as_ref() != Some(&list);
@@ -215,6 +218,37 @@ impl MemberList {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::log::Indeterminate;
+
+    #[test]
+    fn failed_requests_count_towards_an_outage_and_skipped_ones_do_not() {
+        for (failures, is_outage) in [(0, false), (1, false), (2, true)] {
+            let mut members = MemberList::default();
+            let output = &mut Output::default();
+            members.set(Members::default());
+            for _ in 0..5 {
+                members.request(Position::ZERO, output);
+            }
+            for request in 1..=failures {
+                let error = Error::Unavailable(Indeterminate::NoAnswer.into());
+                members.on_answer(request, Err(error), Position::ZERO, output);
+            }
+            let update = members.on_answer(5, Ok(Members::default()), Position::ZERO, output);
+            assert_eq!(update.unwrap().ends_outage, is_outage, "{failures}");
+        }
+    }
+
+    #[test]
+    fn skipped_urgent_request_does_not_delay_the_next_one() {
+        let mut members = MemberList::default();
+        let output = &mut Output::default();
+        members.request_now(Position::ZERO, output);
+        let later = members.request(Position::ZERO, output);
+        members.on_answer(later, Ok(Members::default()), Position::ZERO, output);
+        members.invalidate();
+        members.request_now(Position::ZERO, output);
+        assert!(!members.needs_request());
+    }
 
     #[test]
     fn list_ends_an_outage_if_two_more_were_due_before_it_arrived() {

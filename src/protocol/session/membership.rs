@@ -6,17 +6,17 @@ use crate::log::Members;
 use crate::protocol::io::config::Config;
 use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::output::Output;
+use crate::protocol::io::startup::Startup;
 use crate::protocol::io::timers::Timer;
 use crate::protocol::session::members::MemberList;
 use crate::protocol::session::{LiveSession, Session};
-use crate::registry::Registration;
 use std::time::Duration;
 
 /// Keeps the session and the member list: changes these two, and nothing else.
 pub(crate) struct Membership<'a> {
     pub(crate) me: &'a BrokerId,
     pub(crate) config: &'a Config,
-    pub(crate) registration: Registration,
+    pub(crate) startup: &'a Startup,
     pub(crate) now: Tick,
     /// Whether the log is read.
     pub(crate) reads: bool,
@@ -28,21 +28,27 @@ pub(crate) struct Membership<'a> {
 }
 
 impl Membership<'_> {
-    /// Asks for a session, if one is needed and the name is free.
+    /// Asks for a session, if one is needed and the name is free. Only one request is in flight,
+    /// because a second one would end the session that the first begins.
     pub(crate) fn register(&mut self) {
-        if self.session.token().is_some() || !self.reads {
+        if self.session.token().is_some() || self.session.is_registering || !self.reads {
             return;
         }
         if self.session.name_is_taken(self.me, self.members.list()) {
             return self.check_name_is_free(self.config.renew_interval());
         }
-        self.output.call(RegistryCall::Register(self.registration));
-        // If no answer comes, ask again once a session begun by this request would be over.
+        self.session.is_registering = true;
+        self.output
+            .call(RegistryCall::Register(self.startup.registration()));
+        // If the answer is lost, ask again once a session begun by this request would be over.
         self.register_after(self.config.session_ttl);
     }
 
     pub(crate) fn register_if_due(&mut self) {
         if self.session.register_at <= self.now {
+            if self.startup.may_lose_answers {
+                self.session.is_registering = false;
+            }
             self.register();
         }
     }

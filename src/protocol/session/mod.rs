@@ -18,6 +18,8 @@ pub(crate) struct Session {
     alive: Option<LiveSession>,
     /// When to ask for a session again if none has come. Earlier timers are stale.
     pub(crate) register_at: Tick,
+    /// Whether a request for a session is unanswered.
+    pub(crate) is_registering: bool,
     /// This process's own earlier sessions. It has released what they held, so it takes that over
     /// without waiting.
     past: BTreeSet<SessionToken>,

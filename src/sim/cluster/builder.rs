@@ -20,7 +20,7 @@ use super::workload::clients::Clients;
 use super::workload::compaction::Compaction;
 use super::workload::config::Workload;
 use super::workload::jobs::Jobs;
-use super::world::{Upgrade, World};
+use super::world::{Placements, Upgrade, World};
 use crate::channel::{self, AsyncHandler, HookTask, OwnershipHandler, inline_handler};
 use crate::clock::{Clock, ManualClock, Tick};
 use crate::ids::{BrokerId, LogId};
@@ -400,7 +400,9 @@ impl Builder {
             ticket_count: 0,
             jobs: self.jobs,
             pool: self.pool,
-            placement: self.placement,
+            placement: self
+                .placement
+                .map_or(Placements::Random, Placements::Shared),
         };
         let mut cluster = SimulatedCluster {
             world,

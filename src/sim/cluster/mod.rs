@@ -24,6 +24,8 @@ mod builder;
 mod chaos;
 mod checkers;
 mod data;
+#[cfg(test)]
+mod departure_tests;
 mod faults;
 mod hooks;
 mod runtime;

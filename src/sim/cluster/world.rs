@@ -13,7 +13,7 @@ use super::workload::jobs::Jobs;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Namespace, SessionToken};
 use crate::log::{MemberLog, Members};
-use crate::planner::Shared;
+use crate::planner::{AtRandom, Placement, Shared};
 use crate::protocol::{Behavior, Config, Ticket};
 use crate::registry::Registry;
 use crate::sim::event_queue::EventQueue;
@@ -60,8 +60,32 @@ pub(in crate::sim) struct World {
     /// Whether a new process is told when all its predecessors have exited.
     pub(super) is_supervised: bool,
     pub(super) ticket_count: u64,
-    /// The placement of all brokers; `None` for random placement.
-    pub(super) placement: Option<Shared>,
+    pub(super) placement: Placements,
+}
+
+/// Which placement a broker gets when it starts.
+#[derive(Debug)]
+pub(super) enum Placements {
+    Random,
+    /// All brokers share one, and so know each other's choices at once.
+    Shared(Shared),
+    /// Each has the default placement of a strategy.
+    #[cfg(test)]
+    OnePerBroker(crate::planner::Strategy),
+}
+
+impl Placements {
+    pub(super) fn build(&self, seed: u64) -> Box<dyn Placement> {
+        match self {
+            Self::Random => Box::new(AtRandom::new(seed)),
+            Self::Shared(shared) => Box::new(shared.clone()),
+            #[cfg(test)]
+            Self::OnePerBroker(strategy) => {
+                let shedder = strategy.settings(crate::planner::Mode::Safe).build();
+                crate::balance::placement_for(&*shedder.unwrap(), None).unwrap()
+            }
+        }
+    }
 }
 
 /// The protocol versions of the brokers.

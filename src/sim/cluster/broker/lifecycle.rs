@@ -3,10 +3,10 @@
 use super::local_clock::LocalClock;
 use super::node::{Node, ProcessState};
 use super::node_id::NodeId;
+use super::slow_registry::RegistryThreads;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, Position};
-use crate::planner::Placement;
-use crate::protocol::{self, AtRandom, Protocol, Startup};
+use crate::protocol::{self, Protocol, Startup};
 use crate::sim::cluster::api::outcome::Outcome;
 use crate::sim::cluster::data::counter_cache::Cache;
 use crate::sim::cluster::data::counters::drop_counters;
@@ -33,10 +33,7 @@ impl SimulatedCluster {
         let clock = LocalClock { offset, rate_ppm };
         let now = clock.local(self.now());
         let config = self.world.config.clone();
-        let placement: Box<dyn Placement> = match self.world.placement.clone() {
-            Some(shared) => Box::new(shared),
-            None => Box::new(AtRandom::new(self.world.seed)),
-        };
+        let placement = self.world.placement.build(self.world.seed);
         let is_old_version = self.world.upgrade.older.contains(broker);
         let mut startup = Startup::default();
         if is_old_version {
@@ -71,6 +68,7 @@ impl SimulatedCluster {
             log,
             is_old_version,
             link: self.faults.permanent_link(broker),
+            registry_threads: RegistryThreads::default(),
             is_read_scheduled: false,
             recent: VecDeque::new(),
             wakes_at: None,

@@ -14,6 +14,7 @@ use crate::sim::cluster::world::World;
 use crate::table::class::EntryClass;
 use std::io::ErrorKind;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// The error of a log that is temporarily unavailable.
 fn unavailable() -> AppendError {
@@ -104,29 +105,13 @@ impl SimulatedCluster {
         }
     }
 
-    pub(in crate::sim) fn send_request(&mut self, id: NodeId, request: RegistryCall) {
-        let now = self.now();
-        self.checkers.on_registry_request(id);
-        let node = self.world.node(id);
-        let sent_at = node.clock.local(now);
-        let link = node.link.clone();
-        let delivery = link.registry(now, &mut self.world.rng);
-        if delivery == Delivery::Lost {
-            return self.world.time_out_request(id, request, sent_at);
-        }
-        let delay =
-            self.world.engine.backlog(now) + self.world.rng.between(self.world.delays.registry);
-        self.world
-            .queue
-            .schedule(delay, Event::Registry(id, request, sent_at, delivery));
-    }
-
     pub(in crate::sim) fn on_request_arrived(
         &mut self,
         id: NodeId,
         request: RegistryCall,
         sent_at: Tick,
         delivery: Delivery,
+        answer_delay: Duration,
     ) {
         if self.world.has_exited_with_log_host(id) {
             return;
@@ -148,7 +133,7 @@ impl SimulatedCluster {
             return self.world.time_out_request(id, request, sent_at);
         }
         if let Some(answer) = answer {
-            let delay = self.world.rng.between(self.world.delays.registry);
+            let delay = answer_delay + self.world.rng.between(self.world.delays.registry);
             let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
             self.world.queue.schedule(delay, arrive);
         }
@@ -156,6 +141,26 @@ impl SimulatedCluster {
 }
 
 impl World {
+    /// Sends a request to the registry. Its answer takes `answer_delay` longer than usual.
+    pub(super) fn send_request(
+        &mut self,
+        id: NodeId,
+        request: RegistryCall,
+        answer_delay: Duration,
+    ) {
+        let now = self.now();
+        let node = self.node(id);
+        let sent_at = node.clock.local(now);
+        let link = node.link.clone();
+        let delivery = link.registry(now, &mut self.rng);
+        if delivery == Delivery::Lost {
+            return self.time_out_request(id, request, sent_at);
+        }
+        let delay = self.engine.backlog(now) + self.rng.between(self.delays.registry);
+        let arrive = Event::Registry(id, request, sent_at, delivery, answer_delay);
+        self.queue.schedule(delay, arrive);
+    }
+
     pub(in crate::sim) fn send_append(&mut self, id: NodeId, append: Append) {
         let now = self.now();
         let link = self.node(id).link.clone();
@@ -187,9 +192,12 @@ impl World {
         answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)))
     }
 
-    /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing.
+    /// Ends a request without answer. Sometimes the broker gets an error, sometimes nothing. A
+    /// registration always gets the error, because the protocol waits for it.
     fn time_out_request(&mut self, id: NodeId, request: RegistryCall, sent_at: Tick) {
-        if let Some(answer) = no_answer(request, sent_at).filter(|_| self.rng.per_mille(700)) {
+        if let Some(answer) = no_answer(request, sent_at)
+            && (self.rng.per_mille(700) || matches!(request, RegistryCall::Register(_)))
+        {
             let arrive = Event::Deliver(id, protocol::Event::Registry(Box::new(answer)));
             self.queue.schedule(self.delays.time_out, arrive);
         }

@@ -8,5 +8,6 @@ pub(super) mod messages;
 pub(super) mod network;
 pub(super) mod node;
 pub(super) mod node_id;
+pub(super) mod slow_registry;
 pub(super) mod steps;
 pub(super) mod witnesses;

@@ -85,6 +85,8 @@ pub(in crate::sim) enum Delivery {
 pub(in crate::sim) struct Link {
     /// The registry is unreachable.
     pub(in crate::sim) registry_cut: Tick,
+    /// The registry answers late.
+    pub(in crate::sim) registry_slow: Tick,
     /// Appends and their answers are lost or refused at random.
     pub(in crate::sim) appends_lost: Tick,
     /// No append arrives.
@@ -112,7 +114,8 @@ impl Link {
             .max(self.appends_cut)
             .max(self.appends_refused);
         let tail = self.tail_slow.max(self.tail_cut);
-        !self.hooks_stuck && self.registry_cut.max(appends).max(tail) <= now
+        let registry = self.registry_cut.max(self.registry_slow);
+        !self.hooks_stuck && registry.max(appends).max(tail) <= now
     }
 
     pub(in crate::sim) fn passes_health_check(&self, now: Tick) -> bool {
@@ -124,7 +127,7 @@ impl Link {
     pub(in crate::sim) fn made_permanent(&self, now: Tick) -> Self {
         let permanent = |until: Tick| if now < until { NEVER } else { Tick::ZERO };
         Self {
-            registry_cut: permanent(self.registry_cut),
+            registry_cut: permanent(self.registry_cut.max(self.registry_slow)),
             appends_cut: permanent(self.appends_cut.max(self.appends_lost)),
             tail_cut: permanent(self.tail_cut.max(self.tail_slow)),
             check_fails: permanent(self.check_fails),

@@ -3,6 +3,7 @@
 use super::health_check::LastCheck;
 use super::local_clock::LocalClock;
 use super::network::Link;
+use super::slow_registry::RegistryThreads;
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Fence, SessionToken};
 use crate::log::{EventLog, TailItem};
@@ -42,6 +43,7 @@ pub(in crate::sim) struct Node {
     pub(in crate::sim) is_old_version: bool,
     pub(in crate::sim) feed: Feed,
     pub(in crate::sim) link: Link,
+    pub(in crate::sim) registry_threads: RegistryThreads,
     /// Whether its next read of the tail is scheduled.
     pub(in crate::sim) is_read_scheduled: bool,
     /// The last items that it read, kept while a fault repeats them.

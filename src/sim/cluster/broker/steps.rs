@@ -205,7 +205,8 @@ impl SimulatedCluster {
                 }
                 protocol::Command::Registry(call) => {
                     if self.world.admit_request(id, call) {
-                        self.send_request(id, call);
+                        self.checkers.on_registry_request(&self.world, id, call);
+                        self.world.call_registry(id, call);
                     }
                 }
                 protocol::Command::Prepare(preparation) => self.run_preparation(id, preparation),

@@ -324,10 +324,12 @@ const fn span(min: Duration, max: Duration) -> Span {
 
 /// Draws half of the kinds, or all, or a single one.
 fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
-    // The faults of health checks come with those of hooks, and outages of the engine with those of
-    // the log. Drawing them separately would give every recorded seed another cluster.
+    // The faults of health checks come with those of hooks, outages of the engine with those of the
+    // log, and a slow registry with an unreachable one. Drawing them separately would give every
+    // recorded seed another cluster.
     let all: Vec<FaultKind> = FaultKind::all()
-        .filter(|kind| !kind.is_of_health_check() && *kind != FaultKind::EngineOutage)
+        .filter(|kind| !kind.is_of_health_check())
+        .filter(|kind| !matches!(kind, FaultKind::EngineOutage | FaultKind::SlowRegistry))
         .collect();
     let share = match rng.below(8) {
         0 => None,
@@ -346,6 +348,9 @@ fn draw_faults(rng: &mut Rng) -> Vec<FaultKind> {
     }
     if kinds.contains(&FaultKind::RetryingHooks) {
         kinds.push(FaultKind::HangingHealthCheck);
+    }
+    if kinds.contains(&FaultKind::CutRegistry) {
+        kinds.push(FaultKind::SlowRegistry);
     }
     kinds
 }

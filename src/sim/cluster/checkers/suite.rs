@@ -3,15 +3,15 @@
 use super::availability::frees;
 use super::{
     Answers, Availability, Conditions, GroundTruth, Handovers, Hooks, Horizon, Increments, Losses,
-    Orphans, Outcomes, Overload, Reads, RegistryRate, Retries, Service, TrackedCommand, Violation,
-    Work, check_closed, check_one_owner,
+    Orphans, Outcomes, Overload, Reads, Registrations, RegistryRate, Retries, Service,
+    TrackedCommand, Violation, Work, check_closed, check_one_owner,
 };
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence, Position};
 use crate::log::{EventLog, ReadError};
 use crate::protocol::{
     self, Action, Answer, Checkup, CloseReport, Hook, HookId, Intervention, Merge, Preparation,
-    Request, Ticket,
+    RegistryAnswer, RegistryCall, Request, Ticket,
 };
 use crate::sim::cluster::broker::node::{Node, ProcessState};
 use crate::sim::cluster::broker::node_id::NodeId;
@@ -43,6 +43,7 @@ pub(in crate::sim) struct Checkers {
     pub(super) retries: Retries,
     pub(super) orphans: Orphans,
     pub(super) horizon: Horizon,
+    pub(super) registrations: Registrations,
     pub(super) registry_rate: RegistryRate,
     pub(super) overload: Overload,
     /// Until when guarantees that depend on clocks are not checked, because a clock has jumped.
@@ -235,6 +236,11 @@ impl Checkers {
         {
             self.registry_rate.on_unknown_broker();
         }
+        if let protocol::Event::Registry(answer) = event
+            && let RegistryAnswer::Registered { .. } = **answer
+        {
+            self.registrations.on_answer(id);
+        }
         // As with any fault, the bound on recovery counts from its end.
         if let protocol::Event::Checkup(Checkup::Failed | Checkup::TimedOut) = event {
             self.orphans.disturb(world.now());
@@ -398,8 +404,17 @@ impl Checkers {
         self.registry_rate.on_member_change();
     }
 
-    pub(in crate::sim) fn on_registry_request(&mut self, id: NodeId) {
+    pub(in crate::sim) fn on_registry_request(
+        &mut self,
+        world: &World,
+        id: NodeId,
+        call: RegistryCall,
+    ) {
         self.registry_rate.on_request(id);
+        if let RegistryCall::Register(_) = call {
+            let result = self.registrations.on_request(id, &world.node(id).broker);
+            self.record_violation(result);
+        }
     }
 
     pub(in crate::sim) fn on_hook_called(&mut self, world: &World, id: NodeId, what: &Hook) {

@@ -436,4 +436,7 @@ pub enum Violation {
         /// How many events.
         events: u64,
     },
+    /// A broker repeats a registration that may still succeed.
+    #[error("{0} registered again before it had an answer, which can end its own new session")]
+    RegisteredTwice(BrokerId),
 }

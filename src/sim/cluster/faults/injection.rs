@@ -64,6 +64,7 @@ impl<'a> Injector<'a> {
             }
             FaultKind::EngineOutage => self.stop_engine(time, broker),
             FaultKind::CutRegistry => self.cluster.cut_registry(broker, time),
+            FaultKind::SlowRegistry => self.slow_registry(broker, time),
             FaultKind::EndedSession => self.cluster.end_session(broker),
             FaultKind::TwoLeaders => self.make_two_leaders(time),
             FaultKind::ClockJump => {
@@ -117,6 +118,16 @@ impl<'a> Injector<'a> {
             let time = if broker == *late { time + delay } else { time };
             self.cluster.cut_log(&broker, time);
             self.cluster.cut_registry(&broker, time);
+        }
+    }
+
+    fn slow_registry(&mut self, broker: &BrokerId, time: Duration) {
+        let world = &mut self.cluster.world;
+        if let Some(id) = world.running(broker) {
+            let until = world.now().after(time);
+            // A call in flight may be late until the end of an earlier fault.
+            let link = &mut world.node_mut(id).link;
+            link.registry_slow = link.registry_slow.max(until);
         }
     }
 

@@ -11,6 +11,7 @@
 //! | the tail repeats entries, at once or much later | a position below the next one to read is already applied, and is skipped |
 //! | one broker or all lose the log, while sessions are renewed | membership depends only on the session; appends wait, and a broker acts only on entries that it has read |
 //! | the registry is unreachable, perhaps for longer than a session | without renewal a broker stops serving; an expired session never comes back, although its broker still reaches the log |
+//! | the registry answers late, so that calls wait for each other | a lease counts from the sending of its request; each call waits once, and a registration is not repeated before its answer |
 //! | all brokers lose the log and the registry, and one reconnects late | they stop serving; the leader then waits for the late owner, which flushes and reclaims its bundles |
 //! | a session ends early, and its broker notices late | no broker takes over before the lease would have ended by the slowest clock |
 //! | the leader's session ends while its appends still arrive: two brokers believe that they lead | entries of the older epoch are rejected once the newer one has written |
@@ -98,11 +99,13 @@ pub enum FaultKind {
     HangingHealthCheck,
     /// No broker can reach the log or the registry, and one reconnects after the others.
     EngineOutage,
+    /// One broker's calls to the registry are slow, and some outlast a session.
+    SlowRegistry,
 }
 
 impl FaultKind {
-    /// The basic kinds. [`all`](Self::all) also has the faults of the application, and the outage of
-    /// the whole engine.
+    /// The basic kinds. [`all`](Self::all) also has the faults of the application, the outage of
+    /// the whole engine, and the slow registry.
     pub const ALL: [Self; 23] = [
         Self::Crash,
         Self::Death,
@@ -141,6 +144,7 @@ impl FaultKind {
             Self::FailingHealthCheck,
             Self::HangingHealthCheck,
             Self::EngineOutage,
+            Self::SlowRegistry,
         ])
     }
 
@@ -193,6 +197,7 @@ impl FaultKind {
             Self::FailingHealthCheck => "failing-health-check",
             Self::HangingHealthCheck => "hanging-health-check",
             Self::EngineOutage => "engine-outage",
+            Self::SlowRegistry => "slow-registry",
         }
     }
 }

@@ -87,6 +87,7 @@ impl fmt::Display for EventText<'_> {
             Event::HookDone { id, end: Ok(()) } => write!(f, "< hook {} Done", id.0),
             Event::HookDone { id, end: Err(_) } => write!(f, "< hook {} Failed", id.0),
             Event::GraceExpired(id) => write!(f, "< hook {} stops waiting for requests", id.0),
+            Event::LoadSkipped => write!(f, "< load skipped"),
             Event::Load(load) => write!(f, "< load of {} brokers", load.brokers.len()),
             Event::Constrain(_) => write!(f, "< constraints"),
             Event::Close { .. } => write!(f, "< close"),

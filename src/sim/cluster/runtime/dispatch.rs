@@ -23,9 +23,10 @@ impl SimulatedCluster {
             Event::RunApplication(id, at) => self.run_application(id, at),
             Event::Deliver(id, input) => self.deliver(id, input),
             Event::Append(id, append, delivery) => self.on_append_arrived(id, append, delivery),
-            Event::Registry(id, request, sent_at, delivery) => {
-                self.on_request_arrived(id, request, sent_at, delivery);
+            Event::Registry(id, request, sent_at, delivery, answer_delay) => {
+                self.on_request_arrived(id, request, sent_at, delivery, answer_delay);
             }
+            Event::SlowCallEnds(id, call) => self.world.end_slow_call(id, call),
             Event::NewRequest => {
                 if let Some(workload) = &self.workload {
                     let lookup = self.clients.new_client_request(

@@ -28,8 +28,11 @@ pub(in crate::sim) enum Event {
     Deliver(NodeId, protocol::Event),
     /// An append arrives at the log.
     Append(NodeId, Append, Delivery),
-    /// A request arrives at the registry. It was sent at this local time.
-    Registry(NodeId, RegistryCall, Tick, Delivery),
+    /// A request arrives at the registry. It was sent at this local time, and its answer will be
+    /// late by this duration.
+    Registry(NodeId, RegistryCall, Tick, Delivery, Duration),
+    /// A slow call to the registry no longer holds up the next one.
+    SlowCallEnds(NodeId, RegistryCall),
     /// A client makes a request.
     NewRequest,
     /// A client's request arrives at a broker.
