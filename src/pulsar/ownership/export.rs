@@ -55,8 +55,8 @@ impl Exporter {
             let observed = None;
             return Event { bundle, observed };
         };
-        let kept = self.written.get(&bundle);
-        let record = follow(kept, &row.record);
+        let previous = self.written.get(&bundle);
+        let record = next_record(previous, &row.record);
         let children = match &row.record {
             Record::Splitting { cuts, .. } => cuts
                 .parts(bundle.range())
@@ -78,40 +78,42 @@ impl Exporter {
 }
 
 /// The record that follows the last one written.
-fn follow(kept: Option<&PulsarRecord>, next: &Record) -> PulsarRecord {
+fn next_record(previous: Option<&PulsarRecord>, next: &Record) -> PulsarRecord {
     let own = |name: &str| Some(name.into());
     let holder = next.holder().and_then(|holder| own(holder.broker.as_str()));
     let destination = next.destination().and_then(|broker| own(broker.as_str()));
     let state = next.state();
-    let from = kept.map_or(State::Init, |kept| kept.state);
-    let before = |kept: &PulsarRecord| (kept.destination.clone(), kept.source.clone());
-    let brokers = match (from, state, kept) {
+    let from = previous.map_or(State::Init, |previous| previous.state);
+    let before = |previous: &PulsarRecord| (previous.destination.clone(), previous.source.clone());
+    let brokers = match (from, state, previous) {
         // These repeat the broker that released or split it.
-        (State::Releasing, State::Free, Some(kept)) => before(kept),
-        (State::Splitting | State::Owned, State::Deleted, Some(kept)) => before(kept),
-        (State::Releasing, State::Assigning, Some(kept)) => (destination, kept.source.clone()),
-        (State::Assigning, State::Owned, Some(kept)) => (holder, kept.source.clone()),
-        (State::Splitting, State::Splitting, Some(kept)) => {
-            (None, holder.or_else(|| kept.source.clone()))
+        (State::Releasing, State::Free, Some(previous)) => before(previous),
+        (State::Splitting | State::Owned, State::Deleted, Some(previous)) => before(previous),
+        (State::Releasing, State::Assigning, Some(previous)) => {
+            (destination, previous.source.clone())
+        }
+        (State::Assigning, State::Owned, Some(previous)) => (holder, previous.source.clone()),
+        (State::Splitting, State::Splitting, Some(previous)) => {
+            (None, holder.or_else(|| previous.source.clone()))
         }
         (_, State::Owned, _) => (holder, None),
         (_, State::Releasing | State::Splitting, _) => (destination, holder),
         _ => (destination, None),
     };
-    complete(state, brokers, kept)
+    complete(state, brokers, previous)
 }
 
 /// Adds the version, a broker if the record needs one, and force if the rules demand it.
 fn complete(
     state: State,
     (destination, source): (Option<Box<str>>, Option<Box<str>>),
-    kept: Option<&PulsarRecord>,
+    previous: Option<&PulsarRecord>,
 ) -> PulsarRecord {
     let mut record = PulsarRecord {
         state,
         destination,
         source,
-        version: kept.map_or(1, |kept| kept.version.wrapping_add(1)),
+        version: previous.map_or(1, |previous| previous.version.wrapping_add(1)),
         forced: false,
     };
     if !record.is_well_formed() {
@@ -119,9 +121,9 @@ fn complete(
         // say which broker owned them.
         record.source = Some(UNKNOWN.into());
     }
-    let verdict = PULSAR_SYSTEM_TOPIC.judge(kept, Some(&record), BrokerTerms::Checked);
+    let verdict = PULSAR_SYSTEM_TOPIC.judge(previous, Some(&record), BrokerTerms::Checked);
     // A bundle is taken from its destination only by the leader, or with its namespace.
-    let is_promised = kept.is_some_and(|kept| kept.successor().is_some());
+    let is_promised = previous.is_some_and(|previous| previous.successor().is_some());
     record.forced = verdict.is_err() || (is_promised && state == State::Free);
     record
 }

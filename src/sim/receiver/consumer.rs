@@ -11,7 +11,7 @@ use std::time::Duration;
 /// A message, and when the broker got it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Message {
-    pub(super) born: Tick,
+    pub(super) arrived_at: Tick,
     pub(super) bytes: usize,
 }
 
@@ -20,7 +20,7 @@ pub(super) struct Consumer {
     pub(super) setup: Setup,
     pub(super) partitions: Vec<Partition>,
     /// The queue that is read, if there are several partitions.
-    top: Option<Queue<Message>>,
+    merged_queue: Option<Queue<Message>>,
     /// The partition that filled that queue first, last time.
     turn: usize,
     pub(super) is_busy: bool,
@@ -76,11 +76,11 @@ impl Consumer {
             }
         };
         let count = setup.parts.max(1);
-        let top = (count > 1).then(|| builder().size_min(size_min.max(count)).build());
+        let merged_queue = (count > 1).then(|| builder().size_min(size_min.max(count)).build());
         Self {
             setup: *setup,
             partitions: (0..count).map(partition).collect(),
-            top,
+            merged_queue,
             turn: 0,
             is_busy: false,
             is_paused: false,
@@ -104,20 +104,22 @@ impl Consumer {
         self.items_max = self.items_max.max(self.items);
         self.bytes += message.bytes;
         self.bytes_max = self.bytes_max.max(self.bytes);
-        self.fill_top();
+        self.fill_merged_queue();
     }
 
     /// Moves messages from the partitions to the queue that is read, as far as it has room.
-    fn fill_top(&mut self) {
-        let Some(top) = &self.top else { return };
+    fn fill_merged_queue(&mut self) {
+        let Some(merged_queue) = &self.merged_queue else {
+            return;
+        };
         // Each time another partition comes first, so that none is always last.
         self.turn = (self.turn + 1) % self.partitions.len();
         let (later, first) = self.partitions.split_at(self.turn);
         for partition in first.iter().chain(later) {
-            while top.status().permits > 0
+            while merged_queue.status().permits > 0
                 && let Ok(Some(message)) = partition.queue.try_take()
             {
-                let put = top.try_put(message);
+                let put = merged_queue.try_put(message);
                 assert!(put.is_ok(), "it had a permit");
             }
         }
@@ -125,20 +127,21 @@ impl Consumer {
 
     /// Takes the next message, if there is one and the consumer is free. Returns whether it did.
     pub(super) fn take(&mut self, now: Tick) -> bool {
-        self.fill_top();
+        self.fill_merged_queue();
         if self.is_busy || self.is_paused {
             return false;
         }
         let first = self.partitions.first().map(|partition| &partition.queue);
-        let Some(Ok(Some(message))) = self.top.as_ref().or(first).map(Queue::try_take) else {
+        let Some(Ok(Some(message))) = self.merged_queue.as_ref().or(first).map(Queue::try_take)
+        else {
             return false;
         };
         self.is_busy = true;
         self.taken += 1;
-        self.delay += now.since(message.born);
+        self.delay += now.since(message.arrived_at);
         self.items -= 1;
         self.bytes -= message.bytes;
-        self.fill_top();
+        self.fill_merged_queue();
         true
     }
 
@@ -159,8 +162,12 @@ impl Consumer {
         let first = sizes.first().copied().unwrap_or(0);
         let delay = self.delay.as_nanos() / u128::from(self.taken.max(1));
         Outcome {
-            size: self.top.as_ref().map_or(first, Queue::size),
-            part_sizes: self.top.as_ref().map(|_| sizes).unwrap_or_default(),
+            size: self.merged_queue.as_ref().map_or(first, Queue::size),
+            part_sizes: self
+                .merged_queue
+                .as_ref()
+                .map(|_| sizes)
+                .unwrap_or_default(),
             taken: self.taken,
             rate_per_s: self.taken as f64 / time.as_secs_f64(),
             items_max: self.items_max,

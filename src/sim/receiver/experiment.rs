@@ -177,17 +177,17 @@ impl Experiment {
             let Some(partition) = partition.filter(|partition| partition.permits > 0) else {
                 return;
             };
-            let born = match setup.rate_per_s {
+            let arrived_at = match setup.rate_per_s {
                 // There is always one more.
                 None => Some(now),
                 Some(_) => partition.waiting.pop_front(),
             };
-            let Some(born) = born else { return };
+            let Some(arrived_at) = arrived_at else { return };
             partition.permits -= 1;
             partition.free_at = partition.free_at.max(now).after(on_line);
             // Messages do not overtake each other.
             partition.last_arrival = partition.last_arrival.max(partition.free_at.after(way));
-            let message = Message { born, bytes };
+            let message = Message { arrived_at, bytes };
             let arrived = Event::Arrived {
                 partition: index,
                 message,

@@ -189,8 +189,8 @@ impl Table {
         Ok(())
     }
 
-    /// A fast path for most entries: a single change of an existing row under protocol version 1,
-    /// by an author whose session and epoch are current. Returns whether it is accepted. Returns
+    /// A fast path for most entries: a single change of an existing row by a rule of version 1,
+    /// from an author whose session and epoch are current. Returns whether it is accepted. Returns
     /// `None`, and changes nothing, for any other entry.
     fn apply_single_change(
         &mut self,
