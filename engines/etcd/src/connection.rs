@@ -281,7 +281,7 @@ impl Connection {
             let mut watcher = client.watch_client().max_decoding_message_size(usize::MAX);
             watcher.watch(key, Some(options.clone())).await
         };
-        let limit = self.options().attempt_timeout;
+        let limit = self.servers.attempt_timeout(0);
         let token = timeout(limit, self.login.token()).await;
         let token = token.unwrap_or(Err(Fault::NoAnswer))?;
         let link = self.servers.current()?;
@@ -397,5 +397,19 @@ mod tests {
             let expected = Duration::from_millis(millis) + RETRY_PAUSE;
             assert_eq!(response_time(options).await, expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn opening_a_watch_times_out_after_a_quarter_of_the_ttl() {
+        let silent = TcpListener::bind(loopback(0)).unwrap();
+        let endpoints = vec![format!("http://{}", silent.local_addr().unwrap())];
+        let options = Options::default()
+            .session_ttl(Duration::from_secs(4))
+            .attempt_timeout(Duration::from_secs(60));
+        let connection = Connection::on(Handle::current(), endpoints, options);
+        let began = Instant::now();
+        let opened = connection.watch("key", &WatchOptions::new()).await;
+        assert_eq!(opened.err(), Some(Fault::NoAnswer));
+        assert_eq!(began.elapsed(), Duration::from_secs(1));
     }
 }

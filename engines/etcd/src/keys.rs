@@ -23,6 +23,10 @@ use etcd_client::{Compare, CompareOp, KeyValue};
 /// The version of the layout above.
 pub(crate) const LAYOUT_VERSION: u32 = 1;
 
+/// The words of the two keys about a replaced session. Stored; keep stable.
+pub(crate) const REPLACED: &str = "replaced";
+pub(crate) const LEASED: &str = "leased";
+
 /// The keys of a cluster, and the conversion between revisions and positions.
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {

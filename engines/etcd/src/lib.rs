@@ -26,6 +26,7 @@ mod loads;
 mod log;
 mod log_watch;
 mod login;
+mod member_cache;
 mod members;
 mod options;
 mod record;

@@ -1,11 +1,11 @@
-//! Reads the keys about members.
+//! Interprets the keys about members.
 
-use crate::connection::Connection;
 use crate::fault::Fault;
-use crate::keys::{Keys, words};
+use crate::keys::{Keys, LEASED, REPLACED, words};
+use crate::member_cache::MemberCache;
 use deedbook::ids::{BrokerId, Position, SessionToken};
 use deedbook::log::{Leader, MemberInfo, Members, SessionEnd};
-use etcd_client::{GetOptions, KeyValue, TxnOp, TxnOpResponse};
+use etcd_client::KeyValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -15,15 +15,11 @@ const SESSION_ENDS: [(SessionEnd, &str); 2] = [
     (SessionEnd::Closed, "closed"),
 ];
 
-/// The words of the two keys about a replaced session. Stored; keep stable.
-pub(crate) const REPLACED: &str = "replaced";
-pub(crate) const LEASED: &str = "leased";
-
 /// How often brokers list the members while the lease of a replaced session runs out.
 const LEASE_POLL: Duration = Duration::from_millis(200);
 
 /// The keys about members, at one revision.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct MemberKeys {
     /// The last session of each broker, alive or not.
     listed: BTreeMap<SessionToken, BrokerId>,
@@ -39,51 +35,25 @@ pub(crate) struct MemberKeys {
     leased: BTreeSet<SessionToken>,
     /// The sessions that have been draining since they were created.
     guests: BTreeSet<SessionToken>,
-    /// The revisions of the keys about ended sessions.
-    end_revisions: Vec<i64>,
 }
 
 impl MemberKeys {
-    pub(crate) async fn read(connection: &Connection, keys: &Keys) -> Result<Self, Fault> {
-        let get_prefix = |kind: &str| {
-            let options = GetOptions::new().with_prefix();
-            TxnOp::get(keys.key(kind), Some(options))
-        };
-        let gets = [
-            get_prefix("member/"),
-            get_prefix("alive/"),
-            get_prefix("draining/"),
-            get_prefix("ended/"),
-            TxnOp::get(keys.key("leader"), None),
-            TxnOp::get(keys.key("changed"), None),
-        ];
-        let txn_response = connection.read_txn(gets).await?;
-        let mut responses =
-            txn_response
-                .op_responses()
-                .into_iter()
-                .map(|response| match response {
-                    TxnOpResponse::Get(mut found) => found.take_kvs(),
-                    _ => Vec::new(),
-                });
-        let mut next = || responses.next().unwrap_or_default();
+    pub(crate) fn parse(cache: &MemberCache, keys: &Keys) -> Result<Self, Fault> {
         let broker = |kind, kv: &KeyValue| keys.broker(kind, kv.key()).ok_or(Fault::Unreadable);
         let mut found = Self::default();
-        for kv in next() {
+        for kv in cache.range("member/") {
             let rules = kv.value_str().ok().and_then(|rules| rules.parse().ok());
             found
                 .rules
-                .extend(rules.map(|rules| (keys.session(&kv), rules)));
-            found
-                .listed
-                .insert(keys.session(&kv), broker("member", &kv)?);
+                .extend(rules.map(|rules| (keys.session(kv), rules)));
+            found.listed.insert(keys.session(kv), broker("member", kv)?);
         }
-        for kv in next() {
+        for kv in cache.range("alive/") {
             let metadata = kv.value_str().unwrap_or_default().to_owned();
-            found.alive.insert(keys.session(&kv), metadata);
+            found.alive.insert(keys.session(kv), metadata);
         }
-        for kv in next() {
-            let broker = broker("draining", &kv)?;
+        for kv in cache.range("draining/") {
+            let broker = broker("draining", kv)?;
             let marked_at = SessionToken::at(keys.position(kv.create_revision()));
             let mut since_mark = found.listed.range(marked_at..);
             if let Some((guest, _)) = since_mark.find(|(_, name)| **name == broker) {
@@ -91,11 +61,9 @@ impl MemberKeys {
             }
             found.draining.insert(broker);
         }
-        let ended = next();
-        found.end_revisions = ended.iter().map(KeyValue::mod_revision).collect();
         let sessions = |word| {
-            ended
-                .iter()
+            cache
+                .range("ended/")
                 .filter_map(move |kv| session_if_marked(kv, word))
         };
         found.leased = sessions(LEASED).collect();
@@ -108,49 +76,17 @@ impl MemberKeys {
                 .ended
                 .extend(sessions(word).map(|session| (session, session_end)));
         }
-        if let Some(kv) = next().first() {
+        if let Some(kv) = cache.range("leader").next() {
             found.leader = Some(Leader {
                 epoch: keys.epoch(kv),
                 session: parse_session(kv)?,
             });
         }
-        found.newest = next()
-            .first()
+        found.newest = cache
+            .range("changed")
+            .next()
             .map_or(Position::ZERO, |kv| keys.position(kv.mod_revision()));
         Ok(found)
-    }
-
-    /// Whether reading the keys again would give the same result. The response does not grow with
-    /// the number of members: each change writes the key `changed`, unless it is the end of a lease
-    /// or concerns an ended session.
-    pub(crate) async fn is_current(
-        &self,
-        connection: &Connection,
-        keys: &Keys,
-    ) -> Result<bool, Fault> {
-        let prefix = || GetOptions::new().with_prefix();
-        let gets = [
-            TxnOp::get(keys.key("changed"), None),
-            TxnOp::get(keys.key("alive/"), Some(prefix().with_count_only())),
-            TxnOp::get(keys.key("ended/"), Some(prefix().with_keys_only())),
-        ];
-        let responses = connection.read_txn(gets).await?.op_responses();
-        let [
-            TxnOpResponse::Get(changed),
-            TxnOpResponse::Get(alive),
-            TxnOpResponse::Get(ended),
-        ] = responses.as_slice()
-        else {
-            return Err(Fault::Unreadable);
-        };
-        let newest = changed
-            .kvs()
-            .first()
-            .map(|kv| keys.position(kv.mod_revision()));
-        let end_revisions = Vec::from_iter(ended.kvs().iter().map(KeyValue::mod_revision));
-        Ok(newest == Some(self.newest)
-            && usize::try_from(alive.count()) == Ok(self.alive.len())
-            && end_revisions == self.end_revisions)
     }
 
     /// Whether the last session with this name is that of a guest.
@@ -166,6 +102,19 @@ impl MemberKeys {
         listed
             .filter(|(session, _)| !self.alive.contains_key(session))
             .collect()
+    }
+
+    /// How many sessions should try to record an expiry before this one does. The leader is first,
+    /// because takeovers wait for it. Then come the live sessions by age, and then the expired ones,
+    /// whose processes may still run after an outage.
+    pub(crate) fn rank(&self, own: Option<SessionToken>) -> usize {
+        let Some(own) = own else {
+            return self.alive.len();
+        };
+        let leader = self.leader.map(|leader| leader.session);
+        let mut order = Vec::from_iter(self.listed.keys().copied());
+        order.sort_by_key(|session| (!self.alive.contains_key(session), Some(*session) != leader));
+        order.iter().take_while(|session| **session != own).count()
     }
 
     pub(crate) fn members(self) -> Members {

@@ -19,6 +19,16 @@ pub(crate) enum WriteOutcome {
     Refused,
 }
 
+impl WriteOutcome {
+    /// The position of the record, if it is in the log.
+    pub(crate) const fn position(self) -> Option<Position> {
+        match self {
+            Self::Created(position) | Self::AlreadyExists(position) => Some(position),
+            Self::Refused => None,
+        }
+    }
+}
+
 /// The conditions for writing a record, and what to write with it.
 #[derive(Debug, Default)]
 pub(crate) struct TxnGuard {
@@ -80,16 +90,11 @@ pub(crate) async fn write_member(
     name: &str,
     member: Member,
     mut txn_guard: TxnGuard,
-) -> Result<Option<Position>, Fault> {
+) -> Result<WriteOutcome, Fault> {
     let payload = Payload::Member(member);
     let value = seal(&payload).map_err(|_| Fault::InvalidRequest)?;
     txn_guard
         .extra_ops
         .push(TxnOp::put(keys.key("changed"), "", None));
-    match write(connection, keys, &keys.log(name), value, txn_guard).await? {
-        WriteOutcome::Created(position) | WriteOutcome::AlreadyExists(position) => {
-            Ok(Some(position))
-        }
-        WriteOutcome::Refused => Ok(None),
-    }
+    write(connection, keys, &keys.log(name), value, txn_guard).await
 }

@@ -4,13 +4,18 @@
 //! changes at the same positions. An expired lease writes nothing: the next listing of the members
 //! detects it and records the end of the session. A process that has a session watches for
 //! expiries.
+//!
+//! All processes see an expiry at the same moment, and even a refused transaction is a write for
+//! etcd. So they take turns by [rank](MemberKeys::rank). A listing waits for the record, so that no
+//! member list is ahead of the log.
 
 use crate::connection::Connection;
 use crate::fault::Fault;
-use crate::keys::{Keys, to_i64};
-use crate::members::{LEASED, MemberKeys, REPLACED, encode_session_end, parse_session};
+use crate::keys::{Keys, LEASED, REPLACED, to_i64};
+use crate::member_cache::{MemberCache, SESSION_KINDS};
+use crate::members::{MemberKeys, encode_session_end, parse_session};
 use crate::options::ceil_seconds;
-use crate::record::{TxnGuard, write_member};
+use crate::record::{TxnGuard, WriteOutcome, write_member};
 use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
 use deedbook::log::{AppendError, AppendRefused, Member, Members, SessionEnd};
 use deedbook::registry::{Error, Registration, Registry};
@@ -18,15 +23,30 @@ use etcd_client::{
     Client, Compare, CompareOp, GetOptions, KeyValue, PutOptions, Txn, TxnOp, WatchFilterType,
     WatchOptions, WatchStream,
 };
+use futures_util::future::try_join_all;
 use parking_lot::Mutex;
 use std::future::Future;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::OnceCell;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// For how many session TTLs the cause of a session's end is kept.
 const SESSION_END_TTLS: u32 = 6;
+
+/// How long some processes get to record an expiry, before twice as many try.
+const TURN: Duration = Duration::from_millis(100);
+
+/// The longest wait for a turn. With one `RECORD_POLL`, it limits how much later a takeover starts
+/// if the processes of all earlier turns are gone.
+const TURN_WAIT_MAX: Duration = Duration::from_millis(400);
+
+/// How often a listing that waits for its turn checks whether the expiry has been recorded.
+const RECORD_POLL: Duration = Duration::from_millis(50);
+
+/// The most expiries that a process records concurrently.
+const EXPIRIES_IN_FLIGHT_MAX: usize = 64;
 
 /// The registry of a cluster on etcd.
 #[derive(Clone, Debug)]
@@ -37,7 +57,11 @@ pub(crate) struct EtcdRegistry {
     /// registry aborts it.
     watcher: Arc<OnceLock<JoinSet<()>>>,
     /// Guards the keys that were read last. Never held during a request.
-    known: Arc<Mutex<Option<MemberKeys>>>,
+    cache: Arc<Mutex<MemberCache>>,
+    /// Guards the last session that was registered here, which decides the turn.
+    own_session: Arc<Mutex<Option<SessionToken>>>,
+    /// Held while expiries are recorded, so that the watcher and the broker do not both write.
+    recording: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl EtcdRegistry {
@@ -46,7 +70,9 @@ impl EtcdRegistry {
             connection,
             keys,
             watcher: Arc::default(),
-            known: Arc::default(),
+            cache: Arc::default(),
+            own_session: Arc::default(),
+            recording: Arc::default(),
         }
     }
 
@@ -155,16 +181,36 @@ impl EtcdRegistry {
                     () = self.connection.servers().abandoned(&link) => {}
                 }
             }
-            sleep(self.connection.options().attempt_timeout).await;
+            sleep(self.connection.servers().attempt_timeout(0)).await;
         }
     }
 
     /// Runs until the watch ends.
     async fn list_at_each_response(&self, mut stream: WatchStream) -> Option<()> {
-        while !stream.message().await.ok()??.canceled() {
-            self.clone().list_members().await.ok()?;
+        loop {
+            let response = stream.message().await.ok()?.filter(|it| !it.canceled())?;
+            let revision = response.header()?.revision();
+            // Usually the log soon shows the end of the session, and the broker lists the members.
+            if let Some(turn) = self.turn_to_check(revision) {
+                sleep(turn.min(RECORD_POLL)).await;
+            }
+            if self.turn_to_check(revision).is_some() {
+                self.clone().list_members().await.ok()?;
+            }
         }
-        None
+    }
+
+    /// The wait for this process's turn, unless the expiries up to a revision are known to be recorded.
+    fn turn_to_check(&self, revision: i64) -> Option<Duration> {
+        let cache = self.cache.lock();
+        let known = MemberKeys::parse(&cache, &self.keys).unwrap_or_default();
+        (cache.revision() < revision || !known.expired().is_empty()).then(|| self.turn(&known))
+    }
+
+    /// How long this process leaves an expiry to others.
+    fn turn(&self, found: &MemberKeys) -> Duration {
+        let rank = found.rank(*self.own_session.lock());
+        TURN_WAIT_MAX.min(TURN * (rank + 1).ilog2())
     }
 
     /// Attaches a key to the lease of the session that is about to be replaced. When it disappears,
@@ -244,33 +290,35 @@ impl EtcdRegistry {
             Member::Joined { broker },
             txn_guard,
         );
-        let position = joined.await?.ok_or(Fault::Unreadable)?;
+        let position = joined.await?.position().ok_or(Fault::Unreadable)?;
         Ok(SessionToken::at(position))
     }
 
-    /// Records the end of a session, if it is still the last one of its broker.
+    /// Records the end of a session, if it is still the last one of its broker. The cause is kept
+    /// on `record_lease`, which is granted when it is first needed.
     async fn record_session_end(
         &self,
         broker: &BrokerId,
         session: SessionToken,
         session_end: SessionEnd,
-    ) -> Result<Option<Position>, Fault> {
+        record_lease: &OnceCell<i64>,
+    ) -> Result<WriteOutcome, Fault> {
         let mut when = vec![self.session_guard("member", broker, session)];
         if session_end == SessionEnd::Expired {
             let token = self.keys.revision(session.get());
             let alive = self.keys.broker_key("alive", broker);
             when.push(Compare::mod_revision(alive, CompareOp::NotEqual, token));
         }
-        let mut extra_ops = ["member", "alive", "draining"]
+        let mut extra_ops = SESSION_KINDS
             .map(|kind| TxnOp::delete(self.keys.broker_key(kind, broker), None))
             .to_vec();
         if let Some(value) = encode_session_end(session, session_end) {
-            let record_lease =
-                PutOptions::new().with_lease(self.grant_lease(SESSION_END_TTLS).await?);
+            let grant = || self.grant_lease(SESSION_END_TTLS);
+            let lease = *record_lease.get_or_try_init(grant).await?;
             extra_ops.push(TxnOp::put(
                 self.keys.broker_key("ended", broker),
                 value,
-                Some(record_lease),
+                Some(PutOptions::new().with_lease(lease)),
             ));
         }
         let name = format!("left-{session}");
@@ -285,38 +333,77 @@ impl EtcdRegistry {
         left.await
     }
 
-    /// Downloads the keys about members, unless they are unchanged.
-    async fn read_member_keys(&self) -> Result<MemberKeys, Fault> {
-        let known = self.known.lock().clone();
-        if let Some(known) = known
-            && known.is_current(&self.connection, &self.keys).await?
-        {
-            return Ok(known);
+    /// Records the expiries among these keys, unless another process is already doing so.
+    async fn record_expiries(&self, found: &MemberKeys) -> Result<(), Fault> {
+        let record_lease = OnceCell::new();
+        let mut records = Vec::new();
+        for (session, broker) in found.expired() {
+            // A listed expiry turns fast failover off. A guest owns nothing, so its end is omitted.
+            let end = if found.is_guest(broker) {
+                SessionEnd::Unknown
+            } else {
+                SessionEnd::Expired
+            };
+            records.push(self.record_session_end(broker, *session, end, &record_lease));
         }
-        let found = MemberKeys::read(&self.connection, &self.keys).await?;
-        *self.known.lock() = Some(found.clone());
-        Ok(found)
+        // The process that writes the first record also writes the others.
+        let mut records = records.into_iter();
+        let Some(first) = records.next() else {
+            return Ok(());
+        };
+        match first.await? {
+            WriteOutcome::Created(_) => {
+                try_join_all(records.take(EXPIRIES_IN_FLIGHT_MAX)).await?;
+            }
+            WriteOutcome::AlreadyExists(_) => {}
+            // etcd does not have this session. If the copy is wrong, the listing would never end.
+            WriteOutcome::Refused => *self.cache.lock() = MemberCache::default(),
+        }
+        Ok(())
+    }
+
+    async fn read_member_keys(&self) -> Result<MemberKeys, Fault> {
+        let cache = self.cache.lock().clone();
+        let cache = cache.updated(&self.connection, &self.keys).await;
+        // The servers may come back from an outage with a restored backup.
+        let cache = cache.inspect_err(|_| *self.cache.lock() = MemberCache::default())?;
+        let found = MemberKeys::parse(&cache, &self.keys);
+        *self.cache.lock() = cache;
+        found
     }
 
     async fn list_members(self) -> Result<Members, RegistryFault> {
+        self.list_after_turn(|found| self.turn(found)).await
+    }
+
+    /// Lists the members once all expiries are recorded. Records them itself if one of them is still
+    /// missing from the log after `turn`.
+    async fn list_after_turn(
+        &self,
+        turn: impl Fn(&MemberKeys) -> Duration,
+    ) -> Result<Members, RegistryFault> {
+        let mut awaited = None;
         loop {
             let found = self.read_member_keys().await?;
-            let expired = found.expired();
-            if expired.is_empty() {
+            let expired = Vec::from_iter(found.expired().iter().map(|(session, _)| **session));
+            let Some(first) = expired.first() else {
                 return Ok(found.members());
-            }
-            for (session, broker) in expired {
-                // A listed expiry turns fast failover off. A guest owns nothing, so its end is omitted.
-                let end = if found.is_guest(broker) {
-                    SessionEnd::Unknown
-                } else {
-                    SessionEnd::Expired
-                };
-                match self.record_session_end(broker, *session, end).await {
+            };
+            // While another process makes progress, the wait starts again.
+            awaited.take_if(|(session, _)| !expired.contains(session));
+            let now = Instant::now();
+            let (_, since) = *awaited.get_or_insert((*first, now));
+            let due = since + turn(&found);
+            if now < due {
+                sleep_until(due.min(now + RECORD_POLL)).await;
+            } else if let Ok(_recording) = self.recording.try_lock() {
+                match self.record_expiries(&found).await {
                     // The next broker that can write records it in the log.
                     Err(Fault::Denied | Fault::Full) => return Ok(found.members()),
-                    ended => ended?,
-                };
+                    recorded => recorded?,
+                }
+            } else {
+                drop(self.recording.lock().await);
             }
         }
     }
@@ -361,11 +448,11 @@ impl EtcdRegistry {
         let name = format!("elected-{candidate}-{read_revision}");
         let member = Member::Elected { session: candidate };
         let elected = write_member(&self.connection, &self.keys, &name, member, txn_guard).await?;
-        if elected.is_none() {
+        if elected == WriteOutcome::Refused {
             // Another session was faster, or this one is over.
             self.find_session(candidate).await?;
         }
-        Ok(elected.map(Epoch::at))
+        Ok(elected.position().map(Epoch::at))
     }
 
     async fn mark_draining(self, session: SessionToken) -> Result<Position, RegistryFault> {
@@ -380,8 +467,8 @@ impl EtcdRegistry {
         };
         let name = format!("draining-{session}");
         let member = Member::Draining { session };
-        let position = write_member(&self.connection, &self.keys, &name, member, txn_guard).await?;
-        position.ok_or(RegistryFault::Lost(session))
+        let marked = write_member(&self.connection, &self.keys, &name, member, txn_guard).await?;
+        marked.position().ok_or(RegistryFault::Lost(session))
     }
 
     async fn resign_epoch(self, epoch: Epoch) -> Result<Option<Position>, RegistryFault> {
@@ -396,7 +483,8 @@ impl EtcdRegistry {
         };
         let name = format!("resigned-{epoch}");
         let member = Member::Resigned { epoch };
-        Ok(write_member(&self.connection, &self.keys, &name, member, txn_guard).await?)
+        let resigned = write_member(&self.connection, &self.keys, &name, member, txn_guard).await?;
+        Ok(resigned.position())
     }
 
     async fn expire_session(self, session: SessionToken) -> Result<(), RegistryFault> {
@@ -406,7 +494,7 @@ impl EtcdRegistry {
             Err(registry_fault) => return Err(registry_fault),
         }
         // A revoked lease looks like one that has run out, so the listing records an expiry.
-        self.list_members().await.map(drop)
+        self.list_after_turn(|_| Duration::ZERO).await.map(drop)
     }
 
     async fn end_session(
@@ -417,14 +505,14 @@ impl EtcdRegistry {
         match self.find_session(session).await {
             Ok((broker, alive)) => {
                 let left = self
-                    .record_session_end(&broker, session, session_end)
+                    .record_session_end(&broker, session, session_end, &OnceCell::new())
                     .await?;
                 // A successor may have put a key on the lease, whose end tells all brokers that
                 // the process has stopped serving. A lease that is not revoked expires by itself.
                 if session_end.proves_silence() {
                     let _ = self.revoke_lease(alive.lease()).await;
                 }
-                Ok(left)
+                Ok(left.position())
             }
             Err(RegistryFault::Lost(_)) => Ok(None),
             Err(registry_fault) => Err(registry_fault),
@@ -472,11 +560,15 @@ impl Registry for EtcdRegistry {
         let metadata = metadata.to_owned();
         let session =
             self.call(|registry| registry.create_session(broker, registration, metadata))?;
+        *self.own_session.lock() = Some(session);
         self.watcher.get_or_init(|| {
             let mut task = JoinSet::new();
-            let keys = self.keys.clone();
-            let watch = Self::new(Arc::clone(&self.connection), keys).watch_leases();
-            task.spawn_on(watch, self.connection.handle());
+            // The task must not keep itself alive.
+            let registry = Self {
+                watcher: Arc::default(),
+                ..self.clone()
+            };
+            task.spawn_on(registry.watch_leases(), self.connection.handle());
             task
         });
         if registration.is_guest {

@@ -3,7 +3,7 @@
 
 use deedbook::ids::Position;
 use deedbook::log::{Append, EventLog, Guard, ReadError, TailItem};
-use deedbook::testing::conformance::entry;
+use deedbook::testing::conformance::{broker, entry};
 use deedbook_etcd::{EtcdCluster, Options};
 use deedbook_test_support::Proxy;
 use deedbook_test_support::etcd::{Etcd, endpoint, patient};
@@ -79,4 +79,20 @@ fn reader_ignores_a_lagging_server() {
         proxy.disconnect_all();
         expected = append(&log, counter);
     }
+}
+
+#[test]
+fn member_list_follows_a_restored_backup_whose_revision_has_caught_up() {
+    let etcd = Etcd::one();
+    let options = patient().session_ttl(Duration::from_secs(600));
+    let connect = || etcd.connect(options.clone()).registry();
+    let restored = [1, 2].map(|number| connect().register(&broker(number)).unwrap());
+    let backup = etcd.copy_state();
+    connect().register(&broker(1)).unwrap();
+    let reader = connect();
+    reader.members().unwrap();
+
+    etcd.restore_backup(&backup);
+    etcd.put_plain_keys(30, 1);
+    assert!(reader.members().unwrap().sessions().keys().eq(&restored));
 }
