@@ -1,4 +1,4 @@
-//! An outbox worker on sqlx: any number of processes deliver each event of a table exactly once,
+//! An outbox worker: any number of processes deliver each event of a table exactly once,
 //! and those of a partition in order.
 //!
 //! Start any number: `DATABASE_URL=postgres://localhost/shop WORKER=worker-1 outbox`. Then
@@ -6,8 +6,7 @@
 //! partitions, roll out a higher `PARTITIONS`, and let producers use them afterwards.
 
 use deedbook::{HookError, Served, balance::ByCount};
-use deedbook_postgres::{FencedStore, Options};
-use sqlx::{PgPool, query, raw_sql};
+use deedbook_postgres::{FencedStore, Options, tokio_postgres::types::Type};
 use std::{env, error::Error, time::Duration};
 use tokio::{runtime::Handle, signal::unix, time::timeout};
 
@@ -16,21 +15,20 @@ const CREATE: &str = "select pg_advisory_xact_lock(1);
         queued_at timestamptz default clock_timestamp());
     create table if not exists delivered (like outbox, fence bigint,
         delivered_at timestamptz default clock_timestamp())";
-/// A partition has the whole key range of its namespace.
-const GUARD: &str = "select deedbook.guard($1, 0, 4294967295, $2)";
 const DELIVER: &str = "with batch as (select id from outbox where part = $1 order by id limit 100),
     sent as (delete from outbox where id in (table batch) returning *)
     insert into delivered select *, $2 from sent order by id";
+/// Your own statements have no timeout, and a proxy can keep a dead connection open.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delivers the events of one partition. When the partition moves away, it finishes its batch.
-async fn deliver(pool: PgPool, index: u32, served: Served) -> Result<(), HookError> {
-    let fence = i64::from(served.fence());
+async fn deliver(store: FencedStore, index: u32, served: Served) -> Result<(), HookError> {
+    let (part, fence) = (i64::from(index), i64::from(served.fence()));
     while served.lost().get().is_none() {
-        let mut transaction = pool.begin().await?;
-        let guard = query(GUARD).bind(served.bundle().namespace().as_str());
-        guard.bind(fence).execute(&mut *transaction).await?; // fails if this owner is stale
-        let batch = query(DELIVER).bind(i64::from(index)).bind(fence);
-        let count = batch.execute(&mut *transaction).await?.rows_affected();
+        let transaction = store.begin(&served).await?; // fails if this owner is stale
+        let arguments = [(&part as _, Type::INT8), (&fence as _, Type::INT8)];
+        let batch = transaction.execute_typed(DELIVER, &arguments);
+        let count = timeout(BATCH_TIMEOUT, batch).await??; // An error restarts the task.
         transaction.commit().await?;
         if count == 0 {
             // Waits for new events, but does not keep a move waiting.
@@ -48,12 +46,11 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let options = Options::default().session_ttl(Duration::from_secs(ttl));
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
-    let pool = PgPool::connect(&url).await?;
-    raw_sql(CREATE).execute(&pool).await?;
 
     let store = FencedStore::connect(&url, options).await?; // claims each partition's fence
+    store.connection().await?.batch_execute(CREATE).await?;
     let builder = store.broker(name.parse()?).await?;
-    let task = move |index, served| deliver(pool.clone(), index, served);
+    let task = move |index, served| deliver(store.clone(), index, served);
     let builder = builder.run("shop/outbox", partitions, Handle::current(), task);
     let worker = builder.balance(ByCount::default()).start()?;
     terminated.recv().await;

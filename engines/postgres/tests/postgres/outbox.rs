@@ -1,12 +1,15 @@
-//! Processes of `examples/outbox.rs` through deploys, crashes and pauses.
+//! Processes of the outbox examples through deploys, crashes, pauses and dead connections.
 
+#[path = "../../examples/outbox_sqlx.rs"]
+mod sqlx_worker;
 #[path = "../../examples/outbox.rs"]
 mod worker;
 
 use crate::counter::{Counters, Program};
+use crate::dead_connections::start_server;
 use deedbook::{Channel, Cluster};
-use deedbook_test_support::postgres::{Postgres, options};
-use deedbook_test_support::{Process, child_test, sleep, until};
+use deedbook_test_support::postgres::{Postgres, options, url};
+use deedbook_test_support::{Process, Proxy, child_test, sleep, until};
 use sqlx::{PgPool, query, query_scalar};
 use std::process::Stdio;
 use std::sync::Arc;
@@ -22,6 +25,12 @@ const LAST_ID: &str = "select last_value from outbox_id_seq";
 #[ignore = "started by the other tests"]
 fn worker_process() {
     worker::main().unwrap();
+}
+
+#[test]
+#[ignore = "started by the other tests"]
+fn sqlx_worker_process() {
+    sqlx_worker::main().unwrap();
 }
 
 fn start_worker(server: &Postgres, name: &str, partitions: u32) -> Process {
@@ -164,6 +173,66 @@ fn outbox_events_are_delivered_exactly_once_through_deploys_and_faults() {
         start("f", 48, 48)
     });
     shop.check_delivered_exactly_once();
+}
+
+#[test]
+fn workers_heal_after_their_connections_die_during_a_batch() {
+    std::thread::scope(|scope| {
+        for program in ["outbox::worker_process", "outbox::sqlx_worker_process"] {
+            scope.spawn(move || assert_heals(program));
+        }
+    });
+}
+
+fn assert_heals(program: &str) {
+    let server = start_server();
+    let proxy = Proxy::start(server.port);
+    let _worker = Process::spawn(
+        child_test(program)
+            .env("DATABASE_URL", url(&[proxy.port()]))
+            .env("WORKER", "a")
+            .env("PARTITIONS", "1")
+            // The end of a lease would cancel a task that hangs.
+            .env("SESSION_SECONDS", "600")
+            .stdout(Stdio::null()),
+    );
+    until("the tables exist", || {
+        server.admin("select to_regclass('delivered')") == "delivered"
+    });
+    server.admin(
+        "create function pause() returns trigger language plpgsql as
+             $$ begin perform pg_advisory_xact_lock(7); return null; end $$;
+         create trigger pause after insert on delivered for each row execute function pause()",
+    );
+    let pause = server.hold("select pg_advisory_xact_lock(7)");
+    server.admin("insert into outbox (part) values (0), (0)");
+    until("a batch holds its rows", || {
+        server.connections("wait_event = 'advisory'") == 1
+    });
+    proxy.forget_all();
+    drop(pause);
+    until(program, || {
+        server.admin("select count(*) from outbox") == "0"
+    });
+    assert_eq!(server.admin("select id from delivered order by id"), "1\n2");
+}
+
+#[test]
+fn sqlx_pool_replaces_dead_connections_whether_idle_or_in_use() {
+    let server = Postgres::start();
+    let proxy = Proxy::start(server.port);
+    let runtime = Runtime::new().unwrap();
+    let _context = runtime.enter();
+    let pool = runtime
+        .block_on(sqlx_worker::connect(&url(&[proxy.port()])))
+        .unwrap();
+    let [idle, in_use] = [(); 2].map(|()| runtime.block_on(pool.acquire()).unwrap());
+    drop(idle);
+    until("it is returned", || pool.num_idle() == 1);
+    proxy.forget_all();
+    drop(in_use);
+    runtime.block_on(query("select").execute(&pool)).unwrap();
+    until("only the new one is left", || pool.size() == 1);
 }
 
 /// A leader of 0.2.0 knows nothing of jobs, or of the namespaces that a member serves.
