@@ -7,7 +7,7 @@ use crate::queue::Ticket;
 use crate::reaper::{Orphan, Place};
 use crate::sql::{self, Row};
 use std::fmt;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const CANCEL_AFTER: Duration = Duration::from_millis(250);
 /// How long a cancellation may take to have an effect, in multiples of the wait before it.
 const CANCEL_WAITS: u32 = 4;
 
-/// How long a rollback may take while the server accepts no new connection.
+/// How long a rollback may take if its backend cannot be terminated.
 const ROLLBACK_MAX: Duration = Duration::from_secs(30);
 
 /// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
@@ -38,6 +38,8 @@ pub struct Connection {
     pub(crate) open: Arc<Open>,
     pool: Arc<Pool>,
     state: State,
+    /// Whether the reaper can find its statements. Behind a pooler it finds only marked transactions.
+    pub(crate) is_findable: bool,
     /// Where and how to roll back, if a transaction may be open.
     pub(crate) cleanup: Option<(Handle, &'static str)>,
     ticket: Arc<Ticket>,
@@ -47,8 +49,8 @@ pub struct Connection {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Reusable,
-    /// It has ended, but the server refuses writes.
-    ReadOnly,
+    /// It has ended, but the server refuses writes, or the reaper has been given the backend.
+    Unusable,
     /// It is in flight, was dropped, or its connection broke.
     Unanswered,
     TimedOut,
@@ -62,6 +64,7 @@ impl Connection {
             open,
             pool,
             state: State::Reusable,
+            is_findable: true,
             cleanup: None,
             ticket: Arc::new(ticket),
         }
@@ -69,9 +72,27 @@ impl Connection {
 
     /// See [`Pool::run`].
     pub(crate) async fn run(&mut self, statements: &str) -> Result<Vec<Row>, Error> {
+        self.send(&self.call_message(statements)).await
+    }
+
+    /// As [`Pool::run`], but the call times out only once the pool has a replacement.
+    pub(crate) async fn run_until_replaceable(
+        &mut self,
+        statements: &str,
+    ) -> Result<Vec<Row>, Error> {
+        let pool = Arc::clone(&self.pool);
+        let is_replaceable = async {
+            sleep(pool.connector.timeout).await;
+            pool.supply.open_replacement().await;
+        };
+        self.send_until(is_replaceable, &self.call_message(statements))
+            .await
+    }
+
+    fn call_message(&self, statements: &str) -> String {
         let settings = sql::call_settings(self.pool.connector.timeout);
         let mark = self.open.backend.mark();
-        self.send(&format!("{settings}{mark} {statements}")).await
+        format!("{settings}{mark} {statements}")
     }
 
     /// As [`Pool::run`], but a call that times out or is dropped is also cancelled, and holds its
@@ -87,12 +108,21 @@ impl Connection {
 
     /// Sends one message, and returns the rows of its last query.
     pub(crate) async fn send(&mut self, message: &str) -> Result<Vec<Row>, Error> {
+        self.send_until(sleep(self.pool.connector.timeout), message)
+            .await
+    }
+
+    async fn send_until(
+        &mut self,
+        deadline: impl Future<Output = ()>,
+        message: &str,
+    ) -> Result<Vec<Row>, Error> {
         self.state = State::Unanswered;
         let connector = &self.pool.connector;
         let address = &connector.address;
         let primary = &connector.primary;
         let call = connector.watch(self.open.client.simple_query(message));
-        let Ok(answer) = timeout(connector.timeout, call).await else {
+        let Some(answer) = before(deadline, call).await else {
             if primary.is_silent() {
                 primary.suspect();
             }
@@ -101,7 +131,7 @@ impl Connection {
         };
         self.state = match answer.as_ref().map_err(tokio_postgres::Error::as_db_error) {
             Ok(_) => State::Reusable,
-            Err(Some(error)) if error.code().code() == code::READ_ONLY => State::ReadOnly,
+            Err(Some(error)) if error.code().code() == code::READ_ONLY => State::Unusable,
             Err(Some(error)) if error.parsed_severity() == Some(Severity::Error) => State::Reusable,
             Err(_) => State::Unanswered,
         };
@@ -118,7 +148,7 @@ impl Connection {
     }
 
     /// Ends what the application has left running. The connection counts towards the size of the
-    /// pool until the server has done so.
+    /// pool until the server has done so, or for at least [`ROLLBACK_MAX`] unless it breaks.
     async fn roll_back(mut self, rollback: &str, has_timed_out: bool) {
         // A cancellation costs a new connection. On a slow network or a busy host, a fixed limit
         // would replace the connection after every use.
@@ -129,33 +159,38 @@ impl Connection {
             limit = limit.max(connector.timeout);
         }
         let answer = async {
-            let mut answer = pin!(async {
-                match self.send_rollback(rollback, patience).await {
-                    // The transaction had failed, or the cancellation has hit the rollback itself.
-                    None => self.send_rollback("rollback", patience).await,
-                    row => row,
-                }
-            });
-            // It may only be slow, so it is given up early only if it can be replaced.
-            let mut is_replaceable = pin!(async {
-                sleep(limit).await;
-                connector.next_login().await;
-            });
-            poll_fn(|context| match answer.as_mut().poll(context) {
-                Poll::Pending => is_replaceable.as_mut().poll(context).map(|()| None),
+            match self.send_rollback(rollback, patience).await {
+                // The transaction had failed, or the cancellation has hit the rollback itself.
+                None => self.send_rollback("rollback", patience).await,
                 row => row,
-            })
-            .await
-        };
-        let answer = timeout(ROLLBACK_MAX, connector.watch(answer)).await;
-        match answer {
-            Ok(Some(row)) if row.text(0) == Some("off") => self.state = State::Reusable,
-            Ok(Some(_)) => {
-                self.state = State::ReadOnly;
-                connector.primary.suspect();
             }
-            _ => {}
-        }
+        };
+        let mut is_given_up = false;
+        let terminated = async {
+            // It may only be slow, so it is given up early only if it can be replaced.
+            sleep(limit).await;
+            connector.next_login().await;
+            is_given_up = true;
+            if connector
+                .reaper
+                .terminate(self.open.backend, self.is_findable)
+                .await
+            {
+                return;
+            }
+            // Only the cancel requests can end its statement.
+            pending().await
+        };
+        let ended = timeout(ROLLBACK_MAX, connector.watch(before(terminated, answer))).await;
+        self.state = match ended {
+            Err(_) | Ok(Some(None)) => State::RollingBack,
+            Ok(Some(Some(row))) if row.text(0) != Some("off") => {
+                connector.primary.suspect();
+                State::Unusable
+            }
+            Ok(_) if is_given_up => State::Unusable,
+            Ok(_) => State::Reusable,
+        };
     }
 
     /// Cancels the statement ahead if necessary. The row says whether the server is read-only,
@@ -175,6 +210,16 @@ impl Connection {
     }
 }
 
+/// The result of `work`, unless `deadline` completes first.
+async fn before<T>(deadline: impl Future<Output = ()>, work: impl Future<Output = T>) -> Option<T> {
+    let (mut deadline, mut work) = (pin!(deadline), pin!(work));
+    poll_fn(|context| match work.as_mut().poll(context) {
+        Poll::Ready(result) => Poll::Ready(Some(result)),
+        Poll::Pending => deadline.as_mut().poll(context).map(|()| None),
+    })
+    .await
+}
+
 impl Deref for Connection {
     type Target = Client;
 
@@ -191,6 +236,7 @@ impl Drop for Connection {
                 open: Arc::clone(&self.open),
                 pool: Arc::clone(&self.pool),
                 state: State::RollingBack,
+                is_findable: self.is_findable,
                 cleanup: None,
                 ticket: Arc::clone(&self.ticket),
             };
@@ -202,7 +248,7 @@ impl Drop for Connection {
         let backend = self.open.backend;
         match self.state {
             State::Reusable => supply.give_back(Some(Arc::clone(&self.open))),
-            State::ReadOnly => supply.give_back(None),
+            State::Unusable => supply.give_back(None),
             State::Unanswered | State::TimedOut => {
                 // The next heartbeat or read of the log must not wait for a slow commit.
                 supply.give_back(None);
@@ -210,6 +256,8 @@ impl Drop for Connection {
                     backend,
                     may_interrupt: false,
                     place: None,
+                    on_gone: None,
+                    may_be_unmarked: false,
                 });
             }
             State::RollingBack => {
@@ -221,6 +269,8 @@ impl Drop for Connection {
                     backend,
                     may_interrupt: true,
                     place,
+                    on_gone: None,
+                    may_be_unmarked: false,
                 });
             }
         }

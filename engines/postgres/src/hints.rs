@@ -8,6 +8,7 @@ use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::{LogId, Position};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_postgres::{Client, Config};
@@ -38,6 +39,8 @@ pub(crate) struct Hints {
     /// Guards the count of notifications. None until this process registers a session.
     burst: Mutex<Option<Burst>>,
     is_due: Notify,
+    /// The position of the newest membership record that this process has read or written.
+    newest_member: AtomicU64,
 }
 
 /// The notifications since the log was last quiet.
@@ -72,6 +75,7 @@ impl Hints {
             sender: sql::unique().to_string(),
             burst: Mutex::default(),
             is_due: Notify::new(),
+            newest_member: AtomicU64::new(0),
         })
     }
 
@@ -108,6 +112,16 @@ impl Hints {
         if self.burst.lock().as_ref().is_some_and(Burst::allows_more) {
             self.is_due.notify_one();
         }
+    }
+
+    pub(crate) fn note_member(&self, position: Position) {
+        self.newest_member
+            .fetch_max(position.get(), Ordering::Relaxed);
+    }
+
+    /// Whether a member list that ends at this position is known to be outdated.
+    pub(crate) fn has_member_after(&self, position: Position) -> bool {
+        self.newest_member.load(Ordering::Relaxed) > position.get()
     }
 
     pub(crate) fn receive(&self, payload: &str) {

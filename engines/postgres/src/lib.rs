@@ -28,6 +28,7 @@ mod expiry;
 pub mod fuzzing;
 mod greeting;
 mod guard;
+mod heartbeats;
 mod hints;
 mod link;
 mod listing;

@@ -3,6 +3,7 @@
 use crate::address::Address;
 use crate::connector::Connector;
 use crate::error::{Error, code};
+use crate::heartbeats::Heartbeats;
 use crate::hints::Hints;
 use crate::options::Options;
 use crate::pool::Pool;
@@ -29,10 +30,12 @@ use tokio::task::JoinSet;
 /// The most writes in flight: an append, a change of membership, a snapshot and its cleanup.
 const WRITES_MAX: usize = 4;
 
+const CONNECT: &str = "open a connection for the log, which now shares that of the heartbeats";
+
 /// What a call may wait for. No lane can keep another one from opening a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// On a connection of its own.
+    /// On a connection of its own, unless the other lanes have none.
     Heartbeat,
     /// Waits for no lock and no disk. These take turns, so an idle broker needs one connection.
     Quick,
@@ -58,7 +61,7 @@ impl fmt::Debug for Batch {
 #[derive(Debug)]
 pub(crate) struct Database {
     pool: Arc<Pool>,
-    heartbeats: Arc<Pool>,
+    pub(crate) heartbeats: Heartbeats,
     quick_turns: Semaphore,
     write_turns: Semaphore,
     pub(crate) only_reads: bool,
@@ -78,10 +81,10 @@ impl Database {
         Reaper::start(connector, &pool, &Handle::current());
         let log = schema::open(&pool, options).await?;
         let hints = Hints::new(log);
-        let heartbeats = Pool::new(&connector.listening(&hints), Purpose::Heartbeats, 1);
+        let heartbeats = Heartbeats::new(&connector.listening(&hints), options.session_ttl);
         tokio::spawn(send_notifications(
             Arc::clone(&hints),
-            Arc::clone(&heartbeats),
+            Arc::clone(&heartbeats.pool),
         ));
         Ok(Self {
             log,
@@ -100,7 +103,9 @@ impl Database {
     /// Opens the connection for heartbeats, and waits for the server as far as the options allow.
     pub(crate) async fn connect_heartbeats(&self, options: &Options) -> Result<(), Error> {
         let options = options.clone().existing();
-        schema::open(&self.heartbeats, &options).await.map(drop)
+        schema::open(&self.heartbeats.pool, &options)
+            .await
+            .map(drop)
     }
 
     pub(crate) fn address(&self) -> &Address {
@@ -114,10 +119,10 @@ impl Database {
     /// Runs statements in one transaction, and returns the rows of the last query. Deals with a
     /// restart, failover or restore of the server first, unless it only reads.
     pub(crate) async fn run(&self, lane: Lane, statements: &str) -> Result<Vec<Row>, Error> {
-        let (pool, _turn) = match lane {
-            Lane::Heartbeat => (&self.heartbeats, None),
-            Lane::Quick => (&self.pool, self.quick_turns.acquire().await.ok()),
-            Lane::Write => (&self.pool, self.write_turns.acquire().await.ok()),
+        let _turn = match lane {
+            Lane::Heartbeat => None,
+            Lane::Quick => self.quick_turns.acquire().await.ok(),
+            Lane::Write => self.write_turns.acquire().await.ok(),
         };
         let schema = self.schema();
         let log = self.log.get();
@@ -127,18 +132,39 @@ impl Database {
             let message = format!(
                 "set transaction read only; {check} where log <> '{log:032x}'; {statements}"
             );
-            return pool.run(&message).await;
+            return self.send(lane, &message).await;
         }
         let seen = self.seen.load(Ordering::Acquire);
         let entered = format!("select {schema}.enter('{log:032x}', {seen}); {statements}");
-        match pool.run(&entered).await {
+        match self.send(lane, &entered).await {
             Err(error) if error.has_code(code::INTERRUPTED) => {
                 let resume = without_server_timeouts(schema, &format!("resume({seen})"));
-                pool.run(&resume).await?;
-                pool.run(&entered).await
+                self.send(lane, &resume).await?;
+                self.send(lane, &entered).await
             }
             answer => answer,
         }
+    }
+
+    async fn send(&self, lane: Lane, statements: &str) -> Result<Vec<Row>, Error> {
+        match lane {
+            Lane::Heartbeat => self.heartbeats.run(statements).await,
+            _ if !self.must_share() => self.pool.run(statements).await,
+            Lane::Quick => self.heartbeats.run_for_log(statements.to_owned()).await,
+            Lane::Write => self.heartbeats.write_for_log(statements).await,
+        }
+    }
+
+    /// Whether only the heartbeats have a connection. If so, it reports that and tries to open another.
+    fn must_share(&self) -> bool {
+        let cause = self.pool.supply.why_cut_off();
+        let Some(cause) = cause.filter(|_| self.heartbeats.pool.supply.has_open()) else {
+            self.failures.clear(CONNECT);
+            return false;
+        };
+        self.failures.record_attempt(CONNECT, &Err::<(), _>(cause));
+        self.pool.supply.reconnect();
+        true
     }
 
     /// Calls a function of the schema.

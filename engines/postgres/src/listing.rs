@@ -23,14 +23,15 @@ pub(crate) struct Listing {
     pub(crate) recovery: Option<Lease>,
     /// The longest TTL of the sessions that look dead by the server's clock.
     pub(crate) overdue: Option<Duration>,
-    /// A hash of everything but the heartbeat counts.
+    /// The sum of the rows' hashes, which cover everything but the heartbeat counts.
     digest: i128,
 }
 
 impl Listing {
-    /// The query for the list. Its columns are the digest, the last digits of the counts, their
-    /// sum, and those of the view. If the digest is that of `known`, there is one row with only the
-    /// first three.
+    /// The query for the list, whose columns are the hash of a row and those of the view. To update
+    /// a `known` list, it has one row instead: the digest, the last digits of the counts, and their sum.
+    ///
+    /// A single query that chose between the two would cost the server more than either.
     pub(crate) fn query(schema: &str, only_reads: bool, known: Option<&Self>) -> String {
         // Nobody may be left to end the sessions of dead brokers.
         let filter = if only_reads {
@@ -38,29 +39,31 @@ impl Listing {
         } else {
             ""
         };
-        let known = known.map_or(i128::MAX, |known| known.digest);
         // The other columns of a session never change, and a new epoch changes the row `newest`.
-        format!(
-            "with listed as (select * from {schema}.members {filter}) \
-             select digest, case when kind is null then digits end, total, listed.* \
-             from (select sum(hashtextextended(concat_ws(' ', kind, token, overdue), 0)) digest \
-                 from listed) summary \
-             cross join (select string_agg((number % 10)::text, '' order by token) digits, \
-                 sum(number) total from listed \
-                 where kind in ('active', 'draining', 'replaced')) counts \
-             left join listed on digest <> '{known}'"
-        )
+        let hash = "hashtextextended(concat_ws(' ', kind, token, overdue), 0)";
+        let of_leases = "filter (where kind in ('active', 'draining', 'replaced'))";
+        let columns = match known {
+            None => format!("{hash}, *"),
+            Some(_) => format!(
+                "sum({hash}), string_agg((number % 10)::text, '' order by token) {of_leases}, \
+                 sum(number) {of_leases}"
+            ),
+        };
+        format!("select {columns} from {schema}.members {filter}")
     }
 
     /// Reads the answer to [`query`](Self::query). `None` if it is malformed, or if `known` is too
     /// old to complete it.
     pub(crate) fn read(rows: &[Row], known: Option<&Self>, own_ttl: Duration) -> Option<Self> {
-        let first = rows.first()?;
-        if first.text(3).is_some() {
+        let Some(known) = known else {
             return Self::parse(rows, own_ttl);
+        };
+        let summary = rows.first()?;
+        if summary.text(0)?.parse() != Ok(known.digest) {
+            return None;
         }
-        let total = first.text(2).unwrap_or("0").parse().ok()?;
-        known?.with_counts(first.text(1).unwrap_or_default(), total)
+        let total = summary.text(2).unwrap_or("0").parse().ok()?;
+        known.with_counts(summary.text(1).unwrap_or_default(), total)
     }
 
     fn with_counts(&self, last_digits: &str, total: u128) -> Option<Self> {
@@ -81,10 +84,9 @@ impl Listing {
     }
 
     fn parse(rows: &[Row], own_ttl: Duration) -> Option<Self> {
-        let mut listing = Self {
-            digest: rows.first()?.text(0)?.parse().ok()?,
-            ..Self::default()
-        };
+        // The view always has the row `newest`.
+        rows.first()?;
+        let mut listing = Self::default();
         let mut sessions = BTreeMap::new();
         let mut leader = None;
         let mut newest = Position::ZERO;
@@ -92,19 +94,20 @@ impl Listing {
         let mut ends = Vec::new();
         let mut metadata = Vec::new();
         for row in rows {
-            let token = row.number(4)?;
-            let beats = row.number(5).unwrap_or(0);
-            let ttl = Duration::from_millis(row.number(6).unwrap_or(0));
+            listing.digest += row.text(0)?.parse::<i128>().ok()?;
+            let token = row.number(2)?;
+            let beats = row.number(3).unwrap_or(0);
+            let ttl = Duration::from_millis(row.number(4).unwrap_or(0));
             let session = SessionToken::new(token);
-            match row.text(3)? {
+            match row.text(1)? {
                 kind @ ("active" | "draining") => {
-                    let broker = row.text(8)?.parse().ok()?;
+                    let broker = row.text(6)?.parse().ok()?;
                     let draining = kind == "draining";
                     sessions.insert(session, MemberInfo { broker, draining });
-                    rules.push((session, row.number(7)?.try_into().ok()?));
+                    rules.push((session, row.number(5)?.try_into().ok()?));
                     listing.leases.push(Lease { token, beats, ttl });
-                    metadata.extend(row.text(10).map(|text| (session, text)));
-                    listing.overdue = listing.overdue.max(row.is_true(9).then_some(ttl));
+                    metadata.extend(row.text(8).map(|text| (session, text)));
+                    listing.overdue = listing.overdue.max(row.is_true(7).then_some(ttl));
                 }
                 "replaced" => {
                     ends.push((session, SessionEnd::Replaced));
@@ -113,7 +116,7 @@ impl Listing {
                 "expired" => ends.push((session, SessionEnd::Expired)),
                 "closed" => ends.push((session, SessionEnd::Closed)),
                 "leader" => {
-                    let epoch = Epoch::new(row.number(5)?);
+                    let epoch = Epoch::new(row.number(3)?);
                     leader = Some(Leader { epoch, session });
                 }
                 "recovering" => {

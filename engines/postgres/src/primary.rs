@@ -9,7 +9,7 @@ use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::ids::LogId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -28,6 +28,8 @@ pub(crate) struct Primary {
     generation: AtomicU64,
     /// The time of the last answer, in nanoseconds.
     answered_at: AtomicU64,
+    /// Whether an answer has arrived in this generation.
+    has_answered: AtomicBool,
     /// One permit, for the task that looks for a new primary.
     pub(crate) search: Arc<Semaphore>,
     /// Guards the ownerships of each schema, which all its stores share.
@@ -48,6 +50,7 @@ impl Primary {
                 identity: watch::Sender::default(),
                 generation: AtomicU64::default(),
                 answered_at: AtomicU64::default(),
+                has_answered: AtomicBool::default(),
                 search: Arc::new(Semaphore::new(1)),
                 ownerships: Mutex::default(),
             });
@@ -69,13 +72,20 @@ impl Primary {
         BootClock.now().since(answered_at) >= SILENCE
     }
 
+    /// Whether any connection has had an answer since the last sign of a switchover.
+    pub(crate) fn has_answered(&self) -> bool {
+        self.has_answered.load(Ordering::Acquire)
+    }
+
     pub(crate) fn note_answer(&self) {
+        self.has_answered.store(true, Ordering::Release);
         let now = BootClock.now().nanos();
         self.answered_at.fetch_max(now, Ordering::AcqRel);
     }
 
     /// Keeps all existing connections from being reused.
     pub(crate) fn suspect(&self) {
+        self.has_answered.store(false, Ordering::Release);
         self.generation.fetch_add(1, Ordering::AcqRel);
     }
 

@@ -17,6 +17,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 /// The first and the longest pause between two rounds.
@@ -26,13 +27,20 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// How many closed connections are remembered.
 const CLOSED_MAX: usize = 256;
 
-/// A backend whose connection has been closed.
+/// The name under which a sweep lists the statements of its role that have run for over a second.
+const SLOW: &str = "slow";
+
+/// A backend whose connection has been given up.
 pub(crate) struct Orphan {
     pub(crate) backend: Backend,
     /// Whether it may be terminated while it works. Otherwise it must be waiting for its client: a
     /// recovery has to finish, and a commit of the log must not be visible before a standby has it.
     pub(crate) may_interrupt: bool,
+    /// Whether any slow statement of this role may be its own, so that it is gone only once none runs.
+    pub(crate) may_be_unmarked: bool,
     pub(crate) place: Option<Place>,
+    /// Is told when the server no longer lists the backend.
+    pub(crate) on_gone: Option<oneshot::Sender<()>>,
 }
 
 /// Counts an orphan towards the size of its pool, so that a stalled server gets no further
@@ -93,6 +101,19 @@ impl Reaper {
         }
     }
 
+    /// Terminates a backend. Returns true once it is gone, or false if the server does not allow that.
+    pub(crate) async fn terminate(&self, backend: Backend, is_findable: bool) -> bool {
+        let (on_gone, gone) = oneshot::channel();
+        self.add(Orphan {
+            backend,
+            may_interrupt: true,
+            may_be_unmarked: !is_findable,
+            place: None,
+            on_gone: Some(on_gone),
+        });
+        gone.await.is_ok()
+    }
+
     pub(crate) fn add(&self, orphan: Orphan) {
         if let Some(queue) = self.queue.get() {
             let _ = queue.send(orphan);
@@ -115,11 +136,24 @@ impl Sweep {
         loop {
             self.orphans
                 .extend(std::iter::from_fn(|| queue.try_recv().ok()));
+            // After `ROLLBACK_MAX` nobody waits, and the connection adds its orphan again.
+            self.orphans.retain(|orphan| {
+                !orphan
+                    .on_gone
+                    .as_ref()
+                    .is_some_and(|it| orphan.may_be_unmarked && it.is_closed())
+            });
             match self.terminate().await {
                 Ok(found) => {
                     let found = BTreeSet::from_iter(found.iter().filter_map(|row| row.text(0)));
-                    self.orphans
-                        .retain(|orphan| found.contains(&*orphan.backend.name()));
+                    let is_gone = |orphan: &mut Orphan| {
+                        let may_run = orphan.may_be_unmarked && found.contains(SLOW);
+                        !may_run && !found.contains(&*orphan.backend.name())
+                    };
+                    let gone = self.orphans.extract_if(.., is_gone);
+                    for on_gone in gone.filter_map(|orphan| orphan.on_gone) {
+                        let _ = on_gone.send(());
+                    }
                 }
                 // A hardened server has only its keepalive probes.
                 Err(error) if error.has_code(code::DENIED) => self.orphans.clear(),
@@ -199,7 +233,10 @@ impl Sweep {
              select name, case when name = any ({interruptible}) or wait_event_type = 'Client' \
                  then pg_terminate_backend(pid) end \
              from ({names}) names join pg_stat_get_activity(null) using (pid) \
-             where name = any ({all}) or name = any ({closed}) and state = 'idle'"
+             where name = any ({all}) or name = any ({closed}) and state = 'idle' \
+             union select '{SLOW}', null from pg_stat_get_activity(null) \
+             where pg_get_userbyid(usesysid) = session_user and state = 'active' \
+                 and query_start < now() - interval '1 s'"
         )
     }
 }

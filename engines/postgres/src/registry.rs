@@ -84,6 +84,7 @@ impl PostgresRegistry {
             rows.map(|rows| Listing::read(&rows, known, self.ttl))
         };
         let known = self.known.lock().clone();
+        let known = known.filter(|known| !database.hints.has_member_after(known.members.newest()));
         let listing = match read(first, known.as_deref())? {
             Some(listing) => listing,
             None => read("", None)?.ok_or_else(|| database.unexpected())?,
@@ -138,9 +139,10 @@ impl PostgresRegistry {
 
     fn written(&self, position: Option<u64>) -> Option<Position> {
         let database = &self.link().database;
-        position
-            .map(Position::new)
-            .inspect(|position| database.note_written(*position))
+        position.map(Position::new).inspect(|position| {
+            database.hints.note_member(*position);
+            database.note_written(*position);
+        })
     }
 
     pub(crate) fn join(
@@ -249,6 +251,7 @@ impl Registry for PostgresRegistry {
     fn renew(&self, session: SessionToken) -> Result<(), registry::Error> {
         let schema = self.link().database.schema();
         let token = sql::number(session.get());
+        self.link().database.heartbeats.note_renewal(token);
         let renew = format!("select {schema}.renew({token});");
         let listing = self.list(Lane::Heartbeat, &renew)?;
         let is_alive = listing.members.is_alive(session);
@@ -271,8 +274,19 @@ impl Registry for PostgresRegistry {
     }
 
     fn drain(&self, session: SessionToken) -> Result<(), registry::Error> {
-        let marked = self.mark_draining(session)?.map(drop);
-        marked.ok_or(registry::Error::SessionLost { session })
+        // A leaving broker asks several times, and each record would make all brokers list the members.
+        let schema = self.link().database.schema();
+        let token = sql::number(session.get());
+        let drain = format!(
+            "select draining, case when not draining then {schema}.drain(token) end \
+             from {schema}.sessions where token = {token}"
+        );
+        let rows = self.link().run(Lane::Write, drain);
+        self.note_if_read_only(&rows);
+        match rows?.first() {
+            Some(row) if row.is_true(0) || self.written(row.number(1)).is_some() => Ok(()),
+            _ => Err(registry::Error::SessionLost { session }),
+        }
     }
 
     fn resign(&self, epoch: Epoch) -> Result<(), registry::Error> {

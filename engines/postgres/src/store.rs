@@ -286,6 +286,7 @@ impl FencedStore {
         let caller = Caller::<()>::identify(None);
         let attempt = || async {
             let mut connection = self.pool.lend(&caller).await?;
+            connection.is_findable = !connection.open.backend.is_pooled();
             if caller.kind.is_flush() {
                 // An idle connection may be broken, and the caller's statement cannot be repeated.
                 connection.send("select").await?;

@@ -5,9 +5,9 @@
 //! connection can serve.
 
 use crate::connector::{Connector, Open};
-use crate::error::Error;
+use crate::error::{Error, code};
 use deedbook::clock::{BootClock, Clock, Tick};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -88,12 +88,8 @@ impl Supply {
         let generation = self.connector.primary.generation();
         if let Some((error, failed_at)) = &state.failure
             && *failed_at > began
-            && error.is_login_refusal()
         {
-            // The server is up, and a suspect connection is the only way to reach it.
-            for (open, _) in &state.idle {
-                open.generation.store(generation, Ordering::Release);
-            }
+            self.trust_idle_if_server_is_up(&state, error);
         }
         if let Some(index) = state.idle.iter().rposition(|(open, _)| self.trusts(open)) {
             state.in_use += 1;
@@ -124,16 +120,50 @@ impl Supply {
             Some(_) => demand.min(state.in_use + 1),
             None => demand,
         };
-        let missing = wanted.saturating_sub(expected);
+        self.start_attempts(state, generation, wanted.saturating_sub(expected));
+        Checkout::Wait(RECHECK)
+    }
+
+    /// Repeats a failed attempt to connect in the background, unless it is too early for that.
+    pub(crate) fn reconnect(self: &Arc<Self>) {
+        let state = self.state.lock();
+        if let Some((_, failed_at)) = state.failure
+            && BootClock.now().since(failed_at) >= RETRY_AFTER
+            && state.attempts.is_empty()
+        {
+            self.start_attempts(state, self.connector.primary.generation(), 1);
+        }
+    }
+
+    /// Adds a connection, for a caller that then closes its own. Another pool's login is not enough,
+    /// because it may have taken the server's last slot.
+    pub(crate) async fn open_replacement(&self) {
+        loop {
+            if let Ok(open) = self.connector.connect().await {
+                self.state
+                    .lock()
+                    .idle
+                    .push((Arc::new(open), BootClock.now()));
+                return;
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    }
+
+    fn start_attempts(
+        self: &Arc<Self>,
+        mut state: MutexGuard<'_, State>,
+        generation: u64,
+        count: usize,
+    ) {
         state
             .attempts
-            .extend(std::iter::repeat_n(generation, missing));
+            .extend(std::iter::repeat_n(generation, count));
         drop(state);
-        for _ in 0..missing {
+        for _ in 0..count {
             let supply = Arc::clone(self);
             tokio::spawn(Attempt { supply, generation }.connect());
         }
-        Checkout::Wait(RECHECK)
     }
 
     /// Ends the use of a connection. `None` if it cannot be reused.
@@ -160,6 +190,16 @@ impl Supply {
         self.state.lock().in_use > 0
     }
 
+    pub(crate) fn has_open(&self) -> bool {
+        let state = self.state.lock();
+        state.in_use > 0 || state.idle.iter().any(|(open, _)| !open.client.is_closed())
+    }
+
+    /// Why the last attempt to connect has failed, if no connection is open.
+    pub(crate) fn why_cut_off(&self) -> Option<Error> {
+        self.failure_since(Tick::ZERO).filter(|_| !self.has_open())
+    }
+
     /// Why no further connection could be opened, if an attempt has failed since `time`.
     pub(crate) fn failure_since(&self, time: Tick) -> Option<Error> {
         let (error, failed_at) = self.state.lock().failure.clone()?;
@@ -169,6 +209,19 @@ impl Supply {
     /// A connection is suspect after a sign of a switchover, or a cancellation on it.
     fn trusts(&self, open: &Open) -> bool {
         self.purpose == Purpose::Heartbeats || open.is_current(&self.connector.primary)
+    }
+
+    /// After a failure to connect, a suspect connection is the only way to reach the server. Behind a
+    /// firewall that admits no new connection, only the answers to heartbeats show that it is up.
+    fn trust_idle_if_server_is_up(&self, state: &State, failure: &Error) {
+        let primary = &self.connector.primary;
+        let generation = primary.generation();
+        let is_demoted = failure.has_code(code::READ_ONLY);
+        if failure.is_login_refusal() || primary.has_answered() && !is_demoted {
+            for (open, _) in &state.idle {
+                open.generation.store(generation, Ordering::Release);
+            }
+        }
     }
 
     /// Closes the idle connections that are old or suspect. The last one stays until it has a
@@ -197,7 +250,10 @@ impl Supply {
     }
 
     fn note_failure(&self, error: Error) {
-        self.state.lock().failure = Some((error, BootClock.now()));
+        let mut state = self.state.lock();
+        // An attempt that times out outlasts the caller that has started it.
+        self.trust_idle_if_server_is_up(&state, &error);
+        state.failure = Some((error, BootClock.now()));
     }
 }
 

@@ -162,6 +162,8 @@ impl PostgresTail {
         if let Payload::Entry(entry) = &payload {
             let pause = PAUSE_PER_CHANGE * entry.changes().len() as u32;
             self.pause = PAUSE_MAX.min(self.pause + pause);
+        } else {
+            self.link.database.hints.note_member(position);
         }
         self.items
             .push_back(TailItem::Payload { position, payload });

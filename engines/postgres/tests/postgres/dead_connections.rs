@@ -1,18 +1,28 @@
 //! Connections that die without the server's knowledge. `scripts/network` does the same with real
 //! packet loss.
 
-use crate::data::Owner;
+use crate::data::{Owner, abandon};
 use deedbook::Fence;
 use deedbook::clock::{BootClock, Clock};
 use deedbook_postgres::{Error, FencedStore, Options, Transaction};
 use deedbook_test_support::postgres::{PASSWORD, Postgres, connect, options, url, url_as};
 use deedbook_test_support::{Process, Proxy, TIMEOUT, eventually, output, until};
+use std::cell::Cell;
 use std::ops::ControlFlow;
 use std::process::Command;
 use std::sync::mpsc;
 use std::time::Duration;
 
 const UPDATE: &str = "update data set value = value + 1";
+const CANCEL_REQUEST: [u8; 8] = [0, 0, 0, 16, 4, 210, 22, 46];
+
+/// It asks for no password. In a debug build on a busy machine, hashing one can outlast a timeout.
+pub(crate) fn start_server() -> Postgres {
+    let server = Postgres::start();
+    server.write("data/pg_hba.conf", b"host all all all trust\n");
+    server.admin("select pg_reload_conf()");
+    server
+}
 
 /// What lies between the faulty network and the server.
 #[derive(Clone, Copy, Debug)]
@@ -34,10 +44,7 @@ struct Scene {
 impl Scene {
     fn start(route: Route) -> Self {
         println!("{route:?}");
-        let server = Postgres::start();
-        // In a debug build on a busy machine, hashing a password can outlast the short timeouts.
-        server.write("data/pg_hba.conf", b"host all all all trust\n");
-        server.admin("select pg_reload_conf()");
+        let server = start_server();
         server.script("create table data as select 0 as value");
         let (_pooler, port) = match route {
             Route::Direct => None,
@@ -320,7 +327,6 @@ fn slow_connection_is_kept_while_the_server_refuses_a_replacement() {
 /// PgBouncer 1.18 to 1.20 can crash if such a request is cut off.
 #[test]
 fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
-    const CANCEL_REQUEST: [u8; 8] = [0, 0, 0, 16, 4, 210, 22, 46];
     let scene = Scene::start(Route::Direct);
     let options = scene.healthy_claims().timeout(Duration::from_secs(1));
     let owner = Owner::start(&scene.url(), options.connections(1));
@@ -354,6 +360,44 @@ fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
     until("the first request ends", || cut_off() == 2);
 }
 
+/// The first cancel requests are lost, as when several poolers share an address.
+fn assert_dropped_read_keeps_its_place(scene: &Scene) {
+    let owner = Owner::start(&scene.url(), Options::default().connections(1));
+    let requests = Cell::new(0);
+    scene.proxy.filter_requests(move |request| {
+        if request.starts_with(&CANCEL_REQUEST) && requests.replace(requests.get() + 1) < 9 {
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    });
+    let connection = || {
+        eventually("the pool has a place", || {
+            owner.runtime.block_on(owner.store.connection()).ok()
+        })
+    };
+    let running = || scene.server.connections("wait_event = 'PgSleep'");
+    let first = connection();
+    abandon(first.batch_execute("select pg_sleep(3600)"));
+    until("it runs", || running() == 1);
+    drop(first);
+    let _second = connection();
+    assert_eq!(running(), 0);
+}
+
+#[test]
+fn dropped_read_keeps_its_place_behind_a_pooler() {
+    assert_dropped_read_keeps_its_place(&Scene::start(Route::Pooler));
+}
+
+#[test]
+fn dropped_read_keeps_its_place_if_backends_may_not_be_terminated() {
+    let scene = Scene::start(Route::Direct);
+    scene
+        .server
+        .admin("revoke execute on function pg_terminate_backend from public");
+    assert_dropped_read_keeps_its_place(&scene);
+}
+
 /// A process of the test's own server that reacts to nothing until this is dropped.
 struct Frozen(String);
 
@@ -383,6 +427,33 @@ fn connection_is_not_replaced_while_its_backend_is_stalled() {
         owner.run(UPDATE).unwrap_err();
     }
     drop(frozen);
+    until("it is replaced", || owner.run(UPDATE).is_ok());
+}
+
+#[test]
+fn connection_is_not_replaced_while_its_cleanup_gets_no_answer() {
+    let scene = Scene::start(Route::Direct);
+    // A login that times out would free the place, so this leaves time for a busy machine.
+    let options = scene.healthy_claims().timeout(Duration::from_secs(3));
+    let owner = Owner::start(&scene.url(), options.connections(1));
+    let (sender, cleanups) = mpsc::channel();
+    scene.proxy.filter_requests(move |request| {
+        if String::from_utf8_lossy(request).contains("pg_terminate_backend") {
+            // This raises the length of the message, so the server waits for the rest.
+            request[2] += 1;
+            let _ = sender.send(());
+        }
+        ControlFlow::Continue(())
+    });
+    scene.abandon_update(&owner, || {});
+    // The second attempt shows that the first has timed out.
+    for _ in 0..2 {
+        cleanups.recv_timeout(TIMEOUT).unwrap();
+    }
+    owner.run("select 1").unwrap_err();
+
+    scene.proxy.filter_requests(|_| ControlFlow::Continue(()));
+    scene.await_unlocked("data");
     until("it is replaced", || owner.run(UPDATE).is_ok());
 }
 

@@ -27,6 +27,7 @@ mod keepalive;
 mod members;
 mod old_claims;
 mod outbox;
+mod partly_connected;
 mod problems;
 mod reading;
 mod recovery;
