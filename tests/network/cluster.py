@@ -4,7 +4,6 @@ import random
 import re
 import shutil
 import threading
-import time
 from collections import namedtuple
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -74,6 +73,10 @@ class Broker(Host):
         """The other words of each line of its output that begins with this one."""
         return [line.split()[1:] for line in self.log.read_text().splitlines() if line.startswith(word)]
 
+    def flushes(self):
+        """Those that succeeded, each with a time just before it read the cache."""
+        return [Flush(bundle, fence, int(nanoseconds) / 1e9) for bundle, fence, nanoseconds in self.printed("FLUSHED")]
+
     def reported_losses(self):
         """The bundles in the report of `close`, and those whose `release` it has logged as failed."""
         failed = re.findall(r"a hook failed.* kind=release bundle=(\S+)", self.log.read_text(), re.IGNORECASE)
@@ -92,7 +95,8 @@ class Broker(Host):
             connection.close()
 
 
-Write = namedtuple("Write", "number sent_at broker bundle")
+Write = namedtuple("Write", "number broker bundle fence at")
+Flush = namedtuple("Flush", "bundle fence at")
 
 
 class Client:
@@ -116,11 +120,11 @@ class Client:
     def write(self, broker, key, seconds):
         """Returns why the write failed, or None."""
         number = next(self.numbers)
-        sent_at = time.monotonic()
         status, body = broker.post(f"/sets/{key}/{number}", seconds)
         if status != 200:
             return f"{key} through {broker.name}: {status} {body}"
-        self.acknowledged.append(Write(number, sent_at, *body.split()))
+        *owner, nanoseconds = body.split()
+        self.acknowledged.append(Write(number, *owner, int(nanoseconds) / 1e9))
 
     def write_all_keys(self, brokers):
         """Writes each key once. Returns the failures."""

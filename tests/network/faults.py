@@ -5,6 +5,7 @@ import sched
 import time
 from dataclasses import dataclass
 
+from cluster import HTTP_PORT
 from hosts import Host
 
 OUTAGES = ["outage", "outage of sent packets", "outage of received packets"]
@@ -43,6 +44,10 @@ class Fault:
                 chosen = random.Random(self.start).sample(connections, len(connections) * self.percent // 100)
                 return [f"{packets} tcp sport {source} tcp dport {destination}" for own, other in chosen
                         for packets, source, destination in ((sent, own, other), (received, other, own))]
+            case "only old connections":
+                log_port = self.host.next_port_to_send(".read(")
+                return [f"{sent} tcp dport != {HTTP_PORT} tcp flags & (syn | ack) == syn",
+                        f"{sent} tcp sport {log_port}", f"{received} tcp dport {log_port}"]
 
 
 def draw_faults(seed, brokers, servers):
@@ -63,6 +68,16 @@ def draw_faults(seed, brokers, servers):
             fault.percent = draw.randint(1, 20)
         faults.append(fault)
     return sorted(faults, key=lambda fault: fault.start)
+
+
+def draw_partial_fault(seed, brokers):
+    """The leader loses its connection for the log, and cannot open any. Meanwhile another broker is lost."""
+    draw = random.Random(seed)
+    leader, *others = brokers
+    # By then the leader has closed the spare connections of its start.
+    start = draw.uniform(20, 30)
+    return [Fault("only old connections", leader, start, seconds=70),
+            Fault("lost host", draw.choice(others), start + draw.uniform(1, 25), seconds=math.inf)]
 
 
 def inject(network, faults):

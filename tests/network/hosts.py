@@ -1,6 +1,7 @@
 """Test hosts: network namespaces around a bridge that can drop packets. It knows nothing of deedbook."""
 import json
 import os
+import socket
 import subprocess
 import time
 from ipaddress import IPv4Network
@@ -10,6 +11,10 @@ from pathlib import Path
 ISOLATE = ["unshare", "--net", "--mount", "--ipc", "--pid", "--fork", "--kill-child", "--mount-proc"]
 
 SUBNET = IPv4Network("192.0.2.0/24")
+
+ALL_PROTOCOLS = 3
+# The source port follows the headers of Ethernet and IPv4.
+SOURCE_PORT = slice(34, 36)
 
 # A packet that is dropped on the bridge causes no error at its sender.
 CHAINS = "chain faults { }\n" + "".join(
@@ -82,3 +87,11 @@ class Host:
         """The local and the remote port of each open connection."""
         lines = self.run("ss", "-Htn", "state", "established").splitlines()
         return [tuple(int(end.rpartition(":")[2]) for end in line.split()[2:4]) for line in lines]
+
+    def next_port_to_send(self, text):
+        """Waits for a request with this text on the host's link, and returns the local port of its connection."""
+        with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:
+            link.bind((self.name, ALL_PROTOCOLS))
+            while text.encode() not in (packet := link.recv(2048)):
+                pass
+        return int.from_bytes(packet[SOURCE_PORT], "big")

@@ -6,12 +6,14 @@ from itertools import pairwise
 from pathlib import Path
 
 from cluster import DATABASE_PORT, Broker, Client, Database, advised_settings, start_pooler
-from faults import draw_faults, inject
+from faults import draw_faults, draw_partial_fault, inject
 from hosts import Host, Network
 
 ROUTES = ["direct", "local PgBouncer", "remote PgBouncer"]
 HEALING_SECONDS = 60
 SESSION_TTL = 10
+# What docs/guarantees.md allows a leader that cannot use the log.
+TAKEOVER_SECONDS = 40
 
 
 def start_servers(network, route):
@@ -46,7 +48,9 @@ def check_connections(database, clients):
     addresses = {str(host.address) for host in clients}
     dead = [end for end in (before & on_server()) - alive if end.partition("|")[0] in addresses]
     if dead:
-        yield f"the server keeps {len(dead)} dead connections"
+        example = database.query(f"""select backend_start, state, left(query, 60) from pg_stat_activity
+            where concat(host(client_addr), '|', client_port) = '{dead[0]}'""")
+        yield f"the server keeps {len(dead)} dead connections, such as {example}"
 
 
 def check_owners(brokers):
@@ -59,13 +63,32 @@ def check_owners(brokers):
             yield f"{first} and {second} have both served {bundle}"
 
 
-def may_be_fenced(write, faults, began):
-    """Whether a fault may have cost the write's broker its session, while the others kept theirs."""
-    def cuts_off(fault):
-        return fault.kind != "forgotten connections" and fault.seconds > SESSION_TTL / 2 and fault.percent >= 10
+def check_takeover(lost_host, lost_at, survivors):
+    def served(broker, first, last):
+        return {bundle for bundle, start, _ in broker.printed("SERVED") if first < int(start) / 1e9 < last}
 
-    return any(fault.host.name == write.broker and write.sent_at - began < fault.end + SESSION_TTL
-               for fault in filter(cuts_off, faults))
+    orphans = served(lost_host, lost_at - SESSION_TTL, lost_at)
+    if not orphans:
+        yield f"{lost_host.name} had no bundle to take over"
+    if unserved := orphans.difference(*(served(broker, lost_at, lost_at + TAKEOVER_SECONDS) for broker in survivors)):
+        yield f"{len(unserved)} bundles of {lost_host.name} were not taken over within {TAKEOVER_SECONDS} s"
+
+
+def may_be_fenced(write, flushes, faults, began):
+    """Whether the write was still cached when a fault may have cost its broker alone its session."""
+    later = [flush for flush in flushes if flush.bundle == write.bundle and flush.at > write.at]
+    if any(flush.fence == write.fence for flush in later):
+        return False
+
+    def cuts_off(fault):
+        spares_session = fault.kind in ("forgotten connections", "only old connections")
+        return not spares_session and fault.seconds > SESSION_TTL / 2 and fault.percent >= 10
+
+    def had_moved_before(fault):
+        return any(flush.at - began < fault.start for flush in later)
+
+    return any(fault.host.name == write.broker and write.at - began < fault.end + SESSION_TTL
+               for fault in faults if cuts_off(fault) and not had_moved_before(fault))
 
 
 def run_seed(seed, service, logs):
@@ -78,15 +101,20 @@ def run_seed(seed, service, logs):
     brokers = [Broker(network, name) for name in ("red", "green", "blue")]
     for broker in brokers:
         broker.start(service, url, caches)
-    faults = draw_faults(seed, brokers, servers)
+    is_partial = seed % 5 == 4
+    faults = draw_partial_fault(seed, brokers) if is_partial else draw_faults(seed, brokers, servers)
     lost_hosts = [fault.host for fault in faults if fault.kind == "lost host"]
     survivors = [broker for broker in brokers if broker not in lost_hosts]
 
     client = Client(survivors, seed, seconds=300)
-    began = time.monotonic()
+    # The brokers print the times of this clock.
+    began = time.clock_gettime(time.CLOCK_BOOTTIME)
     inject(network, faults)
     time.sleep(HEALING_SECONDS)
 
+    if is_partial:
+        _, loss = faults
+        yield from check_takeover(loss.host, began + loss.start, survivors)
     yield from check_locks(database)
     if refused := client.write_all_keys(survivors):
         yield f"{len(refused)} keys accept no write, such as {refused[0]}"
@@ -107,7 +135,8 @@ def run_seed(seed, service, logs):
     stored = set(map(int, database.query("table writes")))
     lost = [write for write in client.acknowledged if write.number not in stored]
     reported = {broker.name: broker.reported_losses() for broker in brokers}
-    forbidden = Counter(write.broker for write in lost if not (caches and may_be_fenced(write, faults, began)))
+    flushes = [flush for broker in brokers for flush in broker.flushes()]
+    forbidden = Counter(write.broker for write in lost if not (caches and may_be_fenced(write, flushes, faults, began)))
     unreported = Counter(write.broker for write in lost if write.bundle not in reported[write.broker])
     if forbidden:
         yield f"acknowledged writes were lost against the guarantees: {dict(forbidden)}"

@@ -64,9 +64,11 @@ impl App {
     async fn flush(&self, shard: &Served<Shard>) -> Result<(), HookError> {
         let transaction = self.store.begin(shard).await?;
         let _flushing = shard.flushing.lock().await;
+        let began = BootClock.now().nanos();
         let numbers = shard.cache.lock().unsaved.clone();
         save(transaction, shard.bundle(), &numbers).await?;
         shard.cache.lock().unsaved.drain(..numbers.len());
+        println!("FLUSHED {} {} {began}", shard.bundle(), shard.fence());
         Ok(())
     }
 
@@ -121,7 +123,7 @@ impl AsyncHandler for App {
     }
 }
 
-/// Answers with the broker and the bundle that have taken the write.
+/// Answers with the broker, bundle and fence that have taken the write, and a time just after that.
 async fn write(
     State(app): State<App>,
     Extension(shard): Extension<Served<Shard>>,
@@ -129,7 +131,13 @@ async fn write(
 ) -> (StatusCode, String) {
     shard.record_traffic(1, size_of_val(&number));
     match app.write(&shard, number).await {
-        Ok(()) => (StatusCode::OK, format!("{} {}", app.name, shard.bundle())),
+        Ok(()) => {
+            let (bundle, fence, now) = (shard.bundle(), shard.fence(), BootClock.now().nanos());
+            (
+                StatusCode::OK,
+                format!("{} {bundle} {fence} {now}", app.name),
+            )
+        }
         Err(error) => (StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
     }
 }
