@@ -23,7 +23,8 @@ class Postgres:
     STATEMENTS = {"queries": "set transaction isolation", "member lists": ".members", "polls": ".read("}
 
     def __init__(self, host, brokers):
-        path = os.pathsep.join([*os.get_exec_path(), *sorted(glob.glob("/usr/lib/postgresql/*/bin"), reverse=True)])
+        installed = sorted(glob.glob("/usr/lib/postgresql/*/bin"), key=lambda tools: -float(Path(tools).parent.name))
+        path = os.pathsep.join([*os.get_exec_path(), *installed])
         if not (initdb := shutil.which("initdb", path=path)):
             raise Failure("initdb is missing; on Debian: apt-get install postgresql")
         tools = Path(initdb).resolve().parent

@@ -25,7 +25,7 @@ CONNECTIONS = 60
 class Database(Host):
     def start(self, *settings):
         """Returns its URL."""
-        self.programs = max(Path("/usr/lib/postgresql").glob("*/bin"))
+        self.programs = max(Path("/usr/lib/postgresql").glob("*/bin"), key=lambda tools: float(tools.parent.name))
         shutil.chown(self.directory, "postgres")
         data = self.directory / "data"
         run(*AS_POSTGRES, self.programs / "initdb", "-N", "-Atrust", "--no-locale", "-EUTF8", data, cwd="/")

@@ -29,8 +29,9 @@ fn program(name: &str) -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let versions = fs::read_dir("/usr/lib/postgresql").into_iter().flatten();
     let newest = versions
-        .map(|version| version.unwrap().path().join("bin"))
-        .max();
+        .map(Result::unwrap)
+        .max_by_key(|version| version.file_name().to_string_lossy().parse::<u32>().ok())
+        .map(|version| version.path().join("bin"));
     let own = std::env::split_paths(&path).find(|directory| directory.join("initdb").exists());
     let directories = own.into_iter().chain(newest).chain(["/usr/sbin".into()]);
     let mut found = directories.map(|directory| directory.join(name));
