@@ -74,6 +74,45 @@ fn successor_that_is_busy_starting_is_filled_up_to_its_limit() {
     }
 }
 
+/// As the emptiest broker, a successor gets any bundle that is created before its predecessor stops.
+#[test]
+fn first_bundle_does_not_make_a_starting_successor_seem_slow() {
+    for strategy in BY_LOAD {
+        let mut cluster = uniform(strategy, 10.0);
+        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 300.0]).collect();
+        cluster.capacities.insert(node(3), 1_000.0);
+        assert_eq!(cluster.place(bundle_of("t/new", 0, 1), 10.0), node(3));
+        cluster.report();
+        cluster.remove(0);
+        let load = cluster.loads()[2];
+        assert!((280.0..=310.0).contains(&load), "{strategy}: {load}");
+    }
+}
+
+#[test]
+fn cluster_without_traffic_spreads_single_tenants_whatever_its_base_loads() {
+    let mut cluster = uniform(Strategy::Avg, 0.0);
+    cluster.base_loads = (0..3).map(node).zip([100.0, 300.0, 300.0]).collect();
+    for tenant in 0..30 {
+        cluster.report();
+        cluster.place(bundle_of(&format!("new/n{tenant}"), 0, 1), 0.0);
+    }
+    assert_eq!(cluster.idle_counts(), [40; 3]);
+}
+
+/// The first broker is at 84.5 points, and each idle bundle adds a tenth of a point.
+#[test]
+fn idle_bundles_do_not_take_a_broker_above_the_limit_of_its_strategy() {
+    for strategy in [Strategy::Overload, Strategy::Transfer] {
+        let bundles = (0..91).map(|n| if n == 0 { (814.0, 0) } else { (1.0, n % 3) });
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 3, 1, bundles);
+        cluster.report();
+        cluster.remove(2);
+        let load = cluster.loads()[0];
+        assert!(load <= 850.0, "{strategy}: {load}");
+    }
+}
+
 /// All are at 50 points, but the last needs twice the CPU for a message. Equal shares of the 500
 /// messages would take it to 100 points, and the best ones to 83.
 #[test]

@@ -4,8 +4,8 @@ use crate::placed_cluster::{BY_LOAD, Cluster, Shape, Source, node, placement_of}
 use crate::support::cases::case_count;
 use crate::support::{bundle_of, namespace};
 use deedbook::internal::placement_for;
-use deedbook::planner::Strategy;
 use deedbook::planner::payback::{self, PaybackPlanner, Places};
+use deedbook::planner::{Allowed, Strategy};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::strategy::Strategy as _;
@@ -267,6 +267,30 @@ fn balancing_takes_idle_bundles_from_a_broker_near_its_limit() {
     }
 }
 
+/// The light bundles are idle beside the heavy ones, but are all the load of their own two brokers.
+#[test]
+fn balancing_evens_out_brokers_that_are_reserved_for_idle_bundles() {
+    for strategy in BY_LOAD {
+        let light = (0..400).map(|n| ([3.25, 0.75][n as usize % 2], n % 2));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 12, 1, light);
+        for key in 0..100 {
+            let heavy = bundle_of("t/heavy", key, key + 1);
+            cluster.bundles.insert(heavy, (40.0, node(2 + key % 10)));
+        }
+        for (name, brokers) in [("t/n0", 0..2), ("t/heavy", 2..12)] {
+            let allowed = Allowed {
+                primary: brokers.map(node).collect(),
+                ..Allowed::default()
+            };
+            cluster.constraints.allowed.insert(namespace(name), allowed);
+        }
+        cluster.source = Source::Gauge;
+        cluster.balance_for_an_hour(strategy);
+        let loads = cluster.loads();
+        assert!(loads[0] <= 1.2 * 400.0, "{strategy}: {loads:?}");
+    }
+}
+
 #[test]
 fn balancing_gives_a_new_broker_about_its_share_of_idle_bundles() {
     for strategy in BY_LOAD {
@@ -276,6 +300,7 @@ fn balancing_gives_a_new_broker_about_its_share_of_idle_bundles() {
         cluster.capacities.insert(node(4), 1_000.0);
         cluster.balance_for_an_hour(strategy);
         let counts = cluster.idle_counts();
-        assert!((25..=35).contains(&counts[3]), "{strategy}: {counts:?}");
+        assert!(counts[3] >= 25, "{strategy}: {counts:?}");
+        assert!(cluster.is_spread(), "{strategy}: {counts:?}");
     }
 }

@@ -73,6 +73,8 @@ pub(crate) fn placement_of(strategy: Strategy) -> Box<dyn Placement> {
 pub(crate) struct Cluster {
     pub(crate) placement: Box<dyn Placement>,
     pub(crate) source: Source,
+    /// Only balancing follows them.
+    pub(crate) constraints: Constraints,
     /// How many messages per second each broker can handle.
     pub(crate) capacities: BTreeMap<BrokerId, f64>,
     /// The CPU usage of a broker without bundles. By default, it is small and differs between them.
@@ -109,6 +111,7 @@ impl Cluster {
             placement,
             base_loads: BTreeMap::new(),
             source: Source::TrafficAndCpu,
+            constraints: Constraints::default(),
             capacities: (0..brokers).map(|number| (node(number), 1_000.0)).collect(),
             bundles,
         }
@@ -203,7 +206,7 @@ impl Cluster {
         let (mut load, mut context) = self.reports();
         for round in 1..=12 {
             (context.elapsed, context.observed) = (Some(interval), Some(round * interval));
-            let plan = shedder.plan_with(&load, &Constraints::default(), &context);
+            let plan = shedder.plan_with(&load, &self.constraints, &context);
             for planned in &plan.moves {
                 self.placement.follow(&planned.bundle, Some(&planned.to));
                 self.bundles.get_mut(&planned.bundle).unwrap().1 = planned.to.clone();

@@ -11,11 +11,14 @@ use crate::planner::KeepReason;
 /// the nearer it is to its limit, the smaller the relief for which they move.
 const RELIEF_MIN: f64 = 0.25;
 
+/// A broker may also shed them while they have this share of the average broker's load. Evenly spread,
+/// they have a fifth at most, but constraints can keep all of them on a few brokers.
+const LOAD_MIN: f64 = 0.5;
+
 /// Where the idle bundles are, after the moves so far. The maps are used for lookups only.
 #[derive(Debug, Default)]
 pub(in crate::planner) struct IdleSpread<'a> {
-    /// The points of each, on a broker of average size. Only dimensions with a limit count.
-    idle: IdMap<&'a BundleId, f64>,
+    idle: IdMap<&'a BundleId, Weight>,
     shares: IdMap<&'a BrokerId, Share>,
     /// How many the average broker has.
     average: f64,
@@ -25,9 +28,26 @@ pub(in crate::planner) struct IdleSpread<'a> {
 #[derive(Debug)]
 struct Share {
     count: f64,
-    /// Their points on a broker of average size.
-    points: f64,
+    weight: Weight,
     size: f64,
+}
+
+/// The load of one or more idle bundles, on a broker of average size.
+#[derive(Clone, Copy, Debug, Default)]
+struct Weight {
+    /// Only dimensions with a limit count.
+    points: f64,
+    /// Relative to the load of the average broker.
+    load: f64,
+}
+
+impl Share {
+    /// Adds a bundle with 1, or removes it with -1.
+    fn add(&mut self, weight: Weight, sign: f64) {
+        self.count += sign;
+        self.weight.points += sign * weight.points;
+        self.weight.load += sign * weight.load;
+    }
 }
 
 impl<'a> IdleSpread<'a> {
@@ -48,21 +68,30 @@ impl<'a> IdleSpread<'a> {
         }
         spread.idle.reserve(count);
         spread.average = count as f64 / reports.len() as f64;
+        let averages = Vec::from_iter((0..dimensions.len()).map(|index| {
+            let column = amounts.rows().filter_map(|row| row.get(index));
+            column.filter(|amount| !amount.is_nan()).sum::<f64>() / reports.len() as f64
+        }));
         let mut rows = activities.into_iter().zip(amounts.rows());
         for (report, size) in reports.iter().zip(Dimension::sizes(dimensions, reports)) {
             let mut share = Share {
                 count: 0.0,
-                points: 0.0,
+                weight: Weight::default(),
                 size,
             };
             for (bundle, (activity, row)) in report.load.bundles.keys().zip(&mut rows) {
                 if activity == Activity::Idle {
                     let limited = dimensions.iter().zip(row).filter(|(it, _)| it.has_limit);
                     let points = limited.map(|(it, amount)| amount * it.average_slope());
-                    let points = points.fold(0.0, f64::max);
-                    spread.idle.insert(bundle, points);
-                    share.count += 1.0;
-                    share.points += points;
+                    let loads = dimensions.iter().zip(row).zip(&averages);
+                    let loads = loads.filter(|((it, _), _)| !it.is_shared_equally());
+                    let loads = loads.map(|((_, amount), average)| amount / average);
+                    let weight = Weight {
+                        points: points.fold(0.0, f64::max),
+                        load: loads.fold(0.0, f64::max),
+                    };
+                    spread.idle.insert(bundle, weight);
+                    share.add(weight, 1.0);
                 }
             }
             spread.shares.insert(report.id, share);
@@ -81,7 +110,8 @@ impl<'a> IdleSpread<'a> {
         if self.idle.contains_key(bundle)
             && let (Some(from), Some(to)) = (self.shares.get(from), self.shares.get(to))
             && (to.count + 1.0) / to.size > self.average.max(from.count / from.size)
-            && from.points / from.size < RELIEF_MIN * headroom
+            && from.weight.points / from.size < RELIEF_MIN * headroom
+            && from.weight.load / from.size < LOAD_MIN
         {
             return Err(KeepReason::Negligible);
         }
@@ -93,13 +123,12 @@ impl<'a> IdleSpread<'a> {
         bundle: &BundleId,
         (from, to): (&BrokerId, &BrokerId),
     ) {
-        let Some(points) = self.idle.get(bundle) else {
+        let Some(weight) = self.idle.get(bundle) else {
             return;
         };
         for (broker, change) in [(from, -1.0), (to, 1.0)] {
             if let Some(share) = self.shares.get_mut(broker) {
-                share.count += change;
-                share.points += change * points;
+                share.add(*weight, change);
             }
         }
     }

@@ -64,10 +64,13 @@ impl Placement for SpreadJobs {
     }
 
     fn anticipate(&mut self, bundle: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
-        match bundle.namespace().job() {
-            Some(_) => self.place(bundle, candidates),
-            None => self.inner.anticipate(bundle, candidates),
-        }
+        let Some(job) = bundle.namespace().job_name() else {
+            return self.inner.anticipate(bundle, candidates);
+        };
+        let emptiest = self.jobs.emptiest(&job, candidates);
+        let chosen = self.inner.anticipate(bundle, &emptiest)?;
+        self.jobs.locate(bundle, Some(&chosen));
+        Some(chosen)
     }
 
     fn deny(&self, bundle: &BundleId, broker: &BrokerId) -> Option<DenyReason> {

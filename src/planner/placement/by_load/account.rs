@@ -8,6 +8,9 @@ use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, R
 /// wrong guess causes no move by itself.
 const BASE_POINTS_MAX: f64 = 10.0;
 
+/// A broker whose bundles have less than this share of the usual load counts as empty.
+const EMPTY_SHARE: f64 = 0.25;
+
 /// A broker, with the bundles that it has or is about to get.
 #[derive(Clone, Debug)]
 pub(in crate::planner) struct Account {
@@ -136,15 +139,15 @@ impl Account {
     /// Amounts that are inferred from the CPU usage of whole brokers include their base load. So a
     /// broker with few bundles seems to have other work, and under light load it would seem full.
     /// What a base load can explain is discounted, and the rest is taken for a slower or faster
-    /// machine. An empty broker has usually just started, and its usage says nothing.
-    pub(super) fn calibrate(&mut self, index: usize, listed: Option<f64>, typical: f64) {
+    /// machine. A nearly empty broker has usually just started, and its usage says nothing.
+    pub(super) fn calibrate(&mut self, index: usize, listed: f64, typical: f64) {
         let Some(gauge) = self.gauges.get_mut(index).filter(|_| typical > 0.0) else {
             return;
         };
-        let Some(listed) = listed else {
-            gauge.discount = gauge.usage;
+        if listed < EMPTY_SHARE * typical * self.size {
+            gauge.discount = (gauge.usage - listed).max(0.0);
             return;
-        };
+        }
         let base = typical.min(BASE_POINTS_MAX / gauge.slope);
         let most = base * (1.0 - listed / typical).max(-1.0);
         gauge.discount = (gauge.usage - listed).clamp(most.min(0.0), most.max(0.0));

@@ -23,6 +23,8 @@ pub(in crate::planner) struct Ledger {
     loads: Loads,
     /// The names of the dimensions.
     dimensions: Vec<String>,
+    /// Whether the reports give no bundle a load, so that all count as idle.
+    lacks_traffic: bool,
     /// Whether most bundles of known load are idle.
     pub(super) is_mostly_idle: bool,
     /// Whether it follows the table, which is more current than any report.
@@ -75,6 +77,7 @@ impl Ledger {
             },
             loads: Loads::default(),
             dimensions: Vec::new(),
+            lacks_traffic: false,
             is_mostly_idle: false,
             follows_table: false,
         }
@@ -90,7 +93,11 @@ impl Ledger {
         let entry = known.unwrap_or(&UNKNOWN);
         Expected {
             amounts: self.loads.expected(entry),
-            activity: entry.activity,
+            activity: if self.lacks_traffic {
+                Activity::Idle
+            } else {
+                entry.activity
+            },
             is_new: known.is_none(),
         }
     }
@@ -142,7 +149,8 @@ impl Ledger {
         if !self.follows_table {
             self.locate_as_reported(reports);
         }
-        self.read_bundles(reports, dimensions, scoring.lacks_traffic(dimensions));
+        self.lacks_traffic = scoring.lacks_traffic(dimensions);
+        self.read_bundles(reports, dimensions);
         let usable = reports.iter().filter(|it| it.is_usable(dimensions));
         let usable = Vec::from_iter(usable.copied());
         self.read_brokers(&usable, dimensions);
@@ -164,12 +172,7 @@ impl Ledger {
     }
 
     /// Takes the loads from the reports, and keeps those of the bundles that are between two reports.
-    fn read_bundles(
-        &mut self,
-        reports: &[Report<'_>],
-        dimensions: &[Dimension],
-        lacks_traffic: bool,
-    ) {
+    fn read_bundles(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
         let names = Vec::from_iter(dimensions.iter().map(|it| it.name.clone()));
         let is_comparable = names == self.dimensions;
         self.dimensions = names;
@@ -192,7 +195,7 @@ impl Ledger {
                 }
                 let is_silent = load.is_some_and(|load| load.short_term == Traffic::default());
                 entry.activity = match activity {
-                    Activity::Unknown if is_silent || lacks_traffic => Activity::Idle,
+                    Activity::Unknown if is_silent => Activity::Idle,
                     activity => activity,
                 };
                 (entry.row, entry.reports_left) = (row, REPORTS_KEPT);
@@ -246,8 +249,7 @@ impl Ledger {
             let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
             for (report, sum) in reports.iter().zip(sums) {
                 if let Some(account) = self.accounts.reported(report.id) {
-                    let listed = (!report.load.bundles.is_empty()).then_some(sum);
-                    account.calibrate(index, listed, typical);
+                    account.calibrate(index, sum, typical);
                 }
             }
         }

@@ -54,7 +54,9 @@ pub struct TransferShedder {
     unreported: UnreportedMoves,
 }
 
-two_modes!(TransferShedder as Transfer, config => Scoring::by_resources(config.weights));
+two_modes!(TransferShedder as Transfer, config => {
+    Scoring::by_resources(config.weights).with_limit(config.limit_points)
+});
 
 impl TransferShedder {
     /// Returns for how many rounds in a row the cluster was uneven, as far as they count for the
