@@ -6,6 +6,7 @@ use deedbook::clock::{Clock, ManualClock};
 use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport};
 use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange, Strategy};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ struct Idle {
     leader: Channel,
     empty: Channel,
     follower: Channel,
+    /// The result of the follower's health checks.
+    is_healthy: Arc<AtomicBool>,
     clock: Arc<ManualClock>,
 }
 
@@ -43,7 +46,11 @@ impl Idle {
         let empty = start(join(&cluster, "empty"));
         let (sender, reads) = mpsc::channel();
         let with_store = cluster.clone().loads_in(Arc::new(ManualStore(sender)));
-        let follower = start(join(&with_store, "follower").balance(Strategy::Avg));
+        let is_healthy = Arc::new(AtomicBool::new(true));
+        let passes = Arc::clone(&is_healthy);
+        let check = move || passes.load(SeqCst).then_some(()).ok_or("sick".into());
+        let builder = join(&with_store, "follower").health_check(check);
+        let follower = start(builder.balance(Strategy::Avg));
         let all = deedbook::BundleId::new("acme/events".parse().unwrap(), KeyRange::FULL);
         let cuts = Cuts::even(KeyRange::FULL, 8);
         follower
@@ -72,6 +79,7 @@ impl Idle {
             leader,
             empty,
             follower,
+            is_healthy,
             clock,
         }
     }
@@ -135,6 +143,28 @@ fn drain_places_bundles_by_fresh_reports() {
     let read = idle.reads.recv_timeout(LIMIT).unwrap();
     read.send(reports).unwrap();
     drained.wait_result().unwrap();
+    until(|| idle.empty.owned().len() == 8);
+}
+
+#[test]
+fn unhealthy_broker_places_bundles_by_fresh_reports() {
+    let idle = Idle::start();
+    idle.is_healthy.store(false, SeqCst);
+    let mut read = None;
+    advance_until(
+        &idle.clock,
+        &[&idle.leader, &idle.empty, &idle.follower],
+        || {
+            read = idle.reads.try_recv().ok();
+            read.is_some()
+        },
+    );
+    let reports = vec![
+        idle.report(&idle.leader, 1_000.0),
+        idle.report(&idle.follower, 1.0),
+    ];
+    read.unwrap().send(reports).unwrap();
+    until(|| idle.leader.owned().len() + idle.empty.owned().len() == 9);
     assert_eq!(idle.empty.owned().len(), 8);
 }
 
@@ -178,4 +208,30 @@ fn follower_of_a_large_cluster_reads_in_turns_and_still_spreads_new_tenants() {
     for broker in more.iter().chain([&idle.leader, &idle.empty]) {
         until(|| broker.owned().len() == 2);
     }
+}
+
+/// Among eight brokers, each has every second turn.
+#[test]
+fn follower_keeps_its_turns_while_older_brokers_are_replaced() {
+    let (cluster, _clock) = manual_cluster();
+    let join = |number: u32| start(Channel::join(cluster.clone(), name(&format!("b{number}"))));
+    let mut brokers = Vec::from_iter((0..7).map(join));
+    let (sender, reads) = mpsc::channel();
+    let with_store = cluster.clone().loads_in(Arc::new(ManualStore(sender)));
+    let follower = start(Channel::join(with_store, name("follower")).balance(Strategy::Avg));
+    follower.report(LoadReport::new());
+    reads.recv_timeout(LIMIT).unwrap();
+
+    for number in 7..13 {
+        brokers.remove(1).close(LIMIT).wait().unwrap();
+        brokers.push(join(number));
+        let newest = name(&format!("b{number}"));
+        until(|| follower.members().session_of(&newest).is_some());
+        follower.report(LoadReport::new());
+        if number % 2 == 0 {
+            reads.recv_timeout(LIMIT).unwrap();
+        }
+    }
+    catch_up(&follower);
+    assert!(reads.try_recv().is_err(), "it has read out of turn");
 }

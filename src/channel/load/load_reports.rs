@@ -3,7 +3,7 @@
 //! If every broker kept reading all reports, a server's traffic would grow with the square of the
 //! brokers. So followers skip these reads while the log is idle, and otherwise take turns. In between,
 //! their placement follows the table, with the last known load of each bundle. A follower catches up
-//! when it is about to place many bundles: when it is elected, drained or closed.
+//! before it hands its bundles over. It also reads when it is elected, but takeovers do not wait for that.
 
 use super::guarded_placement::GuardedPlacement;
 use crate::balance::{LeaderBalancer, LoadStore, Reported, placement_for};
@@ -12,7 +12,7 @@ use crate::channel::observe::health::Health;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::queue::Message;
 use crate::channel::runtime::spawn::spawn;
-use crate::ids::BrokerId;
+use crate::ids::{BrokerId, key_of};
 use crate::log::Members;
 use crate::planner::{
     AtRandom, ClusterLoad, LoadReport, Placement, Settings, Shared, Shedder, SpreadJobs,
@@ -239,10 +239,10 @@ fn read(
 /// Whether a follower may read with its next report, after it has published this many. It always
 /// reads with its first.
 fn has_turn(members: &Members, broker: &BrokerId, published: u64) -> bool {
-    let mut all = members.sessions().values();
-    let turns = all.len().div_ceil(READERS).max(1) as u64;
-    let rank = all.position(|member| member.broker == *broker).unwrap_or(0);
-    published == 0 || (published + rank as u64).is_multiple_of(turns)
+    let turns = members.sessions().len().div_ceil(READERS).max(1) as u64;
+    // A rank among the members would change during a deploy, and could keep missing its turn.
+    let offset = u64::from(key_of(broker.as_str()));
+    published == 0 || (published + offset).is_multiple_of(turns)
 }
 
 /// Passes the unexpired reports to placement.

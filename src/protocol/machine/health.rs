@@ -2,6 +2,7 @@
 //! ends its session, and registers again when the check passes.
 
 use super::Machine;
+use super::load::LOAD_WAIT_MAX;
 use crate::protocol::io::event::Checkup;
 use crate::protocol::requests::drain;
 
@@ -40,6 +41,7 @@ impl Machine {
             self.deadlines
                 .add_departure(view, &mut self.output, &view.me, now.after(patience));
             self.resign();
+            self.await_load(LOAD_WAIT_MAX);
             self.touch_own();
         }
     }
