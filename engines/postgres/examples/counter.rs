@@ -10,13 +10,15 @@ use deedbook::{balance::ByCount, ids::key_of};
 use deedbook_postgres::{FencedStore, Options, tokio_postgres::types::Type};
 use std::{collections::HashMap, env, error::Error, time::Duration};
 use tokio::net::{TcpSocket, lookup_host};
-use tokio::{signal::unix, sync::Mutex};
+use tokio::{signal::unix, sync::Mutex, time::timeout};
 
 const CREATE: &str = "select pg_advisory_xact_lock(1);
     create table if not exists counters (name text primary key, value bigint not null)";
 const READ: &str = "select value from counters where name = $1";
 const WRITE: &str = "insert into counters values ($1, $2)
     on conflict (name) do update set value = $2";
+/// Your own statements have no timeout, so one dead connection could keep a cache locked.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The counters of one bundle. It is dropped when the bundle moves away.
 type Cache = Mutex<HashMap<String, i64>>;
@@ -33,12 +35,12 @@ async fn increment(
         Some(value) => value,
         None => {
             let key = [(&name as _, Type::TEXT)];
-            let row = transaction.query_typed_opt(READ, &key).await?;
+            let row = timeout(STATEMENT_TIMEOUT, transaction.query_typed_opt(READ, &key)).await??;
             row.map_or(0, |row| row.get(0))
         }
     };
     let row = [(&name as _, Type::TEXT), (&value as _, Type::INT8)];
-    transaction.execute_typed(WRITE, &row).await?;
+    timeout(STATEMENT_TIMEOUT, transaction.execute_typed(WRITE, &row)).await??;
     transaction.commit().await?;
     cache.insert(name.to_owned(), value);
     Ok(value)
@@ -46,8 +48,8 @@ async fn increment(
 
 async fn serve(store: FencedStore, broker: Channel<Cache>, names: Namespace, uri: Uri) -> Response {
     let name = uri.path();
-    let timeout = Duration::from_secs(2);
-    match broker.route_key_within(&names, key_of(name), timeout).await {
+    let wait = Duration::from_secs(2);
+    match broker.route_key_within(&names, key_of(name), wait).await {
         Route::Here(bundle) => match increment(store, &bundle, name).await {
             Ok(value) => format!("{value}\n").into_response(),
             Err(error) => (StatusCode::BAD_GATEWAY, error.to_string()).into_response(),

@@ -4,6 +4,11 @@ use super::Error;
 use deedbook::{BundleId, Fence, Served};
 use deedbook_postgres::tokio_postgres::types::{ToSql, Type};
 use deedbook_postgres::{FencedStore, Options};
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// Your own statements have no timeout, and a proxy can keep a dead connection open.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The lock lets several brokers start at once. Bodies are `bytea` because `text` cannot hold NUL.
 const CREATE_TABLE: &str = "
@@ -58,7 +63,8 @@ impl PostgresStore {
             (&idempotency_key, Type::TEXT),
             (&body.as_bytes(), Type::BYTEA),
         ];
-        let row = transaction.query_typed_one(APPEND, parameters).await?;
+        let append = transaction.query_typed_one(APPEND, parameters);
+        let row = timeout(STATEMENT_TIMEOUT, append).await??;
         transaction.commit().await?;
         let position: i64 = row.try_get("position")?;
         Ok(position.try_into()?)
@@ -79,7 +85,7 @@ impl PostgresStore {
         ];
         let connection = self.0.connection().await?;
         let mut bodies = Vec::new();
-        for row in connection.query_typed(READ, parameters).await? {
+        for row in timeout(STATEMENT_TIMEOUT, connection.query_typed(READ, parameters)).await?? {
             bodies.push(String::from_utf8(row.try_get("body")?)?);
         }
         Ok(bodies)

@@ -6,6 +6,7 @@ mod caching_service;
 mod clients;
 mod command;
 mod curl;
+mod dead_connection;
 mod exporter;
 mod forwarding;
 mod logging;
