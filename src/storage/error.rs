@@ -74,7 +74,7 @@ pub(crate) const fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::QuotaExceeded => "; free some space, or raise the quota",
         ErrorKind::ReadOnlyFilesystem => "; mount it writable, or only read the log",
         ErrorKind::PermissionDenied => "; check its owner and permissions",
-        ErrorKind::NotFound => "; restore the moved or deleted file",
+        ErrorKind::NotFound => "; restore the moved or deleted file, or move its directory back",
         _ => "",
     }
 }

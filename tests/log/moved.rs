@@ -94,6 +94,19 @@ fn writer_continues_when_the_working_directory_changes() {
 }
 
 #[test]
+fn empty_path_is_not_taken_for_the_working_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let printed = output(child_test("moved::open_empty_path").current_dir(&directory));
+    assert!(printed.contains("1 passed"), "{printed}");
+}
+
+#[test]
+#[ignore = "a child process, which may write to its working directory"]
+fn open_empty_path() {
+    assert!(FileLog::builder("").open().is_err());
+}
+
+#[test]
 #[ignore = "a child process, because all threads share the working directory"]
 fn change_working_directory() {
     let [first, second] = [(); 2].map(|()| tempfile::tempdir().unwrap());

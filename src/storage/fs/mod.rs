@@ -125,7 +125,7 @@ impl FsStorage {
             return Ok(Directory { path, descriptor });
         };
         // A relative path still works if a parent has moved, or may not be searched.
-        let mut path = or_current(&self.dir);
+        let mut path = self.dir.as_path();
         if !os::leads_to(path, locked).unwrap_or(false) {
             path = &self.absolute_dir;
             if !self.with_path(os::leads_to(path, locked))? {
@@ -170,7 +170,6 @@ fn or_current(dir: &Path) -> &Path {
 }
 
 fn absolute(dir: &Path) -> PathBuf {
-    let dir = or_current(dir);
     std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned())
 }
 
