@@ -195,8 +195,8 @@ pub trait Registry: Send + Sync + Debug {
     /// [`Error::Unavailable`].
     fn members(&self) -> Result<Members, Error>;
 
-    /// Tries to become the leader. Returns `None` if there is another leader. Of concurrent calls at
-    /// most one wins, and its epoch is greater than any before it.
+    /// Tries to become the leader. Returns `None` if any session leads already. Of concurrent calls
+    /// at most one wins, and its epoch is greater than any before it.
     ///
     /// # Errors
     ///

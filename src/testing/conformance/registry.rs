@@ -77,6 +77,8 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     // From here on, three leases count from a renewal, and the leader's from its registration.
     for _ in 0..STEPS_PER_TTL / 5 {
         survivor.step(&[&leader]);
+        // A renewal replaces the deadline. If it added a TTL to it, this lease would outlast the test.
+        renewed.keep_alive();
     }
     for lease in [&mut renewed, &mut replaced, &mut left] {
         lease.keep_alive();
@@ -268,6 +270,19 @@ fn check_announcements(subject: &Subject) {
         expect(
             rules::METADATA_LISTED,
             [metadata, &none].contains(&listed.metadata_of(&name)),
+        );
+
+        expect_ok("a session can be renewed", subject.registry.renew(session));
+        expect_ok("a session can drain", subject.registry.drain(session));
+        let later = subject.members();
+        expect_eq(
+            rules::VERSION_LISTED,
+            later.rules_of(session),
+            listed.rules_of(session),
+        );
+        expect(
+            rules::METADATA_LISTED,
+            later.metadata_of(&name) == listed.metadata_of(&name),
         );
     }
 }

@@ -8,8 +8,8 @@ use crate::ids::{Epoch, Position};
 use crate::log::{ReadError, SnapshotError, TailItem, TrimError};
 use crate::snapshot::BLOCK_BYTES_MAX;
 
-/// A position beyond the end of any log under test.
-const BEYOND_END: Position = Position::new(1 << 40);
+/// More than any gap between two positions of a log under test.
+const GAP_MAX: u64 = 1 << 50;
 
 /// The blocks of a snapshot are read back unchanged, whatever they contain, and are never mixed
 /// with those of a newer snapshot.
@@ -123,10 +123,11 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
         put(*two, unused),
         Err(SnapshotError::Fenced),
     );
-    let beyond = put(BEYOND_END, epoch);
+    let far = Position::new(four.get().saturating_add(GAP_MAX));
+    let beyond = put(far, epoch);
     expect(
         rules::HORIZON_IN_LOG,
-        matches!(beyond, Err(SnapshotError::BeyondEnd { wanted: BEYOND_END, end }) if end > *four),
+        matches!(beyond, Err(SnapshotError::BeyondEnd { wanted, end }) if wanted == far && end > *four),
     );
 
     // Two attempts at once: the later one changes nothing.

@@ -57,6 +57,7 @@ pub(super) enum Fault {
     ShortensLease(u32),
     IgnoresRenewals,
     NeverExpires,
+    AddsRenewalToDeadline,
     RenewsEndedSession,
     ListsReplacedAs(SessionEnd),
     ShortensReplacedLease,
@@ -68,6 +69,7 @@ pub(super) enum Fault {
     IgnoresDrain,
     ListsNewestVersion,
     TruncatesMetadata,
+    DropsAnnouncementsAtRenewal,
     ExpiresSessionReplacedWithMetadata,
     DeposesLeader,
     ElectsWithoutTransaction,
@@ -120,6 +122,8 @@ pub(super) struct Notes {
     pub(super) brokers: BTreeMap<SessionToken, BrokerId>,
     /// When each replaced session ended.
     pub(super) replaced: BTreeMap<SessionToken, Tick>,
+    /// When each renewed session would expire if every renewal added a TTL.
+    pub(super) deadlines: BTreeMap<SessionToken, Tick>,
     pub(super) first_epoch: Option<Epoch>,
     /// Whether a session was elected, and has not resigned.
     pub(super) has_leader: bool,

@@ -59,6 +59,9 @@ impl Registry for Engine {
     }
 
     fn renew(&self, session: SessionToken) -> Result<(), Error> {
+        let mut notes = self.notes.lock();
+        let deadline = notes.deadlines.entry(session).or_insert(self.clock.now());
+        *deadline = deadline.after(self.ttl);
         match self.fault {
             IgnoresRenewals if self.real_members().is_alive(session) => Ok(()),
             RenewsEndedSession => self.registry.renew(session).or(Ok(())),
@@ -72,6 +75,22 @@ impl Registry for Engine {
         let list = |leader, newest| Members::new(real.sessions().clone(), leader, newest);
         Ok(match self.fault {
             ForgetsMembersAtTrim if notes.last_trim.is_some() => Members::default(),
+            DropsAnnouncementsAtRenewal
+                if notes
+                    .deadlines
+                    .keys()
+                    .any(|session| real.is_alive(*session)) =>
+            {
+                list(real.leader(), real.newest())
+            }
+            AddsRenewalToDeadline => {
+                for (session, deadline) in &notes.deadlines {
+                    if self.clock.now().after(self.ttl) < *deadline {
+                        let _ = self.registry.renew(*session);
+                    }
+                }
+                real
+            }
             OmitsLeader => list(None, real.newest()),
             ListsEndOfLogAsNewest => list(real.leader(), self.log.end().previous()),
             LacksOptionalParts => list(real.leader(), Position::ZERO),

@@ -164,6 +164,7 @@ fn mistakes_in_leases_are_named() {
     assert_rejects(test, IgnoresRenewals, rule);
     let rule = "a session that is not renewed ends";
     assert_rejects(test, NeverExpires, rule);
+    assert_rejects(test, AddsRenewalToDeadline, rule);
     let rule = "`renew`, `campaign` and `drain` return `SessionLost` for an ended session";
     assert_rejects(test, RenewsEndedSession, rule);
     let rule = "a replaced session is neither `Expired` nor `Closed` while its lease may run";
@@ -194,6 +195,7 @@ fn mistakes_in_departures_are_named() {
     assert_rejects(test, IgnoresDrain, rule);
     let rule = "a session is listed with its own protocol version, or with none";
     assert_rejects(test, ListsNewestVersion, rule);
+    assert_rejects(test, DropsAnnouncementsAtRenewal, rule);
     let rule = "a session is listed with its own complete metadata, or with none";
     assert_rejects(test, TruncatesMetadata, rule);
     let rule = "a replaced session is neither `Expired` nor `Closed` while its lease may run";
