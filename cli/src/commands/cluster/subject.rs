@@ -102,12 +102,11 @@ fn nearest_bundle(table: &Table, namespace: &Namespace, text: &str) -> Result<Bu
         .ok_or_else(|| unknown_namespace(table, namespace))
 }
 
-/// Whether a topic's name is more likely a mistyped key range or key. Other names that start with
-/// `0x`, such as hashes and account numbers, are longer or have other letters.
+/// Whether a topic's name is more likely a mistyped key range, key or pattern. Other names that start
+/// with `0x`, such as hashes and account numbers, are longer or have other letters.
 fn resembles_range_or_key(name: &str) -> bool {
     const KEY: &str = "0x00000000";
     const RANGE: &str = "0x00000000_0x00000000";
-    const BARE_RANGE: &str = "00000000_00000000";
 
     let shape = name
         .to_ascii_lowercase()
@@ -116,8 +115,15 @@ fn resembles_range_or_key(name: &str) -> bool {
         && shape.len() <= RANGE.len()
         && shape.contains(['_', '-'])
         && shape.chars().all(|c| "0x_-".contains(c));
+    let digits = shape.replace("0x", "");
+    let words = digits.split(|c: char| !c.is_alphanumeric());
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    let is_key = |word: &&str| (7..=9).contains(&word.len()) && word.chars().all(|c| c == '0');
+    // Such as a range with other punctuation, or a list of ranges.
+    let has_several_keys = words.len() > 1 && words.iter().all(is_key);
     is_abbreviated
-        || shape == BARE_RANGE
+        || has_several_keys
+        || name.contains('*')
         || osa_distance(&shape, RANGE) <= 2
         || shape.contains('x') && osa_distance(&shape, KEY) <= 1
 }
@@ -248,6 +254,8 @@ mod tests {
             "0x40000000..0x50000000",
             "0X40000000_0X50000000",
             "40000000_50000000",
+            "40000000-5000000",
+            "[0x40000000, 0x50000000)",
             "0x4_0x5",
             "0x40000000_",
             "0x40000001_0x50000000",
@@ -263,11 +271,20 @@ mod tests {
     }
 
     #[test]
+    fn lists_and_patterns_select_no_bundle() {
+        let select = selector();
+        for name in [&format!("{RANGE},0x50000000_0x60000000"), "*", "0x4*"] {
+            assert!(select(&format!("t/n/{name}")).is_err(), "{name}");
+        }
+    }
+
+    #[test]
     fn topics_select_the_bundle_of_their_key() {
         let select = selector();
         for text in [
             "t/n/2024_01",
             "t/n/4915112345",
+            "t/n/550e8400-e29b-41d4-a716-446655440000",
             "t/n/0x1111222233334444",
             "t/n/0xab-partition-0",
             "persistent://t/n/0x4_0x5",
