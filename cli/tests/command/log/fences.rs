@@ -3,7 +3,7 @@
 use super::damage::{flip, segments};
 use super::{json, refused};
 use crate::cases::selected;
-use deedbook::{Channel, Cluster, Fence, OwnershipLog, Route, Topic};
+use deedbook::{Channel, Cluster, Cuts, Fence, NextState, OwnershipLog, Route, Topic};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::fs::File;
@@ -84,22 +84,26 @@ fn restored_ownership_log_keeps_its_old_fences_until_bundles_are_assigned_again(
         .map(|name| directory.path().join(name).display().to_string());
     let [red, blue] = ["red", "blue"].map(|name| name.parse().unwrap());
     let mut log = OwnershipLog::open(&live).unwrap();
-    let bundles = log.ensure_namespace(&"t/n".parse().unwrap(), None).unwrap();
-    let bundle = &bundles[0];
-    let fence = |log: &OwnershipLog| log.view().get(bundle).unwrap().fence;
-    log.assign(bundle, &red).unwrap();
-    let at_backup = fence(&log);
+    let bundles = log.ensure_namespace(&"t/n".parse().unwrap(), Cuts::bundles(2));
+    let [owned, assigning] = <[_; 2]>::try_from(bundles.unwrap()).unwrap();
+    let fence = |log: &OwnershipLog, bundle| log.view().get(bundle).unwrap().fence;
+    log.assign(&owned, &red).unwrap();
+    let step = NextState::Assigning { to: &red };
+    log.append(&red, &assigning, step).unwrap().unwrap();
+    let at_backup = fence(&log, &owned);
     json(&["log", "backup", &live, &backup], 0);
-    log.transfer(bundle, &blue).unwrap();
-    let highest = fence(&log);
+    log.transfer(&owned, &blue).unwrap();
+    let highest = fence(&log, &owned);
 
     json(&["log", "restore", &backup, &restored], 0);
     let mut log = OwnershipLog::open(&restored).unwrap();
-    assert_eq!(log.view().owner(bundle), Some(&red));
-    assert_eq!(fence(&log), at_backup);
-    log.unload(bundle).unwrap();
-    log.assign(bundle, &red).unwrap();
-    assert!(fence(&log) > highest);
+    assert_eq!(log.view().owner(&owned), Some(&red));
+    assert_eq!(fence(&log, &owned), at_backup);
+    for bundle in [&owned, &assigning] {
+        log.force(bundle, NextState::Free).unwrap().unwrap();
+        log.assign(bundle, &red).unwrap();
+        assert!(fence(&log, bundle) > highest);
+    }
 }
 
 #[test]
