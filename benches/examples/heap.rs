@@ -24,7 +24,8 @@ static ALLOCATOR: PeakAlloc = PeakAlloc;
 const USAGE: &str = "\
 heap BUNDLES NAMESPACES [EVENT...]
 
-Places the bundles on three brokers, runs the events, and prints the memory of the process. The events are:";
+Places the bundles on three brokers that balance by load, runs the events, and prints the memory of the
+process. The events are these, except `add-brokers`:";
 
 /// By then the log is compacted, and recent choices of placement have expired.
 const REST: Duration = Duration::from_secs(40);
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
         cluster.measure(event);
         resident = resident.max(peak_memory());
     }
+    cluster.report_load();
     #[allow(clippy::disallowed_methods, reason = "the brokers run in real time")]
     std::thread::sleep(REST);
 
@@ -63,6 +65,7 @@ fn parse(arguments: &[String]) -> Option<(Shape, &[String])> {
         namespaces: count(namespaces)?,
         brokers: 3,
         has_failing_broker: false,
+        balances_by_load: true,
     };
     let are_known = events.iter().all(|event| EVENTS.contains(&event.as_str()));
     are_known.then_some((shape, events))

@@ -1,8 +1,18 @@
-//! One broker of `benches/fleet/run`: `fleet-broker ADDRESS NAME BUNDLES`.
+//! One broker of the benchmarks in this directory: `fleet-broker ADDRESS NAME BUNDLES`.
 //!
-//! It has default settings, balances by traffic, and is half full with that many bundles. It reads
-//! the commands `place COUNT` and `stop`, and prints a line for each event. It must also compile
-//! with release 0.9.0.
+//! It has default settings, balances by traffic, and is half full with that many bundles. It prints
+//! a line for each event, and reads these commands:
+//!
+//! | command | effect |
+//! | --- | --- |
+//! | `place COUNT [OWNER...]` | creates that many bundles, and assigns them in key order |
+//! | `create NAMESPACE` | creates an empty namespace |
+//! | `rates RATE...` | sets the messages per second of all bundles, which from then on cost CPU time |
+//! | `stop` | drains and closes the broker |
+//!
+//! It must also compile with release 0.9.0.
+
+mod work;
 
 use deedbook::clock::{BootClock, Clock};
 use deedbook::planner::LoadReport;
@@ -11,7 +21,9 @@ use deedbook_postgres::FencedStore;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::{sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::{interval, sleep, timeout};
+use work::Worker;
 
 const SECOND: Duration = Duration::from_secs(1);
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -52,19 +64,37 @@ fn main() -> Result<(), HookError> {
     channel.report(LoadReport::new().limit("load", limit as f64));
     channel.ready().wait()?;
     println!("ready");
-    runtime.spawn(serve(channel.clone()));
+    let rates = watch::Sender::new(Vec::new());
+    runtime.spawn(serve(channel.clone(), rates.subscribe()));
 
     for line in std::io::stdin().lines() {
-        let line = line?;
-        if line == "stop" {
-            return runtime.block_on(stop(&channel));
+        match Vec::from_iter(line?.split(' ')).as_slice() {
+            ["place", count, owners @ ..] => place(&channel, count.parse()?, owners)?,
+            ["create", name] => {
+                _ = channel
+                    .ensure_namespace(&name.parse()?, None)
+                    .wait_result()?
+            }
+            ["rates", all @ ..] => {
+                rates.send(all.iter().map(|it| it.parse()).collect::<Result<_, _>>()?)?;
+            }
+            ["stop"] => return runtime.block_on(stop(&channel)),
+            _ => return Err("unknown command".into()),
         }
-        let count = line.strip_prefix("place ").ok_or("unknown command")?;
-        let namespace = "shop/carts".parse()?;
-        let cuts = Cuts::bundles(count.parse()?);
-        channel.ensure_namespace(&namespace, cuts).wait_result()?;
-        channel.place_namespace(&namespace).wait()?;
     }
+    Ok(())
+}
+
+fn place(channel: &Channel<usize>, count: u32, owners: &[&str]) -> Result<(), HookError> {
+    let namespace = "shop/carts".parse()?;
+    let cuts = Cuts::bundles(count);
+    channel.ensure_namespace(&namespace, cuts).wait_result()?;
+    let mut bundles = channel.read(|table| Vec::from_iter(table.rows().map(|row| row.0.clone())));
+    bundles.sort();
+    for (bundle, owner) in bundles.iter().zip(owners) {
+        channel.on(bundle).assign(owner.parse()?).wait_result()?;
+    }
+    channel.place_namespace(&namespace).wait()?;
     Ok(())
 }
 
@@ -84,9 +114,12 @@ fn start(runtime: &Runtime, address: &str, name: BrokerId) -> Result<Channel<usi
 }
 
 /// Records traffic, and reports the broker's state, once a second.
-async fn serve(channel: Channel<usize>) {
+async fn serve(channel: Channel<usize>, rates: watch::Receiver<Vec<usize>>) {
     let mut last_session = None;
+    let mut worker = None;
+    let mut seconds = interval(SECOND);
     loop {
+        seconds.tick().await;
         let status = channel.status();
         // Only the next session tells a lost one from a closed one.
         if let Some(session) = status.session
@@ -99,11 +132,27 @@ async fn serve(channel: Channel<usize>) {
         if status.leader == Some(status.broker) {
             println!("leading");
         }
+        let rates = rates.borrow();
+        let mut messages = 0;
         for served in channel.served() {
-            served.record_traffic(*served, MESSAGE_BYTES * *served);
+            let index = index_of(served.bundle(), rates.len());
+            let rate = rates.get(index).copied().unwrap_or(*served);
+            served.record_traffic(rate, MESSAGE_BYTES * rate);
+            messages += rate;
         }
-        sleep(SECOND).await;
+        if !rates.is_empty() {
+            let start = || {
+                channel.report(LoadReport::new().limit("cpu", work::CORES));
+                Worker::start()
+            };
+            worker.get_or_insert_with(start).handle(messages);
+        }
     }
+}
+
+/// The position of a bundle among `count` of equal width.
+fn index_of(bundle: &BundleId, count: usize) -> usize {
+    (f64::from(bundle.range().lower()) / f64::from(u32::MAX) * count as f64).round() as usize
 }
 
 /// The steps of the tower layer's shutdown, after its delay.

@@ -3,13 +3,14 @@ import collections
 import itertools
 import math
 import random
+import statistics
 import subprocess
 import time
+from pathlib import Path
 
 import servers
-from host import Failure, connections_to, cpu_seconds, network_bytes, until
+from host import Failure, connections_to, cpu_seconds, network_bytes, resident_bytes, until
 
-BUNDLES_PER_BROKER = 50
 REPORT_INTERVAL_S = 30
 # Longer than a session, which lasts 10 s.
 FREEZE_S = 12
@@ -20,10 +21,18 @@ STARTUP_S, PROBE_INTERVAL_S, SHUTDOWN_DELAY_S = (4, 12), 2, 8
 SIGNAL_GAP_S = 0.02
 
 
+def build(libraries):
+    """Returns the path of broker.rs, as built with `today`'s libraries or those of a commit. A path is returned as it is."""
+    if Path(libraries).is_file():
+        return Path(libraries).resolve()
+    commit = [] if libraries == "today" else [libraries]
+    return subprocess.check_output([Path(__file__).resolve().with_name("build"), *commit], text=True).strip()
+
+
 class Broker:
-    def __init__(self, host, program, address, name):
+    def __init__(self, host, program, address, name, share):
         self.name = name
-        self.process = host.spawn(name, [program, address, name, BUNDLES_PER_BROKER], stdin=subprocess.PIPE, text=True)
+        self.process = host.spawn(name, [program, address, name, share], stdin=subprocess.PIPE, text=True)
         self.log = host.enter_context(open(host.directory / f"{name}.log"))
         self.partial_line = ""
         self.bundles = set()
@@ -47,10 +56,10 @@ class Broker:
 class Fleet:
     """New brokers use the programs in turn. The first broker leads until it is stopped or loses its session."""
 
-    def __init__(self, host, server, programs, size, seed):
+    def __init__(self, host, server, programs, size, seed, bundle_count):
         self.host, self.server, self.programs = host, server, itertools.cycle(programs)
         self.random = random.Random(seed)
-        self.bundle_count = size * BUNDLES_PER_BROKER
+        self.bundle_count, self.share = bundle_count, bundle_count // size
         self.all, self.live, self.leaving = [], [], []
         self.connections_max, self.observed_at = 0, 0
         leader = self.add()
@@ -58,12 +67,15 @@ class Fleet:
         for _ in range(size - 1):
             self.add()
         self.until("all brokers are ready", lambda: all(broker.counts["ready"] for broker in self.live))
-        leader.send(f"place {self.bundle_count}")
+        self.place(leader)
         self.settle(SETTLE_S)
+
+    def place(self, leader):
+        leader.send(f"place {self.bundle_count}")
 
     def add(self):
         name = f"shop-{self.random.getrandbits(32):08x}"
-        broker = Broker(self.host, next(self.programs), self.server.address, name)
+        broker = Broker(self.host, next(self.programs), self.server.address, name, self.share)
         self.all.append(broker)
         self.live.append(broker)
         return broker
@@ -127,6 +139,12 @@ class Fleet:
         self.until("all brokers are replaced", step, step=SIGNAL_GAP_S)
         self.settle(0)
 
+    def tenants(self):
+        """A new namespace keeps the log busy, so that brokers keep reading the load reports."""
+        for _ in range(3):
+            self.live[0].send(f"create tenant-{self.random.getrandbits(32):08x}/carts")
+            self.idle()
+
     def freeze(self):
         servers.freeze(self.server, FREEZE_S)
         self.settle(SETTLE_S)
@@ -140,7 +158,7 @@ class Fleet:
     def counts(self):
         events = sum((broker.counts for broker in self.all), collections.Counter())
         return {"seconds": time.monotonic(), "server CPU seconds": cpu_seconds(self.server.process.pid),
-                "MB": network_bytes() / 1e6, "acquired bundles": events["acquire"],
+                "MB on the network": network_bytes() / 1e6, "acquired bundles": events["acquire"],
                 "lost sessions": events["lost-session"], "unclean closes": events["unclean"]}
 
     def measure(self, event):
@@ -151,4 +169,5 @@ class Fleet:
         after = self.counts() | self.server.counts()
         return {name: after[name] - before[name] for name in after} | {
             "most connections": self.connections_max,
+            "MB of the median broker": statistics.median(resident_bytes(broker.process.pid) for broker in self.live) / 1e6,
             "bundles of the fullest broker": max(len(broker.bundles) for broker in self.live)}

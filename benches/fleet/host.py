@@ -6,6 +6,7 @@ import re
 import signal
 import socket
 import subprocess
+import sys
 import time
 from pathlib import Path
 
@@ -33,6 +34,17 @@ class Host(contextlib.ExitStack):
         return process
 
 
+def run(main):
+    """Exits with the result of a function. A signal unwinds it, so that its processes are ended."""
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
+    try:
+        sys.exit(main())
+    except (Failure, OSError, subprocess.CalledProcessError) as error:
+        sys.exit(f"error: {error}")
+    except KeyboardInterrupt:
+        sys.exit(130)
+
+
 def isolate():
     """Moves to a network that has only a loopback device, so that all its traffic is the benchmark's."""
     if ctypes.CDLL(None).unshare(CLONE_NEWNET) != 0:
@@ -53,6 +65,11 @@ def network_bytes():
 def connections_to(port):
     sockets = map(str.split, Path("/proc/self/net/tcp").read_text().splitlines())
     return sum(local.endswith(f":{port:04X}") and state == TCP_ESTABLISHED for _, local, _, state, *_ in sockets)
+
+
+def resident_bytes(pid):
+    """Without the program's code, which its processes share."""
+    return 1024 * int(re.search(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())[1])
 
 
 def children(pid):

@@ -15,10 +15,11 @@ use lifecycle::{EVENTS, Lifecycle, Shape};
 use std::process::ExitCode;
 
 const USAGE: &str = "\
-lifecycle ENGINE BUNDLES NAMESPACES BROKERS [--failing] [EVENT...]
+lifecycle ENGINE BUNDLES NAMESPACES BROKERS [--failing] [--by-load] [EVENT...]
 
 Creates and places the bundles, and prints what each event costs a broker. ENGINE is `memory`, or the
 address of an empty PostgreSQL database or etcd prefix. --failing adds a broker that can open nothing.
+With --by-load, brokers report their load and place by it, and `add-brokers` is not available.
 By default it runs all events:";
 
 fn main() -> ExitCode {
@@ -48,15 +49,17 @@ fn parse(arguments: &[String]) -> Option<(String, Shape, Vec<&str>)> {
     let ([engine, bundles, namespaces, brokers], rest) = arguments.split_first_chunk()?;
     let count = |text: &str| text.parse().ok().filter(|count| *count > 0);
     let mut events = Vec::from_iter(rest.iter().map(String::as_str));
-    events.retain(|event| *event != "--failing");
+    let mut take_flag = |flag| events.extract_if(.., |word| *word == flag).count() > 0;
     let shape = Shape {
         bundles: count(bundles)?,
         namespaces: count(namespaces)?,
         brokers: count(brokers)?,
-        has_failing_broker: events.len() < rest.len(),
+        has_failing_broker: take_flag("--failing"),
+        balances_by_load: take_flag("--by-load"),
     };
     if events.is_empty() {
         events.extend(EVENTS);
+        events.retain(|event| !shape.balances_by_load || *event != "add-brokers");
     }
     let are_known = events.iter().all(|event| EVENTS.contains(event));
     are_known.then(|| (engine.clone(), shape, events))

@@ -105,6 +105,7 @@ pub fn run_events(job: &str) {
         namespaces,
         brokers: BROKERS,
         has_failing_broker: false,
+        balances_by_load: false,
     };
     let memory = Cluster::memory();
     let mut cluster = Lifecycle::start(shape, move || memory.clone());

@@ -5,9 +5,11 @@
 
 use deedbook::balance::{ByCount, Schedule, Switch};
 use deedbook::channel::CommandResult;
+use deedbook::planner::avg::AvgShedder;
+use deedbook::planner::{BundleLoad, LoadReport, Resource};
 use deedbook::{
-    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, Namespace, OwnershipHandler,
-    Pending,
+    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, Namespace,
+    OwnershipHandler, Pending,
 };
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
@@ -49,6 +51,8 @@ pub(crate) struct Shape {
     pub(crate) brokers: usize,
     /// Whether there is one more broker, whose `acquire` always fails.
     pub(crate) has_failing_broker: bool,
+    /// Whether brokers report the load of each bundle, and have `avg` instead of `ByCount`.
+    pub(crate) balances_by_load: bool,
 }
 
 /// What an event has cost. CPU time and memory are those of the process, divided by its brokers.
@@ -122,6 +126,7 @@ impl Lifecycle {
         if matches!(event, "drain" | "close-one" | "crash" | "lose-leader") {
             self.add_brokers(1);
         }
+        self.report_load();
         let brokers_before = self.brokers.len();
         reset_peak_memory();
         let began = now(ClockId::Monotonic);
@@ -138,6 +143,36 @@ impl Lifecycle {
             time: now(ClockId::Monotonic) - began,
             cpu: (now(ClockId::ProcessCPUTime) - cpu_before) / brokers as u32,
             memory: peak_memory().map(|bytes| bytes / brokers),
+        }
+    }
+
+    /// If the brokers balance by load, gives each of them the reports of all.
+    pub(crate) fn report_load(&self) {
+        if !self.shape.balances_by_load {
+            return;
+        }
+        // A broker reads the others' reports when it publishes its own, so that takes two passes.
+        for broker in self.brokers.iter().chain(&self.brokers) {
+            let mut report = LoadReport::new();
+            for served in broker.channel.served() {
+                let mut load = BundleLoad::default();
+                load.short_term.message_rate_in =
+                    f64::from(6 + served.bundle().range().lower() % 9);
+                report.load.traffic = report.load.traffic + load.short_term;
+                report
+                    .load
+                    .bundles
+                    .insert(served.bundle().clone(), Some(load));
+            }
+            let capacity = 20 * self.shape.bundles / self.shape.brokers;
+            let usage = report.load.traffic.messages();
+            report.load.cpu = Some(Resource::new(usage, capacity as f64));
+            broker.channel.report(report);
+        }
+        // A lookup is answered only after the reports that are queued before it.
+        let absent = BundleId::new("no/tenant".parse().unwrap(), KeyRange::FULL);
+        for broker in &self.brokers {
+            let _ = broker.channel.owner(&absent).wait();
         }
     }
 
@@ -193,6 +228,10 @@ impl Lifecycle {
 
     /// Doubles the number of brokers, and waits until the balancer has filled the new ones.
     fn double(&mut self) {
+        assert!(
+            !self.shape.balances_by_load,
+            "add-brokers waits for equal counts, so it needs `ByCount`"
+        );
         self.add_brokers(self.brokers.len());
         self.switch_balancing(Switch::On);
         // A failing broker may be planned to get a share too.
@@ -227,11 +266,13 @@ impl Lifecycle {
         };
         // This schedule has no pause for deploys, which would only add an idle minute.
         let schedule = Schedule::default();
-        let channel = Channel::join((self.connect)(), name.clone())
-            .handler(hooks)
-            .balance(ByCount { schedule })
-            .start()
-            .unwrap();
+        let builder = Channel::join((self.connect)(), name.clone()).handler(hooks);
+        let builder = if self.shape.balances_by_load {
+            builder.balance(AvgShedder::default())
+        } else {
+            builder.balance(ByCount { schedule })
+        };
+        let channel = builder.start().unwrap();
         // Otherwise an event would be charged for evening out the one before it.
         channel.switch_balancing(Switch::Off);
         Broker {
