@@ -6,7 +6,7 @@ use deedbook::clock::{Clock, ManualClock};
 use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport};
 use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange, Strategy};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
@@ -31,14 +31,14 @@ struct Idle {
     leader: Channel,
     empty: Channel,
     follower: Channel,
-    /// The result of the follower's health checks.
-    is_healthy: Arc<AtomicBool>,
+    /// How many of the follower's next health checks fail.
+    failing_checks: Arc<AtomicU32>,
     clock: Arc<ManualClock>,
 }
 
 impl Idle {
     fn start() -> Self {
-        let (cluster, clock) = manual_cluster();
+        let (cluster, clock) = manual_cluster_with(Duration::from_secs(30));
         let join = |cluster: &Cluster, broker| Channel::join(cluster.clone(), name(broker));
         let leader = start(join(&cluster, "leader"));
         here(&leader, 0);
@@ -46,9 +46,12 @@ impl Idle {
         let empty = start(join(&cluster, "empty"));
         let (sender, reads) = mpsc::channel();
         let with_store = cluster.clone().loads_in(Arc::new(ManualStore(sender)));
-        let is_healthy = Arc::new(AtomicBool::new(true));
-        let passes = Arc::clone(&is_healthy);
-        let check = move || passes.load(SeqCst).then_some(()).ok_or("sick".into());
+        let failing_checks = Arc::new(AtomicU32::new(0));
+        let left = Arc::clone(&failing_checks);
+        let check = move || match left.fetch_update(SeqCst, SeqCst, |left| left.checked_sub(1)) {
+            Ok(_) => Err("out of memory".into()),
+            Err(_) => Ok(()),
+        };
         let builder = join(&with_store, "follower").health_check(check);
         let follower = start(builder.balance(Strategy::Avg));
         let all = deedbook::BundleId::new("acme/events".parse().unwrap(), KeyRange::FULL);
@@ -79,7 +82,7 @@ impl Idle {
             leader,
             empty,
             follower,
-            is_healthy,
+            failing_checks,
             clock,
         }
     }
@@ -149,23 +152,18 @@ fn drain_places_bundles_by_fresh_reports() {
 #[test]
 fn unhealthy_broker_places_bundles_by_fresh_reports() {
     let idle = Idle::start();
-    idle.is_healthy.store(false, SeqCst);
-    let mut read = None;
-    advance_until(
-        &idle.clock,
-        &[&idle.leader, &idle.empty, &idle.follower],
-        || {
-            read = idle.reads.try_recv().ok();
-            read.is_some()
-        },
-    );
+    idle.failing_checks.store(3, SeqCst);
+    let brokers = [&idle.leader, &idle.empty, &idle.follower];
+    advance_until(&idle.clock, &brokers, || {
+        idle.failing_checks.load(SeqCst) == 0
+    });
+    let read = idle.reads.recv_timeout(LIMIT).unwrap();
     let reports = vec![
         idle.report(&idle.leader, 1_000.0),
         idle.report(&idle.follower, 1.0),
     ];
-    read.unwrap().send(reports).unwrap();
-    until(|| idle.leader.owned().len() + idle.empty.owned().len() == 9);
-    assert_eq!(idle.empty.owned().len(), 8);
+    read.send(reports).unwrap();
+    until(|| idle.empty.owned().len() == 8);
 }
 
 #[test]

@@ -15,7 +15,6 @@ use tempfile::TempDir;
 
 const DRAIN: [&str; 2] = ["--drain", "broker-1:8080"];
 
-/// `payback` places by scores, and `avg` by traffic.
 const DRAIN_BY_SCORE: [&str; 4] = ["--drain", "broker-1:8080", "--strategy", "payback"];
 
 fn path(cluster: &TempDir) -> &str {
