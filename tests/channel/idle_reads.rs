@@ -18,9 +18,15 @@ impl LoadStore for ManualStore {
     fn publish(&self, _: &BrokerId, _: BrokerLoad) {}
 
     fn collect(&self) -> Vec<Reported> {
+        self.collect_uncached().unwrap_or_default()
+    }
+
+    /// A read that is not answered fails. An empty result could reach the broker after it has
+    /// skipped later reads, and would then count as fresh.
+    fn collect_uncached(&self) -> Option<Vec<Reported>> {
         let (sender, answer) = mpsc::channel();
         let _ = self.0.send(sender);
-        answer.recv().unwrap_or_default()
+        answer.recv().ok()
     }
 }
 
