@@ -67,6 +67,6 @@ fn parse(arguments: &[String]) -> Option<(Shape, &[String])> {
         has_failing_broker: false,
         balances_by_load: true,
     };
-    let are_known = events.iter().all(|event| EVENTS.contains(&event.as_str()));
+    let are_known = events.iter().all(|event| shape.has_event(event));
     are_known.then_some((shape, events))
 }

@@ -58,9 +58,8 @@ fn parse(arguments: &[String]) -> Option<(String, Shape, Vec<&str>)> {
         balances_by_load: take_flag("--by-load"),
     };
     if events.is_empty() {
-        events.extend(EVENTS);
-        events.retain(|event| !shape.balances_by_load || *event != "add-brokers");
+        events.extend(EVENTS.into_iter().filter(|event| shape.has_event(event)));
     }
-    let are_known = events.iter().all(|event| EVENTS.contains(event));
+    let are_known = events.iter().all(|event| shape.has_event(event));
     are_known.then(|| (engine.clone(), shape, events))
 }

@@ -62,24 +62,47 @@ fn base_load_does_not_make_a_successor_seem_full() {
 
 #[test]
 fn successor_that_is_busy_starting_is_filled_up_to_its_limit() {
-    for strategy in BY_LOAD {
-        for (usage, load) in [(600.0, 300.0), (895.0, 100.0)] {
-            let mut cluster = uniform(strategy, 10.0);
-            cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
-            cluster.capacities.insert(node(3), 1_000.0);
-            cluster.report();
-            cluster.remove(0);
-            assert_eq!(cluster.loads()[2], load, "{strategy}");
-        }
+    for (usage, load) in [(600.0, 300.0), (895.0, 100.0)] {
+        let mut cluster = uniform(Strategy::Avg, 10.0);
+        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
+        cluster.capacities.insert(node(3), 1_000.0);
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads()[2], load);
     }
+}
+
+#[test]
+fn successors_in_different_phases_of_their_start_get_equal_shares() {
+    let mut cluster = uniform(Strategy::Avg, 10.0);
+    cluster.base_loads = (0..5).map(node).zip([0.0, 0.0, 0.0, 10.0, 300.0]).collect();
+    cluster
+        .capacities
+        .extend([3, 4].map(|it| (node(it), 1_000.0)));
+    cluster.report();
+    cluster.capacities.remove(&node(1));
+    cluster.remove(0);
+    cluster.remove(1);
+    assert_eq!(cluster.loads(), [300.0; 3]);
+}
+
+/// The others end at 45 points, and only 10 of its 60 can be a base load.
+#[test]
+fn payback_avoids_an_empty_broker_that_has_other_work() {
+    let mut cluster = uniform(Strategy::Payback, 10.0);
+    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 600.0]).collect();
+    cluster.capacities.insert(node(3), 1_000.0);
+    cluster.report();
+    cluster.remove(0);
+    assert_eq!(cluster.loads(), [450.0, 450.0, 0.0]);
 }
 
 /// As the emptiest broker, a successor gets any bundle that is created before its predecessor stops.
 #[test]
 fn first_bundle_does_not_make_a_starting_successor_seem_slow() {
-    for strategy in BY_LOAD {
+    for (strategy, usage) in BY_LOAD.into_iter().zip([300.0, 100.0]) {
         let mut cluster = uniform(strategy, 10.0);
-        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 300.0]).collect();
+        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
         cluster.capacities.insert(node(3), 1_000.0);
         assert_eq!(cluster.place(bundle_of("t/new", 0, 1), 10.0), node(3));
         cluster.report();
@@ -87,6 +110,18 @@ fn first_bundle_does_not_make_a_starting_successor_seem_slow() {
         let load = cluster.loads()[2];
         assert!((280.0..=310.0).contains(&load), "{strategy}: {load}");
     }
+}
+
+#[test]
+fn takeover_of_all_traffic_is_spread() {
+    let bundles = (0..120).map(|n| if n < 30 { (10.0, 0) } else { (0.0, 1 + n % 3) });
+    let mut cluster = Cluster::with_bundles(placement_of(Strategy::Avg), 4, 1, bundles);
+    cluster.report();
+    cluster.capacities.remove(&node(0));
+    cluster.report();
+    cluster.remove(0);
+    let counts = cluster.busy_counts();
+    assert!(counts.iter().all(|count| *count <= 15), "{counts:?}");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Keeps jobs spread when their partitions are placed, so that no round has to move them again.
 
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
-use crate::planner::{ClusterLoad, DenyReason, Placement, Plan, Profiles};
+use crate::planner::{AtRandom, ClusterLoad, DenyReason, Placement, Plan, Profiles};
 
 /// Offers a partition first to the brokers with the fewest of its job, and lets another placement
 /// choose among those. It wraps only default placements: the application's own sees all brokers.
@@ -68,7 +68,9 @@ impl Placement for SpreadJobs {
             return self.inner.anticipate(bundle, candidates);
         };
         let emptiest = self.jobs.emptiest(&job, candidates);
-        let chosen = self.inner.anticipate(bundle, &emptiest)?;
+        // The counts of a job can be predicted even if the choice among equals cannot.
+        let chosen = self.inner.anticipate(bundle, &emptiest);
+        let chosen = chosen.or_else(|| AtRandom::default().place(bundle, &emptiest))?;
         self.jobs.locate(bundle, Some(&chosen));
         Some(chosen)
     }
@@ -115,5 +117,29 @@ impl JobCounts {
             let counts = self.counts.entry(broker.clone()).or_default();
             *counts.entry(job).or_default() += 1;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::KeyRange;
+
+    #[test]
+    fn partitions_of_an_earlier_departure_count_without_a_balancer() {
+        let [old, new] = ["old", "new"].map(|name| name.parse::<BrokerId>().unwrap());
+        let both = [old.clone(), new.clone()];
+        let job: Namespace = "shop/emails".parse().unwrap();
+        let partition = |index| BundleId::new(job.job_partition(index).unwrap(), KeyRange::FULL);
+        let mut placement = SpreadJobs::around(Box::new(AtRandom::default()));
+        for index in 0..4 {
+            placement.follow(&partition(index), Some(&old));
+        }
+        for index in 4..8 {
+            let chosen = placement.anticipate(&partition(index), &both);
+            assert_eq!(chosen.as_ref(), Some(&new));
+        }
+        let chosen = [8, 9].map(|index| placement.place(&partition(index), &both));
+        assert_ne!(chosen[0], chosen[1]);
     }
 }

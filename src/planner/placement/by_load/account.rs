@@ -1,7 +1,7 @@
 //! The expected load of one broker.
 
 use crate::ids::{IdMap, Namespace};
-use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report};
+use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report, Scoring};
 
 /// The most points that are taken for the base load of a process. More may be the load of other
 /// programs, which placement must respect. It is below the 15 points at which strategies act, so a
@@ -36,8 +36,6 @@ struct Gauge {
     reported: f64,
     /// The part of the usage that does not count when brokers are compared.
     discount: f64,
-    /// The points that its bundles do not explain, if it is nearly empty.
-    startup_points: Option<f64>,
     /// What traffic costs on it, relative to the median broker.
     cost: f64,
     /// The points per unit.
@@ -53,7 +51,6 @@ impl Account {
             usage: 0.0,
             reported: 0.0,
             discount: 0.0,
-            startup_points: None,
             cost: 1.0,
             slope: dimension.average_slope(),
             has_limit: dimension.has_limit,
@@ -84,26 +81,17 @@ impl Account {
         self.highest(amounts, |_, more| more)
     }
 
-    /// Returns the points that all nearly empty ones of these brokers have, in a dimension. That is
-    /// taken for the cost of starting, and whatever one of them has beyond it for other work.
-    pub(super) fn startup_points<'a>(all: impl Iterator<Item = &'a Self>, index: usize) -> f64 {
-        let points = all.filter_map(|account| account.gauges.get(index)?.startup_points);
-        points.fold(f64::INFINITY, f64::min)
-    }
-
     /// Returns the points by which it is compared with other brokers, with these amounts added.
     /// A discount is a guess, so it never takes a broker above the limit.
-    pub(super) fn rank_with(&self, amounts: &[f64], startup: &[f64], limit_points: f64) -> f64 {
-        let gauges = self.gauges.iter().zip(amounts).zip(startup);
-        let points = gauges.map(|((gauge, more), startup)| {
+    pub(super) fn rank_with(&self, amounts: &[f64], limit_points: f64) -> f64 {
+        self.highest(amounts, |gauge, more| {
             let usage = gauge.reported + gauge.cost * (gauge.usage - gauge.reported + more);
-            match usage * gauge.slope {
-                points if points > limit_points => points,
-                points if gauge.startup_points.is_some() => points - startup,
-                points => points - gauge.discount * gauge.slope,
+            if usage * gauge.slope > limit_points {
+                usage
+            } else {
+                usage - gauge.discount
             }
-        });
-        points.fold(0.0, f64::max)
+        })
     }
 
     /// Like [`points_with`](Self::points_with), for the dimensions with a limit that they add to.
@@ -152,15 +140,20 @@ impl Account {
     /// broker with few bundles seems to have other work, and under light load it would seem full.
     /// What a base load can explain is discounted, and the rest is taken for a slower or faster
     /// machine. A nearly empty broker has usually just started, so its usage does not show its speed.
-    pub(super) fn calibrate(&mut self, index: usize, listed: f64, typical: f64) {
+    pub(super) fn calibrate(&mut self, index: usize, listed: f64, typical: f64, scoring: &Scoring) {
         let Some(gauge) = self.gauges.get_mut(index).filter(|_| typical > 0.0) else {
             return;
         };
+        let base = typical.min(BASE_POINTS_MAX / gauge.slope);
         if listed < EMPTY_SHARE * typical * self.size {
-            gauge.startup_points = Some((gauge.usage - listed).max(0.0) * gauge.slope);
+            let most = if scoring.expects_other_work {
+                base
+            } else {
+                f64::INFINITY
+            };
+            gauge.discount = (gauge.usage - listed).clamp(0.0, most);
             return;
         }
-        let base = typical.min(BASE_POINTS_MAX / gauge.slope);
         let most = base * (1.0 - listed / typical).max(-1.0);
         gauge.discount = (gauge.usage - listed).clamp(most.min(0.0), most.max(0.0));
         if listed > 0.0 {

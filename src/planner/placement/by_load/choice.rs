@@ -45,18 +45,15 @@ impl<'a> Choice<'a> {
         brokers: &'a [BrokerId],
         preference: impl Fn(&BrokerId) -> Option<f64>,
     ) -> Option<&'a BrokerId> {
-        let mut all = Vec::from_iter(brokers.iter().map(|broker| Candidate {
-            broker,
-            account: self.ledger.account(broker),
-            points: 0.0,
-            preference: preference(broker),
+        let all = Vec::from_iter(brokers.iter().map(|broker| {
+            let account = self.ledger.account(broker);
+            Candidate {
+                broker,
+                account,
+                points: account.rank_with(self.expected.amounts, self.limit_points),
+                preference: preference(broker),
+            }
         }));
-        let amounts = self.expected.amounts;
-        let startup = |index| Account::startup_points(all.iter().map(|it| it.account), index);
-        let startup = Vec::from_iter((0..amounts.len()).map(startup));
-        for it in &mut all {
-            it.points = it.account.rank_with(amounts, &startup, self.limit_points);
-        }
         let mut best = self.coldest(all.clone())?;
         if self.expected.is_new {
             best = self.coldest(self.spread_namespace(all.clone(), best))?;

@@ -23,7 +23,7 @@ pub(in crate::planner) struct Ledger {
     loads: Loads,
     /// The names of the dimensions.
     dimensions: Vec<String>,
-    /// Whether the reports give no bundle a load, so that all count as idle.
+    /// Whether the reports give no bundle a load, so that unknown ones count as idle.
     lacks_traffic: bool,
     /// Whether most bundles of known load are idle.
     pub(super) is_mostly_idle: bool,
@@ -93,10 +93,9 @@ impl Ledger {
         let entry = known.unwrap_or(&UNKNOWN);
         Expected {
             amounts: self.loads.expected(entry),
-            activity: if self.lacks_traffic {
-                Activity::Idle
-            } else {
-                entry.activity
+            activity: match entry.activity {
+                Activity::Unknown if self.lacks_traffic => Activity::Idle,
+                activity => activity,
             },
             is_new: known.is_none(),
         }
@@ -154,7 +153,7 @@ impl Ledger {
         let usable = reports.iter().filter(|it| it.is_usable(dimensions));
         let usable = Vec::from_iter(usable.copied());
         self.read_brokers(&usable, dimensions);
-        self.calibrate(reports, dimensions);
+        self.calibrate(reports, dimensions, scoring);
         self.remove_departed(reports);
         self.add_arrived();
     }
@@ -240,7 +239,7 @@ impl Ledger {
         self.loads.average = dimensions.iter().map(average).collect();
     }
 
-    fn calibrate(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
+    fn calibrate(&mut self, reports: &[Report<'_>], dimensions: &[Dimension], scoring: &Scoring) {
         let dimensions = dimensions.iter().enumerate();
         for (index, _) in dimensions.filter(|(_, dimension)| dimension.resource().is_some()) {
             let mut column = self.loads.amounts.rows().filter_map(|row| row.get(index));
@@ -249,7 +248,7 @@ impl Ledger {
             let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
             for (report, sum) in reports.iter().zip(sums) {
                 if let Some(account) = self.accounts.reported(report.id) {
-                    account.calibrate(index, sum, typical);
+                    account.calibrate(index, sum, typical, scoring);
                 }
             }
         }

@@ -55,6 +55,13 @@ pub(crate) struct Shape {
     pub(crate) balances_by_load: bool,
 }
 
+impl Shape {
+    /// `add-brokers` waits for equal counts, so it needs `ByCount`.
+    pub(crate) fn has_event(self, event: &str) -> bool {
+        EVENTS.contains(&event) && !(self.balances_by_load && event == "add-brokers")
+    }
+}
+
 /// What an event has cost. CPU time and memory are those of the process, divided by its brokers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cost {
@@ -146,7 +153,8 @@ impl Lifecycle {
         }
     }
 
-    /// If the brokers balance by load, gives each of them the reports of all.
+    /// If the brokers balance by load, gives each of them the reports of all. On a server they read
+    /// those in the background, so an event may begin before they have them.
     pub(crate) fn report_load(&self) {
         if !self.shape.balances_by_load {
             return;
@@ -177,6 +185,10 @@ impl Lifecycle {
     }
 
     fn run(&mut self, event: &str) {
+        assert!(
+            self.shape.has_event(event),
+            "this cluster has no event {event}"
+        );
         match event {
             "create" => self.create(),
             "place" => {
@@ -211,7 +223,7 @@ impl Lifecycle {
                 self.add_brokers(self.shape.brokers);
                 self.failing = self.shape.has_failing_broker.then(|| self.join(true));
             }
-            _ => panic!("there is no event {event}; the events are {EVENTS:?}"),
+            _ => unreachable!("each event has an arm"),
         }
     }
 
@@ -228,10 +240,6 @@ impl Lifecycle {
 
     /// Doubles the number of brokers, and waits until the balancer has filled the new ones.
     fn double(&mut self) {
-        assert!(
-            !self.shape.balances_by_load,
-            "add-brokers waits for equal counts, so it needs `ByCount`"
-        );
         self.add_brokers(self.brokers.len());
         self.switch_balancing(Switch::On);
         // A failing broker may be planned to get a share too.
