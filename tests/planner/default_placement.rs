@@ -116,12 +116,12 @@ fn first_bundle_does_not_make_a_starting_successor_seem_slow() {
 fn takeover_of_all_traffic_is_spread() {
     let bundles = (0..120).map(|n| if n < 30 { (10.0, 0) } else { (0.0, 1 + n % 3) });
     let mut cluster = Cluster::with_bundles(placement_of(Strategy::Avg), 4, 1, bundles);
+    cluster.base_loads = (0..4).map(|number| (node(number), 2.0)).collect();
     cluster.report();
     cluster.capacities.remove(&node(0));
     cluster.report();
     cluster.remove(0);
-    let counts = cluster.busy_counts();
-    assert!(counts.iter().all(|count| *count <= 15), "{counts:?}");
+    assert_eq!(cluster.busy_counts(), [10; 3]);
 }
 
 #[test]
