@@ -9,7 +9,7 @@ use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::internal::{HookPool, SimulatedService};
 use deedbook::protocol::{Action, Request, Ticket};
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster, Span};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const POOL: HookPool = HookPool {
@@ -76,18 +76,17 @@ impl Loaded {
     /// Runs until `is_done`. Returns the longest time for which a bundle was between two owners.
     fn run_until(&mut self, is_done: impl Fn(&SimulatedCluster) -> bool) -> Duration {
         let deadline = self.cluster.now().after(seconds(600));
-        let mut pauses = vec![Duration::ZERO; self.bundles.len()];
+        let mut pauses = BTreeMap::<BundleId, Duration>::new();
         while !is_done(&self.cluster) {
             assert!(self.cluster.now() < deadline, "the moves do not end");
             self.cluster.advance(SAMPLE_INTERVAL).unwrap();
             for (bundle, _) in self.cluster.table().in_flight() {
                 if !is_unassigned(&self.cluster, bundle) {
-                    let index = self.bundles.iter().position(|other| other == bundle);
-                    pauses[index.unwrap()] += SAMPLE_INTERVAL;
+                    *pauses.entry(bundle.clone()).or_default() += SAMPLE_INTERVAL;
                 }
             }
         }
-        pauses.into_iter().max().unwrap()
+        pauses.into_values().max().unwrap_or_default()
     }
 
     /// Waits until the commands are done, and returns the longest pause.

@@ -172,6 +172,9 @@ fn patterns() -> Vec<Pattern<'static>> {
     lines.map(pattern).collect()
 }
 
+/// The index of the pattern that shows a case, or why none does.
+type Shown = Result<usize, BTreeSet<&'static str>>;
+
 /// One case.
 #[derive(Debug)]
 struct Case<'a> {
@@ -219,11 +222,8 @@ impl Case<'_> {
         found
     }
 
-    /// Returns the pattern that shows the case, or why none does.
-    fn find_pattern<'p>(
-        &self,
-        patterns: &'p [Pattern<'p>],
-    ) -> Result<usize, BTreeSet<&'static str>> {
+    /// The result does not depend on the expected version, and of the epoch only on the mode.
+    fn find_pattern<'p>(&self, patterns: &'p [Pattern<'p>]) -> Shown {
         let same_states = |pattern: &&Pattern<'_>| {
             pattern.mode == self.mode()
                 && state(pattern.current) == state(self.current)
@@ -333,19 +333,19 @@ fn outcome(case: &Case<'_>, pattern: &Pattern<'_>) -> Vec<(BundleId, Option<Row>
 }
 
 /// Resolves the case, applies it, and compares the result with the patterns.
-fn check(case: &Case<'_>, table: &Table, patterns: &[Pattern<'_>]) -> Option<usize> {
+fn check(case: &Case<'_>, table: &Table, patterns: &[Pattern<'_>], shown: &Shown) -> Option<usize> {
     let entry = case.entry();
     let verdict = resolve_entry(table, at(POSITION), &entry);
     let rejection_reasons = case.rejection_reasons();
-    let shown = case.find_pattern(patterns);
-    let (Ok(index), true) = (&shown, rejection_reasons.is_empty()) else {
-        let reasons: BTreeSet<_> = rejection_reasons
-            .into_iter()
-            .chain(shown.err().unwrap_or_default())
-            .collect();
-        let reported = verdict
-            .expect_err(&format!("accepted, against {reasons:?}: {case:?}"))
-            .name();
+    let (Ok(index), true) = (shown, rejection_reasons.is_empty()) else {
+        let mut reasons = rejection_reasons;
+        if let Err(further) = shown {
+            reasons.extend(further);
+        }
+        let Err(rejection) = verdict else {
+            panic!("accepted, against {reasons:?}: {case:?}");
+        };
+        let reported = rejection.name();
         assert!(
             reasons.contains(reported),
             "{reported} is not among {reasons:?}: {case:?}"
@@ -383,6 +383,7 @@ fn every_case_matches_the_independent_table() {
         let table = table(current, seen, phase);
         for next_record in &requests {
             for author in AUTHORS {
+                let mut shown_by_mode = BTreeMap::new();
                 for (epoch, expected) in EPOCHS
                     .into_iter()
                     .flat_map(|epoch| EXPECTED.map(|v| (epoch, v)))
@@ -397,7 +398,10 @@ fn every_case_matches_the_independent_table() {
                         expected,
                     };
                     count += 1;
-                    if let Some(index) = check(&case, &table, &patterns) {
+                    let shown = shown_by_mode
+                        .entry(case.mode())
+                        .or_insert_with(|| case.find_pattern(&patterns));
+                    if let Some(index) = check(&case, &table, &patterns, shown) {
                         *hits.entry((index, next_record)).or_default() += 1;
                     }
                 }

@@ -26,9 +26,9 @@ pub(crate) fn imports_follow_the_layers(source: &Source<'_>) -> Vec<Finding> {
         return vec![Finding::new(source.path, 1, advice)];
     };
     let mut findings = Vec::new();
-    for (line, named) in source.paths() {
+    for &(line, ref named) in source.paths() {
         let depth = path.len() + usize::from(source.in_test_item(line));
-        let Some(used) = root_item(&named, depth) else {
+        let Some(used) = root_item(named, depth) else {
             continue;
         };
         let advice = match layer(used) {
@@ -74,11 +74,11 @@ pub(crate) fn protocol_parts_are_ordered(source: &Source<'_>) -> Vec<Finding> {
     let Some(own) = index(source.path, "src/protocol/") else {
         return Vec::new();
     };
-    let paths = source.paths().into_iter();
+    let paths = source.paths().iter();
     let later = paths.filter(|(_, named)| index(named, "crate::protocol::") > Some(own));
     let advice = |named| format!("`{named}` is in a later part of the protocol: pass it in");
     later
-        .map(|(line, named)| Finding::new(source.path, line, advice(named)))
+        .map(|(line, named)| Finding::new(source.path, *line, advice(named)))
         .collect()
 }
 
@@ -92,9 +92,12 @@ pub(crate) fn channel_core_has_no_cycle(source: &Source<'_>) -> Vec<Finding> {
         ("src/channel/runtime/core.rs", "crate::channel::load"),
     ];
     let mut findings = Vec::new();
-    for (line, named) in source.paths() {
-        for (importer, imported) in FORBIDDEN {
-            if source.path.starts_with(importer) && named.starts_with(imported) {
+    for (importer, imported) in FORBIDDEN {
+        if !source.path.starts_with(importer) {
+            continue;
+        }
+        for &(line, ref named) in source.paths() {
+            if named.starts_with(imported) {
                 let advice = format!("`{named}` closes a cycle of imports: pass it in");
                 findings.push(Finding::new(source.path, line, advice));
             }

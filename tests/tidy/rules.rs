@@ -36,19 +36,24 @@ pub(crate) fn restricted_imports_stay_in_their_module(source: &Source<'_>) -> Ve
         return Vec::new();
     }
     let mut findings = Vec::new();
-    for (line, path) in source.paths() {
-        for (name, owner, advice) in RESTRICTED_IMPORTS {
-            let in_test = name == "std::fs" && source.is_test(line);
-            if path_contains(&path, name) && !source.path.starts_with(owner) && !in_test {
+    for (name, owner, advice) in RESTRICTED_IMPORTS {
+        // A `use` tree may separate the segments of a name.
+        let is_mentioned = name.split("::").all(|word| source.text.contains(word));
+        if !is_mentioned || source.path.starts_with(owner) {
+            continue;
+        }
+        for &(line, ref path) in source.paths() {
+            if path_contains(path, name) && !(name == "std::fs" && source.is_test(line)) {
                 let text = format!("`{path}`: only {owner} may use `{name}`; {advice}");
                 findings.push(Finding::new(source.path, line, text));
             }
         }
     }
+    findings.sort_by_key(|finding| finding.line);
     findings
 }
 
 /// Whether `name` is a segment of the path.
 fn path_contains(path: &str, name: &str) -> bool {
-    format!("::{path}::").contains(&format!("::{name}::"))
+    path.contains(name) && format!("::{path}::").contains(&format!("::{name}::"))
 }

@@ -1,13 +1,15 @@
 //! A Rust file as the rules see it: tokens without comments and literals, and the spans of items.
 
 use std::ops::RangeInclusive;
+use std::sync::OnceLock;
 
-/// A Rust file. Lines count from 1.
+/// A Rust file. Lines count from 1. It is parsed on demand, because most rules skip most files.
 pub(crate) struct Source<'a> {
     pub(crate) path: &'a str,
     pub(crate) text: &'a str,
-    tokens: Vec<Token<'a>>,
-    tests: Vec<RangeInclusive<usize>>,
+    tokens: OnceLock<Vec<Token<'a>>>,
+    tests: OnceLock<Vec<RangeInclusive<usize>>>,
+    paths: OnceLock<Vec<(usize, String)>>,
 }
 
 /// A word, or one character of punctuation; `::` counts as one.
@@ -19,13 +21,12 @@ struct Token<'a> {
 
 impl<'a> Source<'a> {
     pub(crate) fn new(path: &'a str, text: &'a str) -> Self {
-        let tokens = tokens(text);
-        let tests = test_items(&tokens);
         Self {
             path,
             text,
-            tokens,
-            tests,
+            tokens: OnceLock::new(),
+            tests: OnceLock::new(),
+            paths: OnceLock::new(),
         }
     }
 
@@ -36,7 +37,8 @@ impl<'a> Source<'a> {
 
     /// Whether the line belongs to an item under `#[cfg(test)]`.
     pub(crate) fn in_test_item(&self, line: usize) -> bool {
-        self.tests.iter().any(|lines| lines.contains(&line))
+        let tests = self.tests.get_or_init(|| test_items(self.tokens()));
+        tests.iter().any(|lines| lines.contains(&line))
     }
 
     fn is_test_file(&self) -> bool {
@@ -49,10 +51,18 @@ impl<'a> Source<'a> {
 
     /// Every path in the code, with its line. A `use` tree is expanded: `use a::{b, c::d}` gives
     /// `a::b` and `a::c::d`.
-    pub(crate) fn paths(&self) -> Vec<(usize, String)> {
+    pub(crate) fn paths(&self) -> &[(usize, String)] {
+        self.paths.get_or_init(|| self.parse_paths())
+    }
+
+    fn tokens(&self) -> &[Token<'a>] {
+        self.tokens.get_or_init(|| tokens(self.text))
+    }
+
+    fn parse_paths(&self) -> Vec<(usize, String)> {
         let mut found = Vec::new();
         let mut at = 0;
-        while let Some(token) = self.tokens.get(at) {
+        while let Some(token) = self.tokens().get(at) {
             if token.is_word() {
                 at = self.parse_path(at, "", &mut found);
             } else {
@@ -66,7 +76,7 @@ impl<'a> Source<'a> {
     fn parse_path(&self, start: usize, prefix: &str, found: &mut Vec<(usize, String)>) -> usize {
         let mut at = start;
         let mut path = prefix.to_owned();
-        while let Some(token) = self.tokens.get(at) {
+        while let Some(token) = self.tokens().get(at) {
             path.push_str(token.text);
             at += 1;
             if !self.token_is(at, "::") {
@@ -75,14 +85,14 @@ impl<'a> Source<'a> {
             if self.token_is(at + 1, "{") {
                 return self.parse_use_group(at + 2, &format!("{path}::"), found);
             }
-            let goes_on = self.tokens.get(at + 1).is_some_and(Token::is_segment);
+            let goes_on = self.tokens().get(at + 1).is_some_and(Token::is_segment);
             if !goes_on {
                 break;
             }
             path.push_str("::");
             at += 1;
         }
-        found.push((self.tokens[start].line, path));
+        found.push((self.tokens()[start].line, path));
         at
     }
 
@@ -94,7 +104,7 @@ impl<'a> Source<'a> {
         found: &mut Vec<(usize, String)>,
     ) -> usize {
         let mut at = start;
-        while let Some(token) = self.tokens.get(at) {
+        while let Some(token) = self.tokens().get(at) {
             match token.text {
                 "}" => return at + 1,
                 "as" => at += 2,
@@ -106,7 +116,9 @@ impl<'a> Source<'a> {
     }
 
     fn token_is(&self, at: usize, text: &str) -> bool {
-        self.tokens.get(at).is_some_and(|token| token.text == text)
+        self.tokens()
+            .get(at)
+            .is_some_and(|token| token.text == text)
     }
 }
 
@@ -147,6 +159,7 @@ fn test_items(tokens: &[Token<'_>]) -> Vec<RangeInclusive<usize>> {
     tokens
         .windows(mark.len())
         .enumerate()
+        .filter(|(_, window)| window[0].text == mark[0])
         .filter(|(_, window)| window.iter().map(|token| token.text).eq(mark))
         .map(|(at, window)| {
             let end = item_end(tokens, at + mark.len());
@@ -161,6 +174,11 @@ fn tokens(text: &str) -> Vec<Token<'_>> {
     let mut line = 1;
     let mut start = 0;
     while let Some(first) = text.as_bytes().get(start) {
+        // A shortcut for indentation.
+        if *first == b' ' {
+            start += 1;
+            continue;
+        }
         let rest = &text[start..];
         let opaque = comment_or_literal_length(rest);
         let length = match rest.bytes().position(|byte| !is_word_byte(byte)) {

@@ -134,18 +134,18 @@ restart = "late"
 fn threshold_change_applies_from_its_round() {
     let directory = tempfile::tempdir().unwrap();
     let reports = crate::root().join("scenarios/reports/six-brokers");
-    let first = |events: &str| {
+    let first = |rounds: u32, events: &str| {
         let found = play(
             &directory,
-            &format!("reports = {reports:?}\n[rounds]\nmax = 8\n{events}"),
+            &format!("reports = {reports:?}\n[rounds]\nmax = {rounds}\n{events}"),
         );
         let mut rounds = found["rounds"].as_array().unwrap().iter();
         let first = rounds.find(|round| !round["moves"].as_array().unwrap().is_empty());
         first.unwrap()["round"].as_u64().unwrap()
     };
-    assert_eq!(first(""), 8);
+    assert_eq!(first(8, ""), 8);
     let event = "[[events]]\nround = 3\nshedder = { strategy = \"avg\", low_hits = 1 }\n";
-    assert_eq!(first(event), 3);
+    assert_eq!(first(3, event), 3);
 }
 
 #[test]

@@ -98,7 +98,13 @@ fn interrupted_comparison_keeps_finished_rounds() {
 
 #[test]
 fn interrupted_simulation_keeps_finished_rounds() {
-    let (shown, found) = interrupted(ENDLESS, |_| true);
+    // One round of `ENDLESS` takes seconds with real brokers.
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("small.toml");
+    let reports = root().join("scenarios/reports/scale-out");
+    let rounds = "rounds = { max = 100_000_000, quiet = 100_000_000 }";
+    fs::write(&path, format!("reports = {reports:?}\n{rounds}")).unwrap();
+    let (shown, found) = interrupted(&format!("simulate {}", path.display()), |_| true);
     assert!(shown.contains("of at most 100000000"), "{shown}");
     assert_eq!(found["interrupted"], true);
     assert!(found["end"].is_null());
@@ -120,7 +126,10 @@ fn interrupted_search_keeps_tried_settings() {
 
 #[test]
 fn interrupted_chaos_run_keeps_finished_seeds() {
-    let (shown, found) = interrupted("simulate --chaos --steps 1 --seeds 1000000", |_| true);
+    let (shown, found) = interrupted(
+        "simulate --chaos --steps 1 --seed 0 --seeds 1000000",
+        |_| true,
+    );
     assert!(shown.contains(" of 1000000 seeds"), "{shown}");
     assert!(found["seeds"].as_u64() > Some(0));
 }

@@ -119,14 +119,15 @@ fn run(script: &str) -> std::process::Output {
         .unwrap()
 }
 
-/// The system accepts a part of a write and refuses the rest.
+/// The system accepts a part of a write and refuses the rest: the snapshot has about 140 kB, and the
+/// limit is 200 blocks of 512 bytes.
 #[test]
 fn partial_write_is_reported_and_leaves_no_file() {
     let script = format!(
         r#"cd "{}"
-        "$1" log generate "$2/log" --bundles 100000 --changes 1 >/dev/null
+        "$1" log generate "$2/log" --bundles 10000 --changes 1 >/dev/null
         trap "" XFSZ
-        (ulimit -f 2048; "$1" log compact "$2/log" 2>&1; echo "status $?")
+        (ulimit -f 200; "$1" log compact "$2/log" 2>&1; echo "status $?")
         ls "$2/log" | grep -c part
         "$1" log verify "$2/log" | tail -n 1
         "$1" log compact "$2/log" >/dev/null; echo "status $?"
