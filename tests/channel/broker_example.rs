@@ -3,13 +3,14 @@
 #[path = "../../examples/kv/mod.rs"]
 mod kv;
 
+use deedbook_test_support::fixtures::cases::local_or_ci;
 use kv::{Fences, Load, Report};
 
-fn run(fences: Fences) -> Report {
+fn run(fences: Fences, late_writes_max: u64) -> Report {
     let load = Load {
         seed: 7,
         seconds_max: 300,
-        late_writes_max: 10,
+        late_writes_max,
         fences,
     };
     let report = kv::run(load).unwrap();
@@ -19,7 +20,7 @@ fn run(fences: Fences) -> Report {
 
 #[test]
 fn fencing_rejects_stale_writes() {
-    let report = run(Fences::Checked);
+    let report = run(Fences::Checked, local_or_ci(2, 10));
     assert_eq!(report.violations, 0, "{report:?}");
     assert!(report.refused_by_fence > 0, "{report:?}");
 }
@@ -29,7 +30,7 @@ fn fencing_rejects_stale_writes() {
 #[test]
 #[ignore = "slow; part of scripts/verify slow"]
 fn stale_writes_are_detected_without_fencing() {
-    let report = run(Fences::Ignored);
+    let report = run(Fences::Ignored, 10);
     assert!(report.violations > 0, "{report:?}");
     assert_eq!(report.refused_by_fence, 0, "{report:?}");
 }

@@ -6,6 +6,7 @@ use deedbook::ids::{Epoch, SessionToken};
 use deedbook::log::Members;
 use deedbook::registry::{Error, Registry};
 use deedbook::{BrokerId, Channel, Cluster, Cuts, KeyRange, Route};
+use deedbook_test_support::fixtures::cases::local_or_ci;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -173,7 +174,7 @@ fn place_namespace_at_startup_ends_with_the_bundles_of_a_replaced_pod_served() {
         .wait_result()
         .unwrap();
     old.place_namespace(&namespace).wait().unwrap();
-    for pod in 1..=8 {
+    for pod in 1..=local_or_ci(2, 8) {
         // The successor starts during the close, or after it.
         let closing = old.close(LIMIT);
         if pod % 2 == 0 {

@@ -6,6 +6,7 @@
 //! `DEEDBOOK_KILLS=n` sets the number of kills. `DEEDBOOK_SEED=n` repeats a run, as far as the
 //! timing of the machine allows.
 
+use crate::support::cases::local_or_ci;
 use crate::support::files;
 use deedbook::compactor::{Compactor, Config, End};
 use deedbook::ids::{BundleId, Cuts, EntryId, Epoch, Holder, KeyRange, Namespace};
@@ -25,7 +26,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::thread;
 
-/// The default number of kills.
+/// The number of kills in CI.
 const KILLS: u64 = 25;
 /// The most lines that a process writes before it is killed.
 const LINES_MAX: u64 = 400;
@@ -254,7 +255,7 @@ fn killed_process_loses_no_acknowledged_entry() {
         text.map_or(usual, |text| text.parse::<u64>().expect(name))
     };
     let seed = number("DEEDBOOK_SEED", 1);
-    let kills = number("DEEDBOOK_KILLS", KILLS);
+    let kills = number("DEEDBOOK_KILLS", local_or_ci(6, KILLS));
     let mut dice = ChaCha8Rng::seed_from_u64(seed);
     // One log keeps everything, so that it can be folded from the beginning. The other one trims.
     let logs = [usize::MAX, 2].map(|kept| (kept, tempfile::tempdir().unwrap()));

@@ -1,5 +1,6 @@
 //! Simulations of recorded histories in which brokers and bundles come and go.
 
+use crate::support::cases::local_or_ci;
 use deedbook::ids::{BrokerId, BundleId, Cuts, LogId};
 use deedbook::log::MemoryLog;
 use deedbook::planner::{
@@ -103,7 +104,7 @@ fn cpu(report: &BrokerLoad) -> f64 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(16))]
+    #![proptest_config(ProptestConfig::with_cases(local_or_ci(3, 16)))]
 
     #[test]
     fn simulation_without_moves_reproduces_each_export(steps in steps()) {

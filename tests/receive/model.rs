@@ -6,6 +6,7 @@
 use crate::poll_once;
 use crate::rules::{BATCH_BYTES, BATCH_COUNT, LIMIT, ModelLimit, ModelQueue, QUEUES};
 use deedbook::receive::{Batch, Closed, MemoryLimit, PutError, Queue, Reservation, Reserve};
+use deedbook_test_support::fixtures::cases::local_or_ci;
 use proptest::prelude::*;
 use proptest::test_runner::FileFailurePersistence;
 use std::collections::VecDeque;
@@ -368,7 +369,7 @@ impl World {
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {
-        cases: 400,
+        cases: local_or_ci(40, 400),
         failure_persistence: Some(Box::new(persistence)),
         ..ProptestConfig::default()
     }

@@ -4,7 +4,7 @@
 //! `DEEDBOOK_SEEDS=100..200 cargo test --test sim chosen -- --nocapture` runs other seeds, and
 //! prints one line for each that fails. A single seed prints its whole trace.
 
-use crate::cases::{case_count, quick_or_full, runs_all_cases};
+use crate::cases::{case_count, local_or_ci, quick_or_full, runs_all_cases};
 use deedbook::ids::{BrokerId, LogId};
 use deedbook::log::MemberLog;
 use deedbook::log::file::{Durability, FileLog, SEGMENT_BYTES_MIN};
@@ -39,7 +39,7 @@ fn check(seeds: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn seeds_from_0() {
-    check(0..quick_or_full(2, 45));
+    check(0..local_or_ci(1, quick_or_full(2, 45)));
 }
 
 #[test]
@@ -49,7 +49,7 @@ fn seeds_from_45() {
         6_892, 7_009, 7_276, 75_690,
     ];
     let seeds = (45..90).chain(once_failed);
-    check(seeds.take(quick_or_full(2, usize::MAX)));
+    check(seeds.take(local_or_ci(1, quick_or_full(2, usize::MAX))));
 }
 
 #[test]

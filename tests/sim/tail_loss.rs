@@ -1,7 +1,7 @@
 //! A store that loses the tail of its log: fences never repeat, no key has two owners, and the
 //! brokers rejoin by themselves.
 
-use crate::cases::selected;
+use crate::cases::{selected, selected_locally};
 use deedbook::ids::{BrokerId, BundleId, KeyRange};
 use deedbook::protocol::{Action, Config, Request};
 use deedbook::sim::{Failure, SimulatedCluster, Span, Workload};
@@ -36,7 +36,7 @@ fn run(seed: u64, hold: Duration) -> Result<(), Box<Failure>> {
 #[test]
 fn hold_of_one_lease_keeps_every_invariant() {
     let config = Config::default();
-    for seed in selected(0..8).chain([96]) {
+    for seed in selected_locally([96].into_iter().chain(selected(0..8))) {
         if let Err(failure) = run(seed, config.session_ttl.mul_f64(1.0 + config.drift)) {
             panic!("{failure}");
         }

@@ -1,6 +1,7 @@
 //! The cluster for the tests of embedders, used as an embedder would: with its own hooks, which
 //! open files that must not be open twice, and with all faults.
 
+use crate::cases::{local_or_ci, selected_locally};
 use deedbook::channel::{CommandError, Completion, Ignore, OwnershipHandler};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, Namespace};
 use deedbook::protocol::{Action, Mine, Refused, Request};
@@ -481,8 +482,10 @@ fn run_is_determined_by_its_seed() {
         let lines: Vec<String> = cluster.trace().lines().map(str::to_owned).collect();
         (lines, cluster.event_count())
     };
-    let runs: BTreeMap<u64, _> = (1..=3).map(|seed| (seed, run(seed))).collect();
-    for (seed, first) in &runs {
+    let runs: BTreeMap<u64, _> = (1..=local_or_ci(2, 3))
+        .map(|seed| (seed, run(seed)))
+        .collect();
+    for (seed, first) in selected_locally(&runs) {
         assert_eq!(run(*seed), *first, "seed {seed}");
     }
     assert_ne!(runs[&1], runs[&2]);

@@ -2,7 +2,7 @@
 //! histories, and for a new reader of the compacted log.
 
 use crate::support::book::compacted;
-use crate::support::cases::case_count;
+use crate::support::cases::{case_count, local_or_ci};
 use crate::support::history::{BROKERS, NAMESPACES, World, steps};
 use crate::support::{at, broker, namespace};
 use deedbook::ids::{BrokerId, BundleId, Holder};
@@ -117,7 +117,7 @@ fn check_order(table: &Table) {
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {
-        cases: case_count(300),
+        cases: local_or_ci(10, case_count(300)),
         failure_persistence: Some(Box::new(persistence)),
         ..ProptestConfig::default()
     }

@@ -1,5 +1,6 @@
 //! Conventions for every command: streams, exit statuses, errors of one line.
 
+use crate::cases::selected_locally;
 use crate::{deedbook, root};
 use serde_json::{Value, json};
 use snapbox::IntoData;
@@ -236,6 +237,10 @@ fn highest_seed_is_run() {
         let output: Value = serde_json::from_slice(&run.get_output().stdout).unwrap();
         output["seeds"].clone()
     };
-    assert_eq!(seeds(&["simulate", "--chaos", "--steps", "10"]), json!(1));
-    assert_eq!(seeds(&["simulate", SAMPLE]), json!([u64::MAX]));
+    for (args, expected) in selected_locally([
+        (&["simulate", SAMPLE][..], json!([u64::MAX])),
+        (&["simulate", "--chaos", "--steps", "10"], json!(1)),
+    ]) {
+        assert_eq!(seeds(args), expected);
+    }
 }

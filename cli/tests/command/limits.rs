@@ -1,6 +1,6 @@
 //! Input that is too deep or expands too far is refused within 1 GB, and cannot forge output.
 
-use crate::cases::selected;
+use crate::cases::{selected, selected_locally};
 use crate::load_reports::{directory, reports};
 use crate::{deedbook, root, sample};
 use flate2::Compression;
@@ -67,35 +67,29 @@ fn small_archives_that_expand_hugely_are_refused() {
     let blanks = " ".repeat(1 << 20);
     let tables = "a.a.a.a.a.a.a.a=0\n".repeat(1 << 15);
     let constraints = ["plan", "scenarios/reports/scale-out", "--constraints"];
-    for (command, content, says) in selected([
-        (
-            &["plan"][..],
-            archive("[", &objects, 16),
-            "300000 JSON objects",
-        ),
-        (&["plan"], archive("", &blanks, 2000), "larger than 64 MiB"),
-        (
-            &constraints,
-            archive("", &tables, 4),
-            "300000 dots and brackets",
-        ),
+    let quick = (
+        &["import", "pulsar"][..],
+        ("[\"", &blanks, 2000),
+        "longer than 4 MiB",
+    );
+    let slow = selected([
+        (&["plan"][..], ("[", &objects, 16), "300000 JSON objects"),
+        (&["plan"], ("", &blanks, 2000), "larger than 64 MiB"),
+        (&constraints, ("", &tables, 4), "300000 dots and brackets"),
         (
             &["import", "pulsar"],
-            archive("[[", &objects, 2000),
+            ("[[", &objects, 2000),
             "300000 JSON objects",
         ),
         (
             &["import", "pulsar"],
-            archive("[\"", &blanks, 2000),
-            "longer than 4 MiB",
-        ),
-        (
-            &["import", "pulsar"],
-            archive("x", &blanks, 2000),
+            ("x", &blanks, 2000),
             "250 times its size",
         ),
-    ]) {
-        let printed = refusal(command, &content);
+    ]);
+    for (command, (start, piece, times), says) in selected_locally([quick].into_iter().chain(slow))
+    {
+        let printed = refusal(command, &archive(start, piece, times));
         assert!(printed.contains(says), "{command:?}: {printed}");
     }
 }
@@ -142,7 +136,7 @@ fn settings_within_the_size_limit_are_read_in_linear_time() {
     let keys = String::from_iter((0..50_000).map(|number| format!("k{number}: 1,")));
     let aliases = format!("a: &a {{{keys}}}\nenvFrom: [{}]", "*a,".repeat(150_000));
     let long_key = format!("loadBalancer{}=1", "x".repeat(1_000_000));
-    for settings in [aliases, long_key] {
+    for settings in selected_locally([long_key, aliases]) {
         let input = directory(&[("input", settings + "\nloadBalancerEnabled: true")]);
         // Quadratic work on either file takes minutes of CPU time.
         let output = Command::new("sh")

@@ -6,7 +6,7 @@
 
 mod world;
 
-use crate::support::cases::{case_count, selected};
+use crate::support::cases::{case_count, local_or_ci, selected};
 use crate::support::files;
 use crate::support::files::{builder, files_of, read_all};
 use deedbook::ids::Position;
@@ -314,7 +314,8 @@ fn long_programs_survive_random_faults() {
     if let Some(seed) = number("DEEDBOOK_SEED") {
         return run_long_program(seed);
     }
-    (0..number("DEEDBOOK_SEEDS").unwrap_or(case_count(300).into())).for_each(run_long_program);
+    let usual = local_or_ci(10, case_count(300));
+    (0..number("DEEDBOOK_SEEDS").unwrap_or(usual.into())).for_each(run_long_program);
 }
 
 /// The disk becomes full after each byte in turn. Then space is freed.

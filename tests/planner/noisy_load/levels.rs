@@ -2,6 +2,7 @@
 
 use super::STRATEGIES;
 use super::cluster::{Cluster, Cycle, MINUTE};
+use crate::support::cases::selected_locally;
 use crate::support::load::{broker, cluster_with_bundles};
 use deedbook::planner::{Constraints, Mode, Resource, Settings, Shedder, Strategy};
 
@@ -148,18 +149,19 @@ fn noise_and_periodic_load_move_less_than_a_twentieth_per_hour_at_every_level() 
         |minute| if minute % 10 < 5 { 1.0 } else { 0.4 },
     ];
     for strategy in STRATEGIES {
-        for level in LEVELS {
-            for cycle in cycles {
-                let mut cluster = even_cluster(strategy, 5, level, 12);
-                cluster.noise = 0.4;
-                cluster.cycle = cycle;
-                cluster.run(120 * MINUTE);
-                assert!(
-                    cluster.moved < 2.0 * 0.05,
-                    "{strategy} at {level}: {}",
-                    cluster.moved
-                );
-            }
+        let cases = LEVELS
+            .into_iter()
+            .flat_map(|level| cycles.map(|cycle| (level, cycle)));
+        for (level, cycle) in selected_locally(cases) {
+            let mut cluster = even_cluster(strategy, 5, level, 12);
+            cluster.noise = 0.4;
+            cluster.cycle = cycle;
+            cluster.run(120 * MINUTE);
+            assert!(
+                cluster.moved < 2.0 * 0.05,
+                "{strategy} at {level}: {}",
+                cluster.moved
+            );
         }
     }
 }

@@ -10,15 +10,19 @@ mod scope;
 mod search;
 mod world;
 
-use crate::cases::selected;
+use crate::cases::{local_or_ci, selected};
 use scope::Operation::{Cancel, Close, Drain, Merge, Split, Transfer, Undrain};
 use scope::Scope;
 
 /// Explores each scope under both protocol versions, or those that have its operations.
 fn check(scopes: impl IntoIterator<Item = Scope>) {
+    check_newest_versions(usize::MAX, scopes);
+}
+
+fn check_newest_versions(count: usize, scopes: impl IntoIterator<Item = Scope>) {
     let mut failures = Vec::new();
     for scope in scopes {
-        for version in scope.versions() {
+        for version in scope.versions().rev().take(count) {
             match search::explore(&scope, version) {
                 Ok(states) => println!("{scope}, version {version}: {states} states"),
                 Err(failure) => failures.push(format!("{scope}, version {version}: {failure}")),
@@ -42,7 +46,8 @@ fn transfer_survives_one_fault_or_a_cancellation() {
 #[test]
 fn drain_survives_one_fault() {
     let drain = || Scope::of(2).asking(0, Drain);
-    check(selected([drain().failures(1), drain().hangs(1)]));
+    let scopes = selected([drain().failures(1), drain().hangs(1)]);
+    check_newest_versions(local_or_ci(1, usize::MAX), scopes);
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A spare column is not taken for the time, the shard or the load.
 
 use super::exports::assert_note;
+use crate::cases::selected_locally;
 use deedbook_cli::readers::load_table;
 
 /// Half an hour of four shards with the loads 100 to 400, which grow by one in odd minutes.
@@ -29,7 +30,7 @@ fn table(header: &str, template: &str) -> String {
 
 #[test]
 fn heading_that_the_cells_contradict_needs_the_columns_named() {
-    for (header, template) in [
+    for (header, template) in selected_locally([
         ("time,table,writes,partition_size", "DATE,NAME,LOAD,RANDOM"),
         ("time,table,writes,partition_size", "DATE,NAME,LOAD,FEW"),
         ("time,table,value,key_bytes", "DATE,NUMBER,LOAD,RANDOM"),
@@ -37,7 +38,7 @@ fn heading_that_the_cells_contradict_needs_the_columns_named() {
         ("start,tenant,requests,seconds", "UNIX,NAME,LOAD,RANDOM"),
         ("time,queue,sent,messages_ready", "DATE,NAME,LOAD,RANDOM"),
         ("time,pod,cpu_usage,restarts", "DATE,NAME,MILLICORES,FEW"),
-    ] {
+    ]) {
         let text = table(header, template);
         let error = load_table(text.as_bytes()).expect_err(header);
         let (_, spare) = header.rsplit_once(',').unwrap();
