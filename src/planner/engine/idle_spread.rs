@@ -15,18 +15,20 @@ const RELIEF_MIN: f64 = 0.25;
 /// they have a fifth at most, but constraints can keep all of them on a few brokers.
 const LOAD_MIN: f64 = 0.5;
 
-/// Where the idle bundles are, after the moves so far. The maps are used for lookups only.
+/// Where the idle bundles are, after the moves so far.
 #[derive(Debug, Default)]
 pub(in crate::planner) struct IdleSpread<'a> {
-    idle: IdMap<&'a BundleId, Weight>,
-    shares: IdMap<&'a BrokerId, Share>,
+    /// Used for lookups only, so its order is never visible.
+    shares: IdMap<&'a BrokerId, Share<'a>>,
     /// How many the average broker has.
     average: f64,
 }
 
 /// The idle bundles of one broker.
 #[derive(Debug)]
-struct Share {
+struct Share<'a> {
+    /// Those of its report, by name.
+    reported: Vec<(&'a BundleId, Weight)>,
     count: f64,
     weight: Weight,
     size: f64,
@@ -41,15 +43,6 @@ struct Weight {
     load: f64,
 }
 
-impl Share {
-    /// Adds a bundle with 1, or removes it with -1.
-    fn add(&mut self, weight: Weight, sign: f64) {
-        self.count += sign;
-        self.weight.points += sign * weight.points;
-        self.weight.load += sign * weight.load;
-    }
-}
-
 impl<'a> IdleSpread<'a> {
     /// `amounts` has a row for each bundle of the reports.
     pub(in crate::planner) fn new(
@@ -59,43 +52,29 @@ impl<'a> IdleSpread<'a> {
     ) -> Self {
         let mut spread = Self::default();
         let activities = amounts.activities(dimensions);
-        let count = activities
-            .iter()
-            .filter(|it| **it == Activity::Idle)
-            .count();
-        if count == 0 {
+        if !activities.contains(&Activity::Idle) {
             return spread;
         }
-        spread.idle.reserve(count);
-        spread.average = count as f64 / reports.len() as f64;
-        let averages = Vec::from_iter((0..dimensions.len()).map(|index| {
-            let column = amounts.rows().filter_map(|row| row.get(index));
-            column.filter(|amount| !amount.is_nan()).sum::<f64>() / reports.len() as f64
-        }));
+        let units = Vec::from_iter(dimensions.iter().map(|it| Weight::of_unit(it, reports)));
         let mut rows = activities.into_iter().zip(amounts.rows());
         for (report, size) in reports.iter().zip(Dimension::sizes(dimensions, reports)) {
             let mut share = Share {
+                reported: Vec::new(),
                 count: 0.0,
                 weight: Weight::default(),
                 size,
             };
             for (bundle, (activity, row)) in report.load.bundles.keys().zip(&mut rows) {
                 if activity == Activity::Idle {
-                    let limited = dimensions.iter().zip(row).filter(|(it, _)| it.has_limit);
-                    let points = limited.map(|(it, amount)| amount * it.average_slope());
-                    let loads = dimensions.iter().zip(row).zip(&averages);
-                    let loads = loads.filter(|((it, _), _)| !it.is_shared_equally());
-                    let loads = loads.map(|((_, amount), average)| amount / average);
-                    let weight = Weight {
-                        points: points.fold(0.0, f64::max),
-                        load: loads.fold(0.0, f64::max),
-                    };
-                    spread.idle.insert(bundle, weight);
+                    let weight = Weight::of_amounts(row, &units);
+                    share.reported.push((bundle, weight));
                     share.add(weight, 1.0);
                 }
             }
+            spread.average += share.count;
             spread.shares.insert(report.id, share);
         }
+        spread.average /= reports.len() as f64;
         spread
     }
 
@@ -107,29 +86,68 @@ impl<'a> IdleSpread<'a> {
         (from, to): (&BrokerId, &BrokerId),
         headroom: f64,
     ) -> Result<(), KeepReason> {
-        if self.idle.contains_key(bundle)
-            && let (Some(from), Some(to)) = (self.shares.get(from), self.shares.get(to))
+        if let (Some(from), Some(to)) = (self.shares.get(from), self.shares.get(to))
             && (to.count + 1.0) / to.size > self.average.max(from.count / from.size)
             && from.weight.points / from.size < RELIEF_MIN * headroom
             && from.weight.load / from.size < LOAD_MIN
+            && from.weight_of(bundle).is_some()
         {
             return Err(KeepReason::Negligible);
         }
         Ok(())
     }
 
+    /// Records that a bundle leaves the broker that has reported it, or returns to it.
     pub(in crate::planner) fn record_move(
         &mut self,
         bundle: &BundleId,
         (from, to): (&BrokerId, &BrokerId),
     ) {
-        let Some(weight) = self.idle.get(bundle) else {
+        let reported_by = |broker| self.shares.get(broker)?.weight_of(bundle);
+        let Some(weight) = reported_by(from).or_else(|| reported_by(to)) else {
             return;
         };
         for (broker, change) in [(from, -1.0), (to, 1.0)] {
             if let Some(share) = self.shares.get_mut(broker) {
-                share.add(*weight, change);
+                share.add(weight, change);
             }
         }
+    }
+}
+
+impl Share<'_> {
+    fn weight_of(&self, bundle: &BundleId) -> Option<Weight> {
+        let index = self.reported.binary_search_by_key(&bundle, |it| it.0);
+        Some(self.reported.get(index.ok()?)?.1)
+    }
+
+    /// Adds a bundle with 1, or removes it with -1.
+    fn add(&mut self, weight: Weight, sign: f64) {
+        self.count += sign;
+        self.weight.points += sign * weight.points;
+        self.weight.load += sign * weight.load;
+    }
+}
+
+impl Weight {
+    fn of_unit(dimension: &Dimension, reports: &[Report<'_>]) -> Self {
+        let total: f64 = reports.iter().filter_map(|it| dimension.usage(it)).sum();
+        let mut unit = Self::default();
+        if dimension.has_limit {
+            unit.points = dimension.average_slope();
+        }
+        if total > 0.0 && !dimension.is_shared_equally() {
+            unit.load = reports.len() as f64 / total;
+        }
+        unit
+    }
+
+    /// Takes the dimension in which the amounts weigh most. `max` ignores the unknown ones.
+    fn of_amounts(amounts: &[f64], units: &[Self]) -> Self {
+        let weigh = |most: Self, (amount, unit): (&f64, &Self)| Self {
+            points: most.points.max(amount * unit.points),
+            load: most.load.max(amount * unit.load),
+        };
+        amounts.iter().zip(units).fold(Self::default(), weigh)
     }
 }

@@ -38,12 +38,21 @@ impl Amounts {
     pub(in crate::planner) fn reported(reports: &[Report<'_>], dimensions: &[Dimension]) -> Self {
         let width = dimensions.len();
         let rows: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
-        let mut values = Vec::with_capacity(rows * width);
+        let mut values = vec![f64::NAN; rows * width];
+        let mut rest = values.as_mut_slice();
         for report in reports {
-            for (bundle, load) in &report.load.bundles {
-                let traffic = load.as_ref().map(|load| &load.short_term);
-                let amount = |it: &Dimension| it.amount(report, bundle, traffic);
-                values.extend(dimensions.iter().map(|it| amount(it).unwrap_or(f64::NAN)));
+            // Going through one dimension at a time is faster, but walking the map for each is not.
+            let bundles = Vec::from_iter(&report.load.bundles);
+            let own;
+            (own, rest) = rest.split_at_mut(bundles.len() * width);
+            for (index, dimension) in dimensions.iter().enumerate() {
+                for (row, (bundle, load)) in own.chunks_exact_mut(width).zip(&bundles) {
+                    let traffic = load.as_ref().map(|load| &load.short_term);
+                    let amount = dimension.amount(report, bundle, traffic);
+                    if let (Some(value), Some(amount)) = (row.get_mut(index), amount) {
+                        *value = amount;
+                    }
+                }
             }
         }
         Self { values, width }
@@ -72,7 +81,7 @@ impl Amounts {
             if dimension.is_shared_equally() {
                 continue;
             }
-            let column = self.values.iter().skip(index).step_by(self.width).copied();
+            let column = self.rows().filter_map(move |row| row.get(index).copied());
             let threshold = busy_threshold(column.clone().filter(|amount| !amount.is_nan()));
             for (activity, amount) in activities.iter_mut().zip(column) {
                 if amount >= threshold {
@@ -103,13 +112,13 @@ impl Amounts {
 
 /// Returns the load from which one of these bundles is busy. Equal loads are treated alike.
 fn busy_threshold(loads: impl Iterator<Item = f64> + Clone) -> f64 {
-    let (count, total) = loads.clone().fold((0.0, 0.0), |(count, total), load| {
-        (count + 1.0, total + load)
-    });
-    let load_max: f64 = IDLE_RATIO * total / count;
-    let mut light = Vec::from_iter(loads.filter(|load| *load <= load_max));
+    let (count, total) = count_and_sum(loads.clone());
+    let load_max = IDLE_RATIO * total / count as f64;
+    let light = loads.filter(|load| *load <= load_max);
+    let (mut idle_count, light_total) = count_and_sum(light.clone());
     let mut threshold = load_max.next_up();
-    if light.iter().sum::<f64>() > IDLE_SHARE * total {
+    if light_total > IDLE_SHARE * total {
+        let mut light = Vec::from_iter(light);
         light.sort_unstable_by(f64::total_cmp);
         let mut sum = 0.0;
         let first_busy = light.iter().copied().find(|load| {
@@ -117,11 +126,15 @@ fn busy_threshold(loads: impl Iterator<Item = f64> + Clone) -> f64 {
             sum > IDLE_SHARE * total
         });
         threshold = first_busy.unwrap_or(threshold);
-        light.retain(|load| *load < threshold);
+        idle_count = light.partition_point(|load| *load < threshold);
     }
-    if light.len() < IDLE_COUNT_MIN {
+    if idle_count < IDLE_COUNT_MIN {
         0.0
     } else {
         threshold
     }
+}
+
+fn count_and_sum(loads: impl Iterator<Item = f64>) -> (usize, f64) {
+    loads.fold((0, 0.0), |(count, sum), load| (count + 1, sum + load))
 }

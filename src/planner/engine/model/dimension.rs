@@ -268,7 +268,8 @@ impl Dimension {
     }
 
     /// Returns the amount of a bundle; `None` without a usable number.
-    #[inline]
+    // Inlined into a loop over bundles, it chooses its case only once.
+    #[inline(always)]
     pub(in crate::planner) fn amount(
         &self,
         report: &Report<'_>,
