@@ -86,6 +86,26 @@ fn successors_in_different_phases_of_their_start_get_equal_shares() {
     assert_eq!(cluster.loads(), [300.0; 3]);
 }
 
+/// If its bundles arrive late in its first measurement, it reports several times the CPU of its start.
+#[test]
+fn usage_of_a_broker_counts_only_once_it_has_had_its_bundles_for_a_while() {
+    for strategy in BY_LOAD {
+        for (reports, load) in [(1, 300.0), (3, 150.0)] {
+            let mut cluster = uniform(strategy, 10.0);
+            cluster.base_loads = (0..5).map(|number| (node(number), 0.0)).collect();
+            cluster
+                .capacities
+                .extend([3, 4].map(|it| (node(it), 1_000.0)));
+            cluster.report();
+            cluster.remove(0);
+            cluster.base_loads.insert(node(3), 1_500.0);
+            (0..reports).for_each(|_| cluster.report());
+            cluster.remove(1);
+            assert_eq!(cluster.loads()[1], load, "{strategy}, {reports}");
+        }
+    }
+}
+
 /// The others end at 45 points, and only 10 of its 60 can be a base load.
 #[test]
 fn payback_avoids_an_empty_broker_that_has_other_work() {

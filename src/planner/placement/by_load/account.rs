@@ -162,6 +162,13 @@ impl Account {
         }
     }
 
+    /// Replaces the usage in its report.
+    pub(super) fn assume_usage(&mut self, index: usize, usage: f64) {
+        if let Some(gauge) = self.gauges.get_mut(index) {
+            (gauge.usage, gauge.reported) = (usage, usage);
+        }
+    }
+
     /// Adds amounts with 1, or removes them with -1.
     pub(super) fn add_load(&mut self, amounts: &[f64], sign: i8) {
         for (gauge, amount) in self.gauges.iter_mut().zip(amounts) {

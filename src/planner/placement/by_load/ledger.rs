@@ -12,6 +12,9 @@ use crate::planner::input::score;
 /// For how many rounds of reports the load of a bundle without a broker is remembered.
 const REPORTS_KEPT: u8 = 3;
 
+/// For how many rounds of reports a bundle is new to its broker. A measurement spans two.
+const REPORTS_TO_SETTLE: u8 = 2;
+
 /// The row of a bundle whose load is unknown. An `Option` would enlarge every entry.
 const NO_ROW: u32 = u32::MAX;
 
@@ -39,6 +42,8 @@ struct Entry {
     activity: Activity,
     /// [`REPORTS_KEPT`] if its load is from the last reports.
     reports_left: u8,
+    /// For how many more rounds of reports it counts as having just moved.
+    unsettled_for: u8,
     /// Whether the usage in its broker's report included it when the reports were read.
     is_included: bool,
 }
@@ -120,6 +125,10 @@ impl Ledger {
         };
         let before = std::mem::replace(&mut entry.broker, broker.cloned());
         if before != entry.broker {
+            // Without a row, the bundle is new, or is only being read from the table.
+            if self.follows_table && entry.row != NO_ROW {
+                entry.unsettled_for = REPORTS_TO_SETTLE;
+            }
             let amounts = self.loads.expected(entry);
             self.accounts
                 .shift(bundle, entry.activity, amounts, before.as_ref(), broker);
@@ -155,6 +164,9 @@ impl Ledger {
         self.read_brokers(&usable, dimensions);
         self.calibrate(reports, dimensions, scoring);
         self.remove_departed(reports);
+        for entry in self.bundles.values_mut() {
+            entry.unsettled_for = entry.unsettled_for.saturating_sub(1);
+        }
         self.add_arrived();
     }
 
@@ -240,18 +252,31 @@ impl Ledger {
     }
 
     fn calibrate(&mut self, reports: &[Report<'_>], dimensions: &[Dimension], scoring: &Scoring) {
+        let settled = Vec::from_iter(reports.iter().map(|report| self.is_settled(report)));
         let dimensions = dimensions.iter().enumerate();
         for (index, _) in dimensions.filter(|(_, dimension)| dimension.resource().is_some()) {
             let mut column = self.loads.amounts.rows().filter_map(|row| row.get(index));
             let sum = |report: &Report<'_>| column.by_ref().take(report.load.bundles.len()).sum();
             let sums: Vec<f64> = reports.iter().map(sum).collect();
             let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
-            for (report, sum) in reports.iter().zip(sums) {
-                if let Some(account) = self.accounts.reported(report.id) {
-                    account.calibrate(index, sum, typical, scoring);
+            for ((report, sum), is_settled) in reports.iter().zip(sums).zip(&settled) {
+                match self.accounts.reported(report.id) {
+                    Some(account) if *is_settled => account.calibrate(index, sum, typical, scoring),
+                    Some(account) => account.assume_usage(index, sum),
+                    None => {}
                 }
             }
         }
+    }
+
+    /// Whether a broker has had at least half of the bundles in its report for a whole measurement.
+    /// Otherwise its usage is extrapolated, which also multiplies the cost of its start.
+    fn is_settled(&self, report: &Report<'_>) -> bool {
+        let listed = report.load.bundles.keys();
+        let entries = listed.filter_map(|bundle| self.bundles.get(bundle));
+        let arrived =
+            entries.filter(|it| it.unsettled_for > 0 && it.broker.as_ref() == Some(report.id));
+        2 * arrived.count() <= report.load.bundles.len()
     }
 
     /// Subtracts the bundles that have left a broker since its report.
@@ -302,6 +327,7 @@ impl Entry {
             row: NO_ROW,
             activity: Activity::Unknown,
             reports_left: 0,
+            unsettled_for: 0,
             is_included: false,
         }
     }
