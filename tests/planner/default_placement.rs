@@ -117,6 +117,20 @@ fn payback_avoids_an_empty_broker_that_has_other_work() {
     assert_eq!(cluster.loads(), [450.0, 450.0, 0.0]);
 }
 
+/// It gets a few bundles of the first broker. With 500 messages of other work, an even score leaves it 200 of the 900.
+#[test]
+fn payback_still_sees_other_work_after_a_few_bundles_have_arrived() {
+    let mut cluster = uniform(Strategy::Payback, 10.0);
+    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 500.0]).collect();
+    cluster.capacities.insert(node(3), 1_000.0);
+    cluster.report();
+    cluster.remove(0);
+    assert!(cluster.loads()[2] > 0.0);
+    cluster.report();
+    cluster.remove(1);
+    assert!(cluster.loads()[1] <= 300.0, "{:?}", cluster.loads());
+}
+
 /// As the emptiest broker, a successor gets any bundle that is created before its predecessor stops.
 #[test]
 fn first_bundle_does_not_make_a_starting_successor_seem_slow() {

@@ -140,12 +140,27 @@ impl Account {
     /// broker with few bundles seems to have other work, and under light load it would seem full.
     /// What a base load can explain is discounted, and the rest is taken for a slower or faster
     /// machine. A nearly empty broker has usually just started, so its usage does not show its speed.
-    pub(super) fn calibrate(&mut self, index: usize, listed: f64, typical: f64, scoring: &Scoring) {
+    ///
+    /// Until its bundles have settled, its usage may be extrapolated, which also multiplies the cost
+    /// of its start. It is then taken to be `listed`.
+    pub(super) fn calibrate(
+        &mut self,
+        index: usize,
+        (listed, typical): (f64, f64),
+        is_settled: bool,
+        scoring: &Scoring,
+    ) {
         let Some(gauge) = self.gauges.get_mut(index).filter(|_| typical > 0.0) else {
             return;
         };
+        let is_nearly_empty = listed < EMPTY_SHARE * typical * self.size;
+        let may_have_other_work = is_nearly_empty && scoring.expects_other_work;
+        if !is_settled && listed > 0.0 && !may_have_other_work {
+            (gauge.usage, gauge.reported) = (listed, listed);
+            return;
+        }
         let base = typical.min(BASE_POINTS_MAX / gauge.slope);
-        if listed < EMPTY_SHARE * typical * self.size {
+        if is_nearly_empty {
             let most = if scoring.expects_other_work {
                 base
             } else {
@@ -159,13 +174,6 @@ impl Account {
         if listed > 0.0 {
             let cost = (gauge.usage - gauge.discount) / listed;
             gauge.cost = cost.clamp(INFERENCE_FACTOR_MAX.recip(), INFERENCE_FACTOR_MAX);
-        }
-    }
-
-    /// Replaces the usage in its report.
-    pub(super) fn assume_usage(&mut self, index: usize, usage: f64) {
-        if let Some(gauge) = self.gauges.get_mut(index) {
-            (gauge.usage, gauge.reported) = (usage, usage);
         }
     }
 

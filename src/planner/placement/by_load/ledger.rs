@@ -12,7 +12,7 @@ use crate::planner::input::score;
 /// For how many rounds of reports the load of a bundle without a broker is remembered.
 const REPORTS_KEPT: u8 = 3;
 
-/// For how many rounds of reports a bundle is new to its broker. A measurement spans two.
+/// In how many reports of its broker a bundle counts as new there. A measurement spans two.
 const REPORTS_TO_SETTLE: u8 = 2;
 
 /// The row of a bundle whose load is unknown. An `Option` would enlarge every entry.
@@ -42,7 +42,7 @@ struct Entry {
     activity: Activity,
     /// [`REPORTS_KEPT`] if its load is from the last reports.
     reports_left: u8,
-    /// For how many more rounds of reports it counts as having just moved.
+    /// In how many more reports of its broker it counts as having just moved.
     unsettled_for: u8,
     /// Whether the usage in its broker's report included it when the reports were read.
     is_included: bool,
@@ -164,9 +164,6 @@ impl Ledger {
         self.read_brokers(&usable, dimensions);
         self.calibrate(reports, dimensions, scoring);
         self.remove_departed(reports);
-        for entry in self.bundles.values_mut() {
-            entry.unsettled_for = entry.unsettled_for.saturating_sub(1);
-        }
         self.add_arrived();
     }
 
@@ -260,17 +257,14 @@ impl Ledger {
             let sums: Vec<f64> = reports.iter().map(sum).collect();
             let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
             for ((report, sum), is_settled) in reports.iter().zip(sums).zip(&settled) {
-                match self.accounts.reported(report.id) {
-                    Some(account) if *is_settled => account.calibrate(index, sum, typical, scoring),
-                    Some(account) => account.assume_usage(index, sum),
-                    None => {}
+                if let Some(account) = self.accounts.reported(report.id) {
+                    account.calibrate(index, (sum, typical), *is_settled, scoring);
                 }
             }
         }
     }
 
     /// Whether a broker has had at least half of the bundles in its report for a whole measurement.
-    /// Otherwise its usage is extrapolated, which also multiplies the cost of its start.
     fn is_settled(&self, report: &Report<'_>) -> bool {
         let listed = report.load.bundles.keys();
         let entries = listed.filter_map(|bundle| self.bundles.get(bundle));
@@ -291,6 +285,7 @@ impl Ledger {
                 };
                 if entry.broker.as_ref() == Some(report.id) {
                     entry.is_included = true;
+                    entry.unsettled_for = entry.unsettled_for.saturating_sub(1);
                     account.count_activity(entry.activity, 1);
                 } else {
                     account.add_load(amounts, -1);
