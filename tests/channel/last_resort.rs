@@ -1,6 +1,6 @@
 //! A drained broker serves what the application's placement gives to no other broker.
 
-use super::setup::{LIMIT, manual_cluster, name, start, until, whole};
+use super::setup::{LIMIT, advance_until, manual_cluster, name, start, until, whole};
 use deedbook::planner::Placement;
 use deedbook::{BrokerId, BundleId, Channel};
 
@@ -18,9 +18,9 @@ impl Placement for OnlyGpus {
 
 #[test]
 fn drained_broker_takes_a_bundle_that_returns_after_it_was_declined() {
-    let (cluster, _clock) = manual_cluster();
+    let (cluster, clock) = manual_cluster();
     let join = |broker| start(Channel::join(cluster.clone(), name(broker)).placement(OnlyGpus));
-    let [_plain, drained, owner] = ["plain", "gpu-1", "gpu-2"].map(join);
+    let [plain, drained, owner] = ["plain", "gpu-1", "gpu-2"].map(join);
     drained.drain(&name("gpu-1")).wait_result().unwrap();
     // That signal tells the others that it is a last resort.
     until(|| owner.read(|table| table.signals().next().is_some()));
@@ -33,6 +33,9 @@ fn drained_broker_takes_a_bundle_that_returns_after_it_was_declined() {
         .wait_result()
         .unwrap();
 
-    let _closing = owner.close(LIMIT);
-    until(|| drained.owned().contains(&bundle));
+    assert!(owner.close(LIMIT).wait_for(LIMIT).is_some());
+    // If the bundle returns only after its owner has left, the leader's next round reassigns it.
+    advance_until(&clock, &[&plain, &drained], || {
+        drained.owned().contains(&bundle)
+    });
 }
