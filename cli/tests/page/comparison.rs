@@ -17,7 +17,7 @@ fn page_shows_what_moved_and_why() {
             "scenarios/six-brokers.toml",
             "--strategy",
             // One of these must win clearly, because a tie marks no column.
-            "threshold,global,overload",
+            "uniform,global,overload",
         ])
         .args(["--seeds", "2", "--report", page.to_str().unwrap()])
         .assert()
