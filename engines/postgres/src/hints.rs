@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_postgres::{Client, Config};
 
-/// A log that has not changed for this long is quiet. Readers of a busier one poll often enough.
+/// A log whose records are this far apart is quiet. Readers of a busier one poll often enough.
 const QUIET: Duration = Duration::from_millis(40);
 
 /// How many notifications all brokers together send after a quiet period: enough for a few
@@ -51,8 +51,10 @@ struct Burst {
 }
 
 impl Burst {
-    fn note_change(&mut self, now: Tick) {
-        if now.since(self.changed_at) >= QUIET {
+    /// The time since the last change is shared by all new records. Otherwise a slow poll would make a
+    /// busy log seem quiet, and its notifications would slow the server down further.
+    fn note_change(&mut self, now: Tick, records: u64) {
+        if now.since(self.changed_at).div_duration_f64(QUIET) >= records as f64 {
             self.notifications = 0;
         }
         self.changed_at = now;
@@ -99,10 +101,10 @@ impl Hints {
         *self.burst.lock() = Some(Burst::default());
     }
 
-    /// A record has been read or written for the first time.
-    pub(crate) fn note_change(&self) {
+    /// A read or write has shown that the log has grown by this many records.
+    pub(crate) fn note_change(&self, records: u64) {
         if let Some(burst) = &mut *self.burst.lock() {
-            burst.note_change(BootClock.now());
+            burst.note_change(BootClock.now(), records);
         }
     }
 
@@ -154,11 +156,11 @@ impl Hints {
 mod tests {
     use super::*;
 
-    /// How many of 100 writes, this far apart, send a notification.
-    fn announced(gap: Duration) -> usize {
+    /// How many of 100 writes, this far apart, send a notification. The log grows by `records` with each.
+    fn announced(gap: Duration, records: u64) -> usize {
         let mut burst = Burst::default();
         let write = |number: &u32| {
-            burst.note_change(Tick::ZERO.after(gap * *number));
+            burst.note_change(Tick::ZERO.after(gap * *number), records);
             let is_sent = burst.allows_more();
             burst.note_notification();
             is_sent
@@ -168,7 +170,12 @@ mod tests {
 
     #[test]
     fn busy_log_notifies_only_for_its_first_writes() {
-        assert_eq!(announced(QUIET / 2), BURST_MAX as usize);
-        assert_eq!(announced(QUIET), 100);
+        assert_eq!(announced(QUIET / 2, 1), BURST_MAX as usize);
+        assert_eq!(announced(QUIET, 1), 100);
+    }
+
+    #[test]
+    fn busy_log_does_not_seem_quiet_to_a_slow_reader() {
+        assert_eq!(announced(QUIET * 3, 10), BURST_MAX as usize);
     }
 }

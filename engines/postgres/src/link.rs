@@ -173,10 +173,12 @@ impl Database {
         self.run(lane, &query).await
     }
 
+    /// Takes the last position of a page.
     pub(crate) fn note_read(&self, position: Position) {
         let position = sql::number(position.get()).unsigned_abs();
-        if self.seen.fetch_max(position, Ordering::AcqRel) < position {
-            self.hints.note_change();
+        let before = self.seen.fetch_max(position, Ordering::AcqRel);
+        if before < position {
+            self.hints.note_change(position - before);
         }
     }
 

@@ -140,7 +140,11 @@ impl PostgresTail {
             Ok(Records::Own(batch)) => self.take_own(batch),
             Ok(Records::Rows(rows)) => {
                 self.live_at = page.asked_at;
+                let from = self.next;
                 self.failure = self.take(&rows).err();
+                if self.next > from {
+                    self.link.database.note_read(self.next.previous());
+                }
             }
             Err(error) => self.failure = Some(self.other_log(&error).ok_or(error)?),
         }
@@ -207,7 +211,6 @@ impl PostgresTail {
                     found: "an invalid membership record",
                 })?),
             };
-            self.link.database.note_read(position);
             self.push(position, payload);
             self.has_reported = false;
         }
