@@ -3,7 +3,7 @@
 //! Plain data without history. The numbers come from outside and may be wrong: [`Resource::ratio`]
 //! and [`Traffic::is_sound`] are the two places that decide which of them are usable.
 
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, deserialize_bundle_map};
 use crate::planner::Traffic;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
@@ -43,6 +43,7 @@ pub struct BrokerLoad {
     /// The same, averaged over many samples; `None` if the broker keeps no such average.
     pub long_term: Option<Traffic>,
     /// The bundles that it owns. `None` stands for a bundle whose load is unknown.
+    #[serde(deserialize_with = "deserialize_bundle_map")]
     pub bundles: BTreeMap<BundleId, Option<BundleLoad>>,
     /// Bundles assigned to it that its report does not show yet, with their long-term traffic.
     pub preallocated: BTreeMap<BundleId, Traffic>,

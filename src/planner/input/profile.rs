@@ -1,7 +1,7 @@
 //! What a broker reports in addition to the five resources: its metrics, its labels, and move
 //! costs.
 
-use crate::ids::{BrokerId, BundleId};
+use crate::ids::{BrokerId, BundleId, deserialize_bundle_map};
 use crate::planner::BrokerLoad;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -24,6 +24,7 @@ pub struct Profile {
     /// The application's metrics, by name.
     pub metrics: BTreeMap<String, Metric>,
     /// The cost of moving each bundle, in seconds: state to load, clients to reconnect.
+    #[serde(deserialize_with = "deserialize_bundle_map")]
     pub move_seconds: BTreeMap<BundleId, f64>,
 }
 
@@ -39,6 +40,7 @@ pub struct Metric {
     pub usage: Option<f64>,
     /// The amount of each bundle. If no broker lists any, bundles share the usage by their traffic
     /// or, without traffic, equally.
+    #[serde(deserialize_with = "deserialize_bundle_map")]
     pub bundles: BTreeMap<BundleId, f64>,
 }
 
