@@ -72,6 +72,19 @@ fn successor_that_is_busy_starting_is_filled_up_to_its_limit() {
     }
 }
 
+/// The successor has 89.5 points of other work, so the 100 messages of the first takeover fill it.
+#[test]
+fn limit_still_counts_the_other_work_of_a_broker_whose_bundles_have_just_arrived() {
+    let mut cluster = uniform(Strategy::Avg, 10.0);
+    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 895.0]).collect();
+    cluster.capacities.insert(node(3), 1_000.0);
+    cluster.report();
+    cluster.remove(0);
+    cluster.report();
+    cluster.remove(1);
+    assert_eq!(cluster.loads(), [800.0, 100.0]);
+}
+
 #[test]
 fn successors_in_different_phases_of_their_start_get_equal_shares() {
     let mut cluster = uniform(Strategy::Avg, 10.0);
@@ -90,7 +103,7 @@ fn successors_in_different_phases_of_their_start_get_equal_shares() {
 #[test]
 fn usage_of_a_broker_counts_only_once_it_has_had_its_bundles_for_a_while() {
     for strategy in BY_LOAD {
-        for (reports, load) in [(1, 300.0), (3, 150.0)] {
+        for (reports, load) in [(1, 300.0), (2, 300.0), (3, 150.0)] {
             let mut cluster = uniform(strategy, 10.0);
             cluster.base_loads = (0..5).map(|number| (node(number), 0.0)).collect();
             cluster

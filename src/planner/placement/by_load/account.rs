@@ -16,6 +16,8 @@ const EMPTY_SHARE: f64 = 0.25;
 pub(in crate::planner) struct Account {
     /// One for each dimension.
     gauges: Vec<Gauge>,
+    /// For each dimension, from its last report with settled bundles.
+    other_work: Vec<OtherWork>,
     /// Its capacity, relative to the average broker.
     size: f64,
     /// Whether its usage comes from a valid report.
@@ -44,6 +46,13 @@ struct Gauge {
     has_limit: bool,
 }
 
+/// The usage of a broker that its bundles do not explain.
+#[derive(Clone, Copy, Debug, Default)]
+struct OtherWork {
+    usage: f64,
+    discount: f64,
+}
+
 impl Account {
     /// A broker without a report, which is empty and of average size.
     pub(super) fn unreported(dimensions: &[Dimension]) -> Self {
@@ -57,6 +66,7 @@ impl Account {
         };
         Self {
             gauges: dimensions.iter().map(gauge).collect(),
+            other_work: Vec::new(),
             size: 1.0,
             is_reported: false,
             bundles: 0,
@@ -114,9 +124,10 @@ impl Account {
         self.namespaces.get(namespace).copied().unwrap_or(0)
     }
 
-    /// Forgets all that came from reports.
+    /// Forgets the last report.
     pub(super) fn reset(&mut self, unreported: &Self) {
         *self = Self {
+            other_work: std::mem::take(&mut self.other_work),
             bundles: self.bundles,
             namespaces: std::mem::take(&mut self.namespaces),
             ..unreported.clone()
@@ -126,6 +137,8 @@ impl Account {
     pub(super) fn read(&mut self, report: &Report<'_>, dimensions: &[Dimension], size: f64) {
         self.is_reported = true;
         self.size = size;
+        self.other_work
+            .resize(dimensions.len(), OtherWork::default());
         for (gauge, dimension) in self.gauges.iter_mut().zip(dimensions) {
             gauge.usage = dimension.usage(report).unwrap_or(0.0);
             gauge.reported = gauge.usage;
@@ -142,7 +155,7 @@ impl Account {
     /// machine. A nearly empty broker has usually just started, so its usage does not show its speed.
     ///
     /// Until its bundles have settled, its usage may be extrapolated, which also multiplies the cost
-    /// of its start. It is then taken to be `listed`.
+    /// of its start. Its other work is then taken to be no more than it was before.
     pub(super) fn calibrate(
         &mut self,
         index: usize,
@@ -150,31 +163,37 @@ impl Account {
         is_settled: bool,
         scoring: &Scoring,
     ) {
-        let Some(gauge) = self.gauges.get_mut(index).filter(|_| typical > 0.0) else {
+        let gauge = self.gauges.get_mut(index).filter(|_| typical > 0.0);
+        let Some((gauge, other_work)) = gauge.zip(self.other_work.get_mut(index)) else {
             return;
         };
-        let is_nearly_empty = listed < EMPTY_SHARE * typical * self.size;
-        let may_have_other_work = is_nearly_empty && scoring.expects_other_work;
-        if !is_settled && listed > 0.0 && !may_have_other_work {
-            (gauge.usage, gauge.reported) = (listed, listed);
+        let excess = gauge.usage - listed;
+        if !is_settled && listed > 0.0 {
+            let excess = excess.min(other_work.usage).max(0.0);
+            (gauge.usage, gauge.reported) = (listed + excess, listed + excess);
+            gauge.discount = other_work.discount.min(excess).max(0.0);
             return;
         }
         let base = typical.min(BASE_POINTS_MAX / gauge.slope);
-        if is_nearly_empty {
+        if listed < EMPTY_SHARE * typical * self.size {
             let most = if scoring.expects_other_work {
                 base
             } else {
                 f64::INFINITY
             };
-            gauge.discount = (gauge.usage - listed).clamp(0.0, most);
-            return;
+            gauge.discount = excess.clamp(0.0, most);
+        } else {
+            let most = base * (1.0 - listed / typical).max(-1.0);
+            gauge.discount = excess.clamp(most.min(0.0), most.max(0.0));
+            if listed > 0.0 {
+                let cost = (gauge.usage - gauge.discount) / listed;
+                gauge.cost = cost.clamp(INFERENCE_FACTOR_MAX.recip(), INFERENCE_FACTOR_MAX);
+            }
         }
-        let most = base * (1.0 - listed / typical).max(-1.0);
-        gauge.discount = (gauge.usage - listed).clamp(most.min(0.0), most.max(0.0));
-        if listed > 0.0 {
-            let cost = (gauge.usage - gauge.discount) / listed;
-            gauge.cost = cost.clamp(INFERENCE_FACTOR_MAX.recip(), INFERENCE_FACTOR_MAX);
-        }
+        *other_work = OtherWork {
+            usage: excess,
+            discount: gauge.discount,
+        };
     }
 
     /// Adds amounts with 1, or removes them with -1.
