@@ -55,7 +55,9 @@ impl<'a> IdleSpread<'a> {
         if !activities.contains(&Activity::Idle) {
             return spread;
         }
-        let units = Vec::from_iter(dimensions.iter().map(|it| Weight::of_unit(it, reports)));
+        let averages = (0..).map(|index| amounts.total(index) / reports.len() as f64);
+        let units = dimensions.iter().zip(averages);
+        let units = Vec::from_iter(units.map(|(it, average)| Weight::of_unit(it, average)));
         let mut rows = activities.into_iter().zip(amounts.rows());
         for (report, size) in reports.iter().zip(Dimension::sizes(dimensions, reports)) {
             let mut share = Share {
@@ -130,14 +132,14 @@ impl Share<'_> {
 }
 
 impl Weight {
-    fn of_unit(dimension: &Dimension, reports: &[Report<'_>]) -> Self {
-        let total: f64 = reports.iter().filter_map(|it| dimension.usage(it)).sum();
+    /// `average` is the load of the bundles of the average broker, without its other work.
+    fn of_unit(dimension: &Dimension, average: f64) -> Self {
         let mut unit = Self::default();
         if dimension.has_limit {
             unit.points = dimension.average_slope();
         }
-        if total > 0.0 && !dimension.is_shared_equally() {
-            unit.load = reports.len() as f64 / total;
+        if average > 0.0 && !dimension.is_shared_equally() {
+            unit.load = average.recip();
         }
         unit
     }

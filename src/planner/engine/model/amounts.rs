@@ -41,7 +41,7 @@ impl Amounts {
         let mut values = vec![f64::NAN; rows * width];
         let mut rest = values.as_mut_slice();
         for report in reports {
-            // Going through one dimension at a time is faster, but walking the map for each is not.
+            // Collected once, because each dimension iterates over them.
             let bundles = Vec::from_iter(&report.load.bundles);
             let own;
             (own, rest) = rest.split_at_mut(bundles.len() * width);
@@ -72,6 +72,12 @@ impl Amounts {
 
     pub(in crate::planner) fn row(&self, index: u32) -> Option<&[f64]> {
         self.rows().nth(index as usize)
+    }
+
+    /// Returns the sum of the known amounts in one dimension.
+    pub(in crate::planner) fn total(&self, dimension: usize) -> f64 {
+        let column = self.rows().filter_map(|row| row.get(dimension));
+        column.filter(|amount| !amount.is_nan()).sum()
     }
 
     /// Returns the activity of each row.
