@@ -1,7 +1,8 @@
 //! Deserialises a map with many bundles into less memory.
 //!
 //! Parsing each key by itself would give it its own copy of the namespace, and inserting sorted keys
-//! one by one would leave the nodes of the map half empty. Together, that triples a load report.
+//! one by one would leave the nodes of the map half empty. Together, that triples the memory of a
+//! load report.
 
 use super::BundleId;
 use serde::de::{MapAccess, Visitor};

@@ -144,6 +144,20 @@ fn payback_still_sees_other_work_after_a_few_bundles_have_arrived() {
     assert!(cluster.loads()[1] <= 300.0, "{:?}", cluster.loads());
 }
 
+#[test]
+fn payback_sees_other_work_in_a_first_report_that_has_a_new_bundle() {
+    let mut cluster = uniform(Strategy::Payback, 10.0);
+    cluster.report();
+    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 900.0]).collect();
+    cluster.capacities.insert(node(3), 1_000.0);
+    let (moved, rate) = cluster.owned_by(&node(1)).remove(0);
+    cluster.placement.follow(&moved, Some(&node(3)));
+    cluster.bundles.insert(moved, (rate, node(3)));
+    cluster.report();
+    cluster.remove(0);
+    assert_eq!(cluster.loads()[2], 10.0);
+}
+
 /// As the emptiest broker, a successor gets any bundle that is created before its predecessor stops.
 #[test]
 fn first_bundle_does_not_make_a_starting_successor_seem_slow() {

@@ -52,7 +52,8 @@ struct Burst {
 
 impl Burst {
     /// The time since the last change is shared by all new records. Otherwise a slow poll would make a
-    /// busy log seem quiet, and its notifications would slow the server down further.
+    /// busy log seem quiet, and its notifications would slow the server down further. The jump of
+    /// positions after a restart counts as records too, which can cost one handover its hints.
     fn note_change(&mut self, now: Tick, records: u64) {
         if now.since(self.changed_at).div_duration_f64(QUIET) >= records as f64 {
             self.notifications = 0;

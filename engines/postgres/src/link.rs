@@ -173,7 +173,7 @@ impl Database {
         self.run(lane, &query).await
     }
 
-    /// Takes the last position of a page.
+    /// Takes a written position, or the last one of a page.
     pub(crate) fn note_read(&self, position: Position) {
         let position = sql::number(position.get()).unsigned_abs();
         let before = self.seen.fetch_max(position, Ordering::AcqRel);

@@ -168,14 +168,16 @@ impl Account {
             return;
         };
         let excess = gauge.usage - listed;
-        if !is_settled && listed > 0.0 {
+        let is_nearly_empty = listed < EMPTY_SHARE * typical * self.size;
+        let may_have_other_work = is_nearly_empty && scoring.expects_other_work;
+        if !is_settled && listed > 0.0 && !may_have_other_work {
             let excess = excess.min(other_work.usage).max(0.0);
             (gauge.usage, gauge.reported) = (listed + excess, listed + excess);
             gauge.discount = other_work.discount.min(excess).max(0.0);
             return;
         }
         let base = typical.min(BASE_POINTS_MAX / gauge.slope);
-        if listed < EMPTY_SHARE * typical * self.size {
+        if is_nearly_empty {
             let most = if scoring.expects_other_work {
                 base
             } else {
