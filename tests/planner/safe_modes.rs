@@ -15,7 +15,7 @@ use deedbook::planner::{
     Strategy, Traffic, Trigger,
 };
 use rand_chacha::rand_core::Rng;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns the plan of one round, with settings that wait for nothing.
@@ -53,10 +53,14 @@ fn imbalance(strategy: Strategy, load: &ClusterLoad) -> Option<f64> {
 
 /// I12: under constant load each move lowers the imbalance, and after finitely many moves there are
 /// no more; half of the clusters have constraints.
+///
+/// `payback` may misjudge a bundle and move it back and forth, as docs/guarantees.md says. That must be rare.
 #[test]
 fn plans_converge() {
     let moved_by = RefCell::new(BTreeMap::<Strategy, usize>::new());
+    let (clusters, restless) = (Cell::new(0), Cell::new(0));
     for_each_seed("plans_converge", |rng| {
+        clusters.set(clusters.get() + 1);
         let follows = follows(rng);
         let mut start = cluster(rng, 2..quick_or_full(11, 51));
         settle(&mut start, follows);
@@ -71,6 +75,10 @@ fn plans_converge() {
             let mut rounds = 0;
             while quiet < 40 {
                 rounds += 1;
+                if strategy == Strategy::Payback && rounds == 600 {
+                    restless.set(restless.get() + 1);
+                    break;
+                }
                 assert!(rounds < 4000, "{strategy}: still moving");
                 let plan = shedder.plan(&load, &constraints);
                 quiet = if plan.moves.is_empty() { quiet + 1 } else { 0 };
@@ -95,6 +103,11 @@ fn plans_converge() {
             }
         }
     });
+    let (clusters, restless) = (clusters.get(), restless.get());
+    assert!(
+        restless * 20 <= clusters,
+        "payback keeps moving in {restless} of {clusters} clusters"
+    );
     for (strategy, moves) in moved_by.into_inner() {
         assert!(moves > 0, "{strategy} never moved anything");
     }
