@@ -155,7 +155,8 @@ impl Account {
     /// machine. A nearly empty broker has usually just started, so its usage does not show its speed.
     ///
     /// Until its bundles have settled, its usage may be extrapolated, which also multiplies the cost
-    /// of its start. Its other work is then taken to be no more than it was before.
+    /// of its start. Its other work is then taken to be no more than it was before. A nearly empty
+    /// broker is exempt if the strategy expects other work.
     pub(super) fn calibrate(
         &mut self,
         index: usize,
