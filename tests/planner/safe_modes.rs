@@ -75,6 +75,7 @@ fn plans_converge() {
             let mut rounds = 0;
             while quiet < 40 {
                 rounds += 1;
+                // Such a cycle never ends, and the full number of rounds would take minutes.
                 if strategy == Strategy::Payback && rounds == 600 {
                     restless.set(restless.get() + 1);
                     break;
@@ -104,10 +105,8 @@ fn plans_converge() {
         }
     });
     let (clusters, restless) = (clusters.get(), restless.get());
-    assert!(
-        restless * 20 <= clusters,
-        "payback keeps moving in {restless} of {clusters} clusters"
-    );
+    println!("payback keeps moving in {restless} of {clusters} clusters");
+    assert!(restless * 20 <= clusters, "that is more than 5 %");
     for (strategy, moves) in moved_by.into_inner() {
         assert!(moves > 0, "{strategy} never moved anything");
     }
