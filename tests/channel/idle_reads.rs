@@ -1,4 +1,4 @@
-//! When a follower reads the load reports of a store on a server.
+//! When a broker that does not lead, here named `follower`, reads the load reports of a store on a server.
 
 use crate::setup::*;
 use deedbook::balance::{LoadStore, Reported};

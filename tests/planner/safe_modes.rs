@@ -58,7 +58,7 @@ fn imbalance(strategy: Strategy, load: &ClusterLoad) -> Option<f64> {
 #[test]
 fn plans_converge() {
     let moved_by = RefCell::new(BTreeMap::<Strategy, usize>::new());
-    let (clusters, restless) = (Cell::new(0), Cell::new(0));
+    let (clusters, unconverged) = (Cell::new(0), Cell::new(0));
     for_each_seed("plans_converge", |rng| {
         clusters.set(clusters.get() + 1);
         let follows = follows(rng);
@@ -77,7 +77,7 @@ fn plans_converge() {
                 rounds += 1;
                 // Such a cycle never ends, and the full number of rounds would take minutes.
                 if strategy == Strategy::Payback && rounds == 600 {
-                    restless.set(restless.get() + 1);
+                    unconverged.set(unconverged.get() + 1);
                     break;
                 }
                 assert!(rounds < 4000, "{strategy}: still moving");
@@ -104,9 +104,9 @@ fn plans_converge() {
             }
         }
     });
-    let (clusters, restless) = (clusters.get(), restless.get());
-    println!("payback keeps moving in {restless} of {clusters} clusters");
-    assert!(restless * 20 <= clusters, "that is more than 5 %");
+    let (clusters, unconverged) = (clusters.get(), unconverged.get());
+    println!("payback keeps moving in {unconverged} of {clusters} clusters");
+    assert!(unconverged * 20 <= clusters, "that is more than 5 %");
     for (strategy, moves) in moved_by.into_inner() {
         assert!(moves > 0, "{strategy} never moved anything");
     }

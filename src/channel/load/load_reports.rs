@@ -1,9 +1,10 @@
 //! Publishes load reports, and passes them to placement.
 //!
 //! If every broker kept reading all reports, a server's traffic would grow with the square of the
-//! brokers. So followers skip these reads while the log is idle, and otherwise take turns. In between,
-//! their placement follows the table, with the last known load of each bundle. A follower catches up
-//! before it hands its bundles over. It also reads when it is elected, but takeovers do not wait for that.
+//! brokers. So only the leader does. The others skip these reads while the log is idle, and otherwise
+//! take turns. In between, their placement follows the table, with the last known load of each bundle.
+//! A broker catches up before it hands its bundles over. It also reads when it is elected, but takeovers
+//! do not wait for that.
 
 use super::guarded_placement::GuardedPlacement;
 use crate::balance::{LeaderBalancer, LoadStore, Reported, placement_for};
@@ -26,7 +27,7 @@ use std::time::Duration;
 
 const THREAD: &str = "deedbook-loads";
 
-/// About this many followers read the reports in each interval, however large the cluster is.
+/// Besides the leader, about this many brokers read the reports in each interval, however large the cluster is.
 const READERS: usize = 5;
 
 /// Publishes the load reports of a broker, and passes those of all brokers to placement.
@@ -58,7 +59,7 @@ pub(crate) enum PlacementKind {
     IgnoresLoad,
 }
 
-/// With which of its own reports a follower reads those of all brokers.
+/// With which of its own reports a broker that does not lead reads those of all brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reads {
     Always,
@@ -236,8 +237,8 @@ fn read(
     }
 }
 
-/// Whether a follower may read with its next report, after it has published this many. It always
-/// reads with its first.
+/// Whether a broker that does not lead may read with its next report, after it has published this
+/// many. It always reads with its first.
 fn has_turn(members: &Members, broker: &BrokerId, published: u64) -> bool {
     let turns = members.sessions().len().div_ceil(READERS).max(1) as u64;
     // A rank among the members would change during a deploy, and could keep missing its turn.

@@ -16,7 +16,7 @@ const EMPTY_SHARE: f64 = 0.25;
 pub(in crate::planner) struct Account {
     /// One for each dimension.
     gauges: Vec<Gauge>,
-    /// For each dimension, from its last report with settled bundles.
+    /// For each dimension, from the last report whose usage was taken as reported.
     other_work: Vec<OtherWork>,
     /// Its capacity, relative to the average broker.
     size: f64,
