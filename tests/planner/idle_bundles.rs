@@ -291,6 +291,29 @@ fn balancing_evens_out_brokers_that_are_reserved_for_idle_bundles() {
     }
 }
 
+/// Two brokers have 90 idle bundles each, with 180 and 9 messages per second. Four have one large
+/// bundle, and four have only other work, which takes as much CPU as 800 messages.
+///
+/// The first broker may shed idle bundles neither by count, which is equal, nor for relief: its 18
+/// points are less than a quarter of its headroom of 82. But the average broker's bundles have 139
+/// messages, so it may shed until it is down to half of that, which is below an even share of 94.5.
+/// If other work counted, the average would be 459, and all 180 would stay.
+#[test]
+fn other_work_elsewhere_does_not_keep_idle_bundles_from_being_evened_out() {
+    for strategy in BY_LOAD {
+        let light = (0..180).map(|n| ([2.0, 0.1][n as usize % 2], n % 2));
+        let bundles = light.chain((2..6).map(|owner| (300.0, owner)));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 10, 1, bundles);
+        let base_load = |number| (node(number), if number < 6 { 0.0 } else { 800.0 });
+        cluster.base_loads = (0..10).map(base_load).collect();
+        cluster.balance_for_an_hour(strategy);
+        let loads = cluster.loads();
+        // They began 17 points apart, and end within the tolerance of 5.
+        let gap = (loads[0] - loads[1]).abs();
+        assert!(gap <= 50.0, "{strategy}: {loads:?}");
+    }
+}
+
 #[test]
 fn balancing_gives_a_new_broker_about_its_share_of_idle_bundles() {
     for strategy in BY_LOAD {
