@@ -88,6 +88,11 @@ class Host:
         lines = self.run("ss", "-Htn", "state", "established").splitlines()
         return [tuple(int(end.rpartition(":")[2]) for end in line.split()[2:4]) for line in lines]
 
+    def has_unacknowledged_data(self, address, port):
+        """Whether it has sent data to this peer that was not acknowledged."""
+        lines = self.run("ss", "-Htn", "state", "established", "dst", f"{address}:{port}").splitlines()
+        return any(int(line.split()[1]) > 0 for line in lines)
+
     def next_port_to_send(self, text):
         """Waits for a request with this text on the host's link, and returns the local port of its connection."""
         with socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as link:

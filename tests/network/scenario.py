@@ -14,6 +14,8 @@ HEALING_SECONDS = 60
 SESSION_TTL = 10
 # What docs/guarantees.md allows a leader that cannot use the log.
 TAKEOVER_SECONDS = 40
+# The client's end of a connection in pg_stat_activity.
+END = "concat(host(client_addr), '|', client_port)"
 
 
 def start_servers(network, route):
@@ -37,6 +39,17 @@ def check_locks(database):
         yield f"{len(holders)} old transactions hold locks, such as {holders[0]}"
 
 
+def died_while_opening(database, end):
+    """Whether the broker has not learned the backend of this connection, and so cannot terminate it.
+
+    The server keeps such a connection for long, as docs/postgres.md says.
+    """
+    last_query = "".join(database.query(f"select query from pg_stat_activity where {END} = '{end}'"))
+    address, port = end.split("|")
+    is_greeting = last_query.startswith("select set_config(name, wanted")
+    return not last_query or is_greeting and database.has_unacknowledged_data(address, port)
+
+
 def check_connections(database, clients):
     def on_server():
         return {line for line in database.query("select client_addr, client_port from pg_stat_activity")}
@@ -47,9 +60,10 @@ def check_connections(database, clients):
     time.sleep(2)
     addresses = {str(host.address) for host in clients}
     dead = [end for end in (before & on_server()) - alive if end.partition("|")[0] in addresses]
+    dead = [end for end in dead if not died_while_opening(database, end)]
     if dead:
         example = database.query(f"""select backend_start, state, left(query, 60) from pg_stat_activity
-            where concat(host(client_addr), '|', client_port) = '{dead[0]}'""")
+            where {END} = '{dead[0]}'""")
         yield f"the server keeps {len(dead)} dead connections, such as {example}"
 
 
