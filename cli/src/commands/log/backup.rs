@@ -79,7 +79,7 @@ impl Restore {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         let backup = &self.directory.dir;
         require_directory(backup)?;
-        let (_, reader, end) = copy::read(backup)?;
+        let (_, reader, end) = copy::read(backup, printer.err)?;
         let next = self.continuation.first_position(end)?;
         copy::create_files(backup, &self.target, next, reader.table())?;
 

@@ -2,11 +2,12 @@
 
 use super::continuation::Continuation;
 use super::replay::replay_each;
+use super::torn;
 use crate::commands::COPIER;
 use crate::directory::write_new_log;
 use crate::engine::{self, is_address};
 use crate::printer::Printer;
-use crate::text::{count, one_line};
+use crate::text::{count, one_line, warn};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::compactor;
@@ -17,6 +18,7 @@ use deedbook::storage::FsStorage;
 use deedbook::table::{Reader, ReaderEvent, Table};
 use serde::Serialize;
 use std::fmt;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -53,7 +55,7 @@ struct Output {
 
 impl Copy {
     pub(super) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
-        let (_, source, end) = read(&self.source)?;
+        let (_, source, end) = read(&self.source, printer.err)?;
         let table = source.table();
         let next = self.continuation.first_position(end)?;
         if is_address(&self.destination) {
@@ -61,7 +63,7 @@ impl Copy {
         } else {
             create_files(&self.source, &self.destination, next, table)?;
         }
-        let (log, copy, _) = read(&self.destination)?;
+        let (log, copy, _) = read(&self.destination, printer.err)?;
         let output = Output {
             destination: self.destination.display().to_string(),
             log: log.id().to_string(),
@@ -78,13 +80,24 @@ impl Copy {
 
 /// A log, its current ownership, and the position at which it would continue. A log that was
 /// restored from a backup continues far beyond its last record.
-pub(super) fn read(place: &Path) -> Result<(Arc<dyn EventLog>, Reader, Position), Error> {
+///
+/// A torn write at the end is only a warning, because a crash or a running writer leaves one too.
+pub(super) fn read(
+    place: &Path,
+    err: &mut dyn Write,
+) -> Result<(Arc<dyn EventLog>, Reader, Position), Error> {
     let (log, end) = match engine::open(place)? {
         Some(log) => (log, None),
         None => {
-            let end = inspect::stat(&FsStorage::existing(place)?)?.end;
+            let stat = inspect::stat(&FsStorage::existing(place)?)?;
+            if let Some(cut) = &stat.cut {
+                let advice = "if this is a backup, it may be damaged: compare its last position \
+                              with the one that `deedbook log backup` printed";
+                let torn = torn(cut);
+                warn(err, &format!("a torn write is left out: {torn}; {advice}"));
+            }
             let log: Arc<dyn EventLog> = Arc::new(FileLog::open_read_only(place)?);
-            (log, Some(end))
+            (log, Some(stat.end))
         }
     };
     let mut continues_at = Position::ZERO;

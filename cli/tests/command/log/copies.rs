@@ -145,6 +145,33 @@ fn last_position_reveals_a_backup_that_lacks_its_newest_segment() {
     assert_all_print(remaining);
 }
 
+#[test]
+fn restoring_a_truncated_backup_prints_a_warning() {
+    let fixture = Fixture::new();
+    let backup = fixture.place("backup");
+    json(&["log", "backup", &fixture.dir(), &backup], 0);
+    let warnings = |state: &str| {
+        ["restore", "copy"].map(|command| {
+            let target = fixture.place(&format!("{command}-{state}"));
+            let args = ["log", command, &backup, &target];
+            let output = deedbook().args(args).output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stderr).unwrap()
+        })
+    };
+    assert_eq!(warnings("intact"), ["", ""]);
+
+    let newest = segments(Path::new(&backup)).pop().unwrap();
+    let mut bytes = fs::read(&newest).unwrap();
+    // Zeros may follow the last record.
+    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).unwrap());
+    fs::write(&newest, bytes).unwrap();
+    for warning in warnings("truncated") {
+        assert!(warning.starts_with("warning: a torn write"), "{warning}");
+        assert!(warning.contains(newest.to_str().unwrap()), "{warning}");
+    }
+}
+
 /// The writer rotates segments and compacts while copies are taken. Each copy has every record that
 /// was acknowledged at its start, and no record that the log lacks.
 #[test]
