@@ -40,17 +40,14 @@ def check_locks(database):
 
 
 def died_while_opening(database, end):
-    """Whether the broker has not learned the backend of this connection, and so cannot terminate it.
-
-    The server keeps such a connection for long, as docs/postgres.md says.
-    """
+    """Whether the broker may not have learned the backend of this connection, which it needs to terminate it."""
     last_query = "".join(database.query(f"select query from pg_stat_activity where {END} = '{end}'"))
     address, port = end.split("|")
     is_greeting = last_query.startswith("select set_config(name, wanted")
     return not last_query or is_greeting and database.has_unacknowledged_data(address, port)
 
 
-def check_connections(database, clients):
+def check_connections(database, clients, route):
     def on_server():
         return {line for line in database.query("select client_addr, client_port from pg_stat_activity")}
 
@@ -60,7 +57,9 @@ def check_connections(database, clients):
     time.sleep(2)
     addresses = {str(host.address) for host in clients}
     dead = [end for end in (before & on_server()) - alive if end.partition("|")[0] in addresses]
-    dead = [end for end in dead if not died_while_opening(database, end)]
+    if route == "direct":
+        # Only TCP settings on the server end these soon, and it has none (docs/postgres.md).
+        dead = [end for end in dead if not died_while_opening(database, end)]
     if dead:
         example = database.query(f"""select backend_start, state, left(query, 60) from pg_stat_activity
             where {END} = '{dead[0]}'""")
@@ -132,7 +131,7 @@ def run_seed(seed, service, logs):
     yield from check_locks(database)
     if refused := client.write_all_keys(survivors):
         yield f"{len(refused)} keys accept no write, such as {refused[0]}"
-    yield from check_connections(database, survivors + servers)
+    yield from check_connections(database, survivors + servers, route)
 
     # A lost host cannot flush, but it must stop too, and report that. The others stop under load, one at a time.
     for broker in lost_hosts:
