@@ -42,9 +42,12 @@ def check_locks(database):
 def died_while_opening(database, end):
     """Whether the broker may not have learned the backend of this connection, which it needs to terminate it."""
     last_query = "".join(database.query(f"select query from pg_stat_activity where {END} = '{end}'"))
+    if not last_query:
+        return True
+    # The answer to the engine's first query names the backend. If that answer has arrived, there is no excuse.
+    is_first_query = last_query.startswith("select set_config(name, wanted")
     address, port = end.split("|")
-    is_greeting = last_query.startswith("select set_config(name, wanted")
-    return not last_query or is_greeting and database.has_unacknowledged_data(address, port)
+    return is_first_query and database.has_unacknowledged_data(address, port)
 
 
 def check_connections(database, clients, route):
