@@ -1,6 +1,8 @@
 //! The live heap of three brokers at rest, beside their resident memory.
 //!
 //! This is separate from the example `lifecycle`, whose times a counting allocator would distort.
+//!
+//! Its peaks include the log, which is in memory, and a fourth broker during a replacement.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

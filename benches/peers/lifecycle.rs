@@ -20,6 +20,10 @@ lifecycle ENGINE BUNDLES NAMESPACES BROKERS [--failing] [--by-load] [EVENT...]
 Creates and places the bundles, and prints what each event costs a broker. ENGINE is `memory`, or the
 address of an empty PostgreSQL database or etcd prefix. --failing adds a broker that can open nothing.
 With --by-load, brokers report their load and place by it, and `add-brokers` is not available.
+
+CPU time grows faster than instructions do. To count those of each event, run it under
+  valgrind --tool=callgrind --fair-sched=yes --dump-after=lifecycle::lifecycle::Lifecycle::measure
+
 By default it runs all events:";
 
 fn main() -> ExitCode {

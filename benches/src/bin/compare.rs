@@ -17,6 +17,9 @@ the feature `peers`. For meaningful figures, build with --release and use a quie
   --dir PATH  where files are written, instead of the directory for temporary ones
   --keep PATH keeps the stores of the section `open` there, and reuses those that it finds
   --list      lists the sections
+
+RocksDB needs the feature `rocksdb` and libclang, and compiles C++ for half an hour or more. To use
+an installed build instead, set ROCKSDB_LIB_DIR and LD_LIBRARY_PATH to its directory `lib`.
 ";
 
 /// The options of the command line.

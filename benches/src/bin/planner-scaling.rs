@@ -4,6 +4,8 @@
 //! for 20 brokers with 2,000 bundles. A fifth of the brokers is new and empty. Of three kinds of
 //! cluster, the one with the highest ratio counts. Arguments select strategies, and print every
 //! kind.
+//!
+//! `greedy` and `count` try each barred bundle on each new broker, which takes quadratic time.
 
 use deedbook::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use deedbook::planner::{

@@ -2,6 +2,8 @@
 //!
 //! The logs have default settings. The sections `log` and `channel` fix the size of segments, so they
 //! do not show what it costs to start small ones after a compaction.
+//!
+//! In a short compaction, the slowest appends wait while the file system frees blocks.
 
 use super::fold::elect_leader;
 use super::log::MANY;

@@ -1,4 +1,8 @@
 //! Validated transitions through an `OwnershipLog`, beside appends to the bare log.
+//!
+//! Both logs start empty, and build the same transitions while they are timed. So the bare log is
+//! slower here than in the section `log`, where it receives finished entries. A batch that repeats a
+//! bundle or finishes a split would take longer, because it is validated twice.
 
 use crate::compare::{Bound, Case, Goal, Section, Setting, Stopwatch, Subject, corpus};
 use deedbook::ids::{Holder, SessionToken};

@@ -117,7 +117,7 @@ impl<'a> Outages<'a> {
             .filter(is_wanted)
             .filter(|bundle| !self.is_served(bundle))
             .count();
-        // The first moves to a broker that confirms before `acquire` look successful (docs/outages.md).
+        // The first moves to a broker that confirms before `acquire` look successful.
         let nodes = self.cluster.world.running_nodes();
         let confirming_first = nodes
             .iter()
