@@ -1,4 +1,4 @@
-//! Internals that the command, the engines and the tower layer of the same release need.
+//! Internals that the command, the engines, the tower layer and the benchmarks of the same release need.
 //!
 //! This module is not part of the API, and keeps only what this project's released programs import.
 //! It only re-exports.
@@ -14,6 +14,8 @@ pub use crate::channel::scope::{
     attach_in_acquire, attach_while_served, is_in_hook, is_in_release,
 };
 pub use crate::channel::served::Ownership;
+#[cfg(feature = "sim")]
+pub use crate::channel::simulated::{SimulatedMeter, SimulatedReports};
 pub use crate::log::file::fullness::is_log_full;
 pub use crate::log::file::read_only::with_retained_history;
 pub use crate::planner::restrict::restrict_namespace;

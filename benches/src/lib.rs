@@ -1,4 +1,4 @@
-//! The shared code of the benchmarks: the program `compare` with its sections, and the paths whose
+//! The shared code of the benchmarks: the programs `compare` and `deploys`, and the paths whose
 //! instructions are counted.
 #![allow(
     clippy::unwrap_used,
@@ -8,4 +8,5 @@
 )]
 
 pub mod compare;
+pub mod deploys;
 pub mod hot_paths;

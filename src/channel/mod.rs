@@ -103,6 +103,8 @@ pub(crate) use hooks::{claim_first, scope};
 #[cfg(feature = "sim")]
 pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing_state::Balancing;
+#[cfg(feature = "sim")]
+pub(crate) use load::simulated;
 pub use load::splitting::Splitting;
 pub use observe::follower::Follower;
 pub use observe::health::{BalancerMemory, Health};

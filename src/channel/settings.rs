@@ -10,7 +10,7 @@ use super::jobs::job::{Claim, Job};
 use super::jobs::runner::Runner;
 use super::load::balancers::Balancers;
 use super::load::gauge::Measure;
-use super::load::load_reports::{self, LoadReports, PlacementKind};
+use super::load::load_reports::{self, LoadReports, LoadUse};
 use super::load::meter::Meter;
 use super::load::reporter::{LoadSource, Reporter};
 use super::load::splitting::LocalSplitter;
@@ -184,7 +184,7 @@ impl Settings {
         &mut self,
         core: &Arc<Core>,
         loads: Arc<dyn LoadStore>,
-        placement: PlacementKind,
+        placement: LoadUse,
         open: &dyn Ownerships,
         log_use: LogUse,
     ) -> Result<(Arc<Reporter>, Option<Meter>), StartError> {

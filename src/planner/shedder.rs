@@ -85,6 +85,12 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         given
     }
 
+    /// Whether its placement may need the labels of new brokers. Default: if it has its own.
+    #[doc(hidden)]
+    fn places_by_labels(&self) -> bool {
+        self.placement(None).is_some()
+    }
+
     /// Returns the placement that measures load as this strategy does. A safe strategy uses it if
     /// [`placement`](Self::placement) returns none.
     #[doc(hidden)]

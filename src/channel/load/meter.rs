@@ -31,7 +31,7 @@ const MISSED_LEADER_REPORTS_MAX: u32 = 6;
 
 /// How soon the first report of traffic follows the baseline. A broker takes no part in balancing
 /// until it has reported.
-const FIRST_TRAFFIC_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const FIRST_TRAFFIC_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timer of the measuring thread, which ends when this is dropped. A measurement reads files or
 /// calls the application, so the driver never takes one itself.
@@ -131,8 +131,7 @@ impl Meter {
                 flag.store(false, Ordering::Release);
             }
         })?;
-        // Measuring twice in each round ensures that no two rounds see the same report.
-        let interval = (schedule.interval.min(schedule.report_ttl) / 2).max(INTERVAL_MIN);
+        let interval = measuring_interval(schedule);
         Ok(Self {
             interval,
             first_interval: interval,
@@ -165,6 +164,11 @@ impl Meter {
         let _ = self.requests.send(());
         self.due
     }
+}
+
+/// Measuring twice in each round ensures that no two rounds see the same report.
+pub(super) fn measuring_interval(schedule: &Schedule) -> Duration {
+    (schedule.interval.min(schedule.report_ttl) / 2).max(INTERVAL_MIN)
 }
 
 /// Only the leader's balancer runs, and it may belong to another service.

@@ -11,7 +11,10 @@ pub(super) mod guarded_placement;
 mod imbalance;
 pub(super) mod load_reports;
 pub(super) mod meter;
+mod read_schedule;
 mod report_check;
 pub(super) mod reporter;
+#[cfg(feature = "sim")]
+pub(crate) mod simulated;
 pub(super) mod splitting;
 pub(super) mod traffic;

@@ -138,6 +138,10 @@ impl Shedder for CountShedder {
         Some(Duration::ZERO)
     }
 
+    fn places_by_labels(&self) -> bool {
+        false
+    }
+
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
         given.or_else(|| Some(Box::<Emptiest>::default()))
     }

@@ -134,6 +134,10 @@ impl Shedder for PaybackPlanner {
         true
     }
 
+    fn places_by_labels(&self) -> bool {
+        !self.config.places.is_empty()
+    }
+
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
         Some(Box::new(ByPlaces::new(self.config.clone(), given)))
     }

@@ -1,0 +1,142 @@
+//! A channel's meter and its reading of reports, without their threads, for runs in virtual time.
+
+use super::cpu::CpuSample;
+use super::load_reports::{self, LoadUse};
+use super::meter::{FIRST_TRAFFIC_INTERVAL, measuring_interval};
+use super::read_schedule::ReadSchedule;
+use super::traffic::{self, TrafficSampler};
+use crate::balance::{LeaderBalancer, LoadStore, Schedule};
+use crate::channel::observe::failures::Failures;
+use crate::channel::routing::counters::{TrafficCounter, TrafficCounters};
+use crate::clock::Clock;
+use crate::ids::{BrokerId, BundleId, Fence};
+use crate::planner::{ClusterLoad, LoadReport, Placement};
+use crate::protocol::{Mine, Protocol};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The meter of `balance_by_traffic`. The caller supplies the traffic and the CPU time.
+#[derive(Debug)]
+pub struct SimulatedMeter {
+    clock: Arc<dyn Clock>,
+    interval: Duration,
+    counters: Arc<TrafficCounters>,
+    open: BTreeMap<BundleId, Arc<TrafficCounter>>,
+    sampler: TrafficSampler,
+}
+
+impl SimulatedMeter {
+    /// Creates a meter without bundles.
+    #[must_use]
+    pub fn new(clock: Arc<dyn Clock>, schedule: &Schedule) -> Self {
+        let counters = Arc::new(TrafficCounters::new(Arc::clone(&clock)));
+        Self {
+            clock,
+            interval: measuring_interval(schedule),
+            sampler: TrafficSampler::new(Arc::clone(&counters)),
+            counters,
+            open: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the balancer that goes with this meter if the application chooses none.
+    #[must_use]
+    pub fn default_balancer() -> LeaderBalancer {
+        traffic::default_balancer()
+    }
+
+    /// Records the end of `acquire`.
+    pub fn open(&mut self, bundle: BundleId, fence: Fence) {
+        let counter = self.counters.add(bundle.clone(), fence);
+        self.open.insert(bundle, counter);
+    }
+
+    /// Records the end of `release`.
+    pub fn close(&mut self, bundle: &BundleId) {
+        self.open.remove(bundle);
+    }
+
+    /// Records traffic of an open bundle.
+    pub fn record(&self, bundle: &BundleId, messages: usize, bytes: usize) {
+        if let Some(counter) = self.open.get(bundle) {
+            counter.record(messages, bytes);
+        }
+    }
+
+    /// Takes a measurement, given the CPU time of the process so far and its quota. Returns the
+    /// report, which the first measurement lacks, and the time until the next one.
+    pub fn measure(
+        &mut self,
+        protocol: &Protocol,
+        time: Duration,
+        cores: f64,
+    ) -> (Option<LoadReport>, Duration) {
+        let now = self.clock.now();
+        let cpu = Some(CpuSample { time, cores });
+        let is_served =
+            |bundle: &BundleId, fence| protocol.is_mine(now, bundle) == Mine::Yes { fence };
+        match self.sampler.measure(now, cpu, is_served) {
+            Some(measured) => (Some(measured.complete(LoadReport::new())), self.interval),
+            None => (None, self.interval.min(FIRST_TRAFFIC_INTERVAL)),
+        }
+    }
+}
+
+/// Publishes a broker's reports, and reads those of all brokers when a channel on a server would.
+#[derive(Debug)]
+pub struct SimulatedReports {
+    clock: Arc<dyn Clock>,
+    store: Arc<dyn LoadStore>,
+    load_use: LoadUse,
+    schedule: ReadSchedule,
+    report_ttl: Duration,
+    /// Whether a read was skipped since the last one.
+    is_stale: bool,
+}
+
+impl SimulatedReports {
+    /// Also returns the placement of a channel with this balancer.
+    #[must_use]
+    pub fn new(
+        clock: Arc<dyn Clock>,
+        store: Arc<dyn LoadStore>,
+        balancer: &LeaderBalancer,
+    ) -> (Self, Box<dyn Placement>) {
+        let failures = Arc::new(Failures::new(Arc::clone(&clock)));
+        let (placement, load_use) = load_reports::placement(None, Some(balancer), &failures);
+        let reports = Self {
+            clock,
+            store,
+            schedule: load_use.read_schedule(),
+            load_use,
+            report_ttl: balancer.schedule().report_ttl,
+            is_stale: false,
+        };
+        (reports, placement)
+    }
+
+    /// Publishes a report. Returns the load to pass to the protocol, if a read was due.
+    pub fn publish(
+        &mut self,
+        broker: &BrokerId,
+        protocol: &Protocol,
+        report: LoadReport,
+    ) -> Option<ClusterLoad> {
+        self.store.publish_report(broker, report);
+        self.is_stale = true;
+        let is_due = self.schedule.on_report(broker, protocol);
+        is_due.then(|| self.refresh())?
+    }
+
+    /// Reads the reports if a read was skipped, as a broker does when it leads or begins to leave.
+    pub fn refresh(&mut self) -> Option<ClusterLoad> {
+        if !std::mem::take(&mut self.is_stale) {
+            return None;
+        }
+        let reports = self.store.collect_uncached()?;
+        self.load_use.observe_profiles(self.store.profiles());
+        let now = self.clock.now();
+        Some(load_reports::unexpired(now, reports, self.report_ttl))
+    }
+}
