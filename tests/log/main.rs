@@ -26,6 +26,7 @@ mod opening;
 mod real_disks;
 mod replay;
 mod reserve;
+mod restarts;
 mod snapshot_memory;
 mod unattended;
 mod workload;

@@ -32,7 +32,6 @@ struct SharedReader {
 
 struct Reader {
     core: Arc<Core>,
-    is_on_server: bool,
     feed: Feed,
     batch: Vec<Message>,
     is_at_end: bool,
@@ -47,7 +46,6 @@ pub(crate) fn run(
 ) {
     let reader = Mutex::new(Some(Reader {
         core: Arc::clone(core),
-        is_on_server: log.is_on_server(),
         feed: Feed::gathered(log),
         batch: Vec::new(),
         is_at_end: false,
@@ -149,12 +147,11 @@ impl Reader {
         self.core.progress.add_records(match &item {
             FeedItem::Tail(_) => u64::from(!self.is_at_end),
             FeedItem::Jump(_) if self.has_caught_up => 0,
-            // A leader subtracts the history that it keeps, which is measured in changes.
-            FeedItem::Jump(_) if self.is_on_server => {
+            // The compaction policy counts changes, including those of earlier processes.
+            FeedItem::Jump(_) => {
                 let tally = self.feed.tally();
                 tally.records + tally.extra_changes
             }
-            FeedItem::Jump(_) => self.feed.tally().records,
         });
         let (next, input) = match item {
             FeedItem::Tail(item) => (item.next(), Event::Tail(item)),
