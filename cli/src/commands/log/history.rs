@@ -5,7 +5,7 @@ use super::{Source, dump};
 use crate::commands::offers::{StepReader, describe_record, record_with_offer};
 use crate::moment::{as_stamp, clock};
 use crate::printer::Printer;
-use crate::text::count;
+use crate::text::{count, warn};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
@@ -92,6 +92,14 @@ impl History {
             }
             ReaderEvent::Member { .. } | ReaderEvent::CaughtUp { .. } => {}
         })?;
+        // This is no error, because the bundle may have been removed before the history starts.
+        if at_first.is_none() && events.iter().all(|event| event.after.is_none()) {
+            let bundle = &self.bundle;
+            let warning = format!(
+                "the retained history has no bundle {bundle}; check its namespace and range"
+            );
+            warn(printer.err, &warning);
+        }
         printer.print(&Output {
             bundle: self.bundle.to_string(),
             from: from.get(),

@@ -4,6 +4,7 @@ use super::fixture::{LOWER, UPPER};
 use super::{Fixture, json, refused};
 use crate::keys::{documented, keys};
 use crate::{deedbook, text};
+use deedbook::{NextState, OwnershipLog};
 use serde_json::Value;
 use std::collections::BTreeSet;
 #[cfg(unix)]
@@ -70,6 +71,33 @@ fn history_shows_accepted_changes_and_the_reasons_for_rejected_ones() {
     );
     let stranger = refused(&["log", "history", &fixture.place("nowhere"), LOWER]);
     assert!(stranger.contains("does not exist"), "{stranger}");
+}
+
+#[test]
+fn history_warns_only_if_no_bundle_had_the_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path().to_str().unwrap();
+    let mut log = OwnershipLog::open(dir).unwrap();
+    let parent = &log.ensure_namespace(&"t/n".parse().unwrap(), None).unwrap()[0];
+    log.assign(parent, &"red".parse().unwrap()).unwrap();
+    let children = log.split(parent, 2).unwrap();
+    log.force(parent, NextState::Init).unwrap().unwrap();
+    let warning = |bundle: &str| {
+        let run = deedbook()
+            .args(["log", "history", dir, bundle])
+            .assert()
+            .code(0);
+        String::from_utf8(run.get_output().stderr.clone()).unwrap()
+    };
+    assert_eq!(warning(&parent.to_string()), "");
+    assert_eq!(warning(&children[0].to_string()), "");
+    for unknown in ["t/n/0x00000000_0x00000007", "t/other/0x00000000_0xffffffff"] {
+        let warning = warning(unknown);
+        assert!(
+            warning.starts_with("warning: ") && warning.contains(unknown),
+            "{warning}"
+        );
+    }
 }
 
 #[test]
