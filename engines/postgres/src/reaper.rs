@@ -2,6 +2,39 @@
 //! transaction.
 //!
 //! The server may never hear that such a connection was closed, and would keep its locks for hours.
+//!
+//! On a direct connection, or through a TCP proxy, the backend's process ID and start time identify
+//! it. A pooler gives that backend to other clients, so each transaction there takes an advisory
+//! lock whose key belongs to its connection. The client chooses the key, so it also finds a
+//! transaction whose `BEGIN` got no answer. A unique `application_name` would cover unguarded
+//! transactions too, but PgBouncer would need a round trip to set it, and operators filter by that
+//! name.
+//!
+//! A connection counts as direct if the process ID that was announced at the login is that of its
+//! backend. The test for `LISTEN` and for the prepared guard is weaker, because a mistake there
+//! ends nobody's transaction. PostgreSQL cannot find and signal a backend atomically. As with a
+//! claim, one that a pooler reassigns within that statement is terminated wrongly.
+//!
+//! | connection | what it can hold once its client is gone | when its backend is terminated |
+//! | --- | --- | --- |
+//! | the application's statements | any lock | at once |
+//! | claims and `settle` | the locks of namespaces and gates, until the commit | at once, as they are cancelled anyway |
+//! | appends, membership, writes of snapshots, schema upgrades, recovery | their locks until the commit, which needs no client | when it waits for its client |
+//! | reads of the log, snapshots, members and load reports | read locks and a snapshot, while the result does not fit into the send buffer | when it waits for its client |
+//!
+//! The command makes only the calls of the last two rows. A process that has exited terminates
+//! nothing, so these connections always give the server their `tcp_user_timeout`.
+//!
+//! A closed connection of the first two rows keeps its place in the pool until its backend is gone,
+//! or the server refuses to be asked. After a fixed time, dead connections would either block the
+//! pool for too long, or pile up on a stalled server.
+//!
+//! The backend of a connection that is only silent is terminated early once another login has
+//! succeeded, because on a full server it may be the last one. If it cannot be found or terminated,
+//! only cancel requests end its statement, so it gets them for 30 seconds.
+//!
+//! A connection that dies between its login and the answer to its first query is never terminated,
+//! because its backend is not known yet. It holds no locks.
 
 use crate::backend::{self, Backend};
 use crate::connector::{Connector, Open};
@@ -28,6 +61,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 const CLOSED_MAX: usize = 256;
 
 /// The name under which a sweep lists the statements of its role that have run for over a second.
+/// Only clients count: a replication stream is active for as long as it exists.
 const SLOW: &str = "slow";
 
 /// A backend whose connection has been given up.
@@ -236,7 +270,7 @@ impl Sweep {
              where name = any ({all}) or name = any ({closed}) and state = 'idle' \
              union select '{SLOW}', null from pg_stat_get_activity(null) \
              where pg_get_userbyid(usesysid) = session_user and state = 'active' \
-                 and query_start < now() - interval '1 s'"
+                 and backend_type = 'client backend' and query_start < now() - interval '1 s'"
         )
     }
 }

@@ -389,6 +389,37 @@ fn dropped_read_keeps_its_place_behind_a_pooler() {
     assert_dropped_read_keeps_its_place(&Scene::start(Route::Pooler));
 }
 
+/// PostgreSQL lists a WAL sender as active for as long as it streams.
+#[test]
+fn replication_stream_does_not_keep_a_dead_connection_in_the_pool() {
+    let scene = Scene::start(Route::Pooler);
+    let server = &scene.server;
+    server.write("data/pg_hba.conf", b"host all,replication all all trust\n");
+    server.admin("alter role app replication");
+    server.set("log_statement", "all");
+    let mut receiver = server.command("pg_receivewal");
+    let _stream = Process::spawn(receiver.args(["-Uapp", "-D."]));
+    until("it has streamed for a second", || {
+        server.connections("backend_type = 'walsender' and state_change < now() - interval '1 s'")
+            == 1
+    });
+
+    let options = scene.healthy_claims().timeout(Duration::from_secs(1));
+    let owner = Owner::start(&scene.url(), options.connections(1));
+    let connection = || {
+        eventually("the pool has a place", || {
+            owner.runtime.block_on(owner.store.connection()).ok()
+        })
+    };
+    let dead = connection();
+    scene.proxy.forget_all();
+    drop(dead);
+    let _replacement = connection();
+    // One search suffices, unless a busy machine delays it. Waiting for the stream takes over 30.
+    let searches = server.log().matches("pg_terminate_backend").count();
+    assert!((1..10).contains(&searches), "{searches}");
+}
+
 #[test]
 fn dropped_read_keeps_its_place_if_backends_may_not_be_terminated() {
     let scene = Scene::start(Route::Direct);
@@ -488,7 +519,7 @@ fn begin_and_commit_are_one_request_each() {
 }
 
 #[test]
-#[ignore = "a measurement; docs/postgres.md has the command"]
+#[ignore = "a measurement; docs/performance.md has the command"]
 fn cost_for_a_transaction_that_needs_the_same_row() {
     for route in [Route::Direct, Route::Pooler] {
         let scene = Scene::start(route);
