@@ -2,6 +2,11 @@
 //!
 //! A broker whose heartbeats arrive keeps its bundles and its leadership, so it has to use the log
 //! too. The connection cannot be replaced at such a time, so no call of the log may close it.
+//!
+//! Heartbeats come first. A lease counts from the moment at which its renewal is requested, so two
+//! renewals must fit into it, with the calls ahead of them. Therefore at most one other call is ahead
+//! of a heartbeat, and none is admitted after a slow heartbeat. The log then fails as it would without
+//! this connection. A call that was admitted and then stalls can still outlast the lease.
 
 use crate::connection::Connection;
 use crate::connector::Connector;
@@ -16,18 +21,23 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
 /// A write waits for the lock of the log for this fraction of a session's TTL.
 const LOCK_WAITS_PER_TTL: u32 = 10;
 
+/// How often a broker renews its session within one TTL.
+const RENEWALS_PER_TTL: u32 = 3;
+
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
     pub(crate) pool: Arc<Pool>,
-    /// One permit, so that at most one call of the log is ahead of a heartbeat.
-    log_turn: Arc<Semaphore>,
+    /// One permit, so that at most one other call is ahead of a heartbeat.
+    other_turn: Arc<Semaphore>,
     ttl: Duration,
+    /// Guards when the last heartbeat ended, if it was slow. Never held during a call.
+    slow_at: Mutex<Option<Tick>>,
     /// Guards when each session was last renewed. Never held during a call.
     renewed_at: Mutex<BTreeMap<i64, Tick>>,
 }
@@ -36,8 +46,9 @@ impl Heartbeats {
     pub(crate) fn new(connector: &Arc<Connector>, session_ttl: Duration) -> Self {
         Self {
             pool: Pool::new(connector, Purpose::Heartbeats, 1),
-            log_turn: Arc::new(Semaphore::new(1)),
+            other_turn: Arc::new(Semaphore::new(1)),
             ttl: session_ttl,
+            slow_at: Mutex::default(),
             renewed_at: Mutex::default(),
         }
     }
@@ -57,14 +68,26 @@ impl Heartbeats {
 
     /// Sends a heartbeat. See [`Pool::run`].
     pub(crate) async fn run(&self, statements: &str) -> Result<Vec<Row>, Error> {
-        self.acquire().await?.run(statements).await
+        let requested_at = BootClock.now();
+        let mut connection = self.acquire().await?;
+        let sent_at = BootClock.now();
+        let answer = connection.run(statements).await;
+        let now = BootClock.now();
+        // With another call ahead, the next heartbeat would take two round trips, or as long as this one.
+        let expected = now.since(requested_at).max(now.since(sent_at) * 2);
+        *self.slow_at.lock() = (expected > self.ttl / RENEWALS_PER_TTL).then_some(now);
+        answer
+    }
+
+    /// Sends a notification, which always uses this connection.
+    pub(crate) async fn notify(&self, statements: &str) -> Result<(), Error> {
+        let (_turn, mut connection) = self.acquire_for_other().await?;
+        connection.run(statements).await.map(drop)
     }
 
     /// Runs a call of the log. It continues after its caller has timed out or was dropped.
     pub(crate) async fn run_for_log(&self, statements: String) -> Result<Vec<Row>, Error> {
-        let turn = Arc::clone(&self.log_turn).acquire_owned();
-        let turn = self.wait_in_queue(turn).await?;
-        let mut connection = self.acquire().await?;
+        let (turn, mut connection) = self.acquire_for_other().await?;
         let call = tokio::spawn(async move {
             let _turn = turn;
             connection.run_until_replaceable(&statements).await
@@ -87,12 +110,29 @@ impl Heartbeats {
             .clamp(1, i32::MAX as u128);
         self.forget_old_renewals();
         let sessions = sql::array(self.renewed_at.lock().keys().map(i64::to_string));
+        let try_lock = sql::try_lock_expiry(schema);
         self.run_for_log(format!(
             "set local lock_timeout = {limit}; select from {schema}.head where one for update; \
              update {schema}.sessions set beats = beats + 1 where token::text = any ({sessions}); \
-             select pg_try_advisory_xact_lock(hashtextextended('{schema}', 1)); {statements}"
+             select {try_lock}; {statements}"
         ))
         .await
+    }
+
+    /// The connection for a call that is not a heartbeat.
+    async fn acquire_for_other(&self) -> Result<(OwnedSemaphorePermit, Connection), Error> {
+        let turn = Arc::clone(&self.other_turn).acquire_owned();
+        let turn = self.wait_in_queue(turn).await?.map_err(|_| Abandoned)?;
+        let connection = self.acquire().await?;
+        // This comes after the wait, because the heartbeat ahead may be the first slow one. After a
+        // TTL without heartbeats there is no lease to protect.
+        let slow_at = *self.slow_at.lock();
+        if slow_at.is_some_and(|at| BootClock.now().since(at) < self.ttl) {
+            let message =
+                "the log has no connection, and cannot share one while heartbeats are slow";
+            return Err(self.pool.connector.refused(ErrorKind::TimedOut, message));
+        }
+        Ok((turn, connection))
     }
 
     async fn acquire(&self) -> Result<Connection, Error> {

@@ -61,7 +61,7 @@ impl fmt::Debug for Batch {
 #[derive(Debug)]
 pub(crate) struct Database {
     pool: Arc<Pool>,
-    pub(crate) heartbeats: Heartbeats,
+    pub(crate) heartbeats: Arc<Heartbeats>,
     quick_turns: Semaphore,
     write_turns: Semaphore,
     pub(crate) only_reads: bool,
@@ -82,9 +82,10 @@ impl Database {
         let log = schema::open(&pool, options).await?;
         let hints = Hints::new(log);
         let heartbeats = Heartbeats::new(&connector.listening(&hints), options.session_ttl);
+        let heartbeats = Arc::new(heartbeats);
         tokio::spawn(send_notifications(
             Arc::clone(&hints),
-            Arc::clone(&heartbeats.pool),
+            Arc::clone(&heartbeats),
         ));
         Ok(Self {
             log,
@@ -194,10 +195,10 @@ impl Database {
     }
 }
 
-async fn send_notifications(hints: Arc<Hints>, heartbeats: Arc<Pool>) {
+async fn send_notifications(hints: Arc<Hints>, heartbeats: Arc<Heartbeats>) {
     loop {
         // A notification that fails only delays the readers until their next poll.
-        let _ = heartbeats.run(&hints.next_notification().await).await;
+        let _ = heartbeats.notify(&hints.next_notification().await).await;
     }
 }
 

@@ -48,10 +48,10 @@ impl PostgresRegistry {
         &self.log.link
     }
 
-    /// Lists the members after running `first`. It writes nothing itself.
-    pub(crate) fn list(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
+    /// Lists the members. It writes nothing.
+    pub(crate) fn list(&self) -> Result<Listing, Error> {
         let sent_at = BootClock.now();
-        let listing = self.fetch(lane, first);
+        let listing = self.fetch();
         self.note_if_read_only(&listing);
         let mut observer = self.observer.lock();
         let mut listing = listing.inspect_err(|_| observer.note_failure())?;
@@ -70,24 +70,25 @@ impl PostgresRegistry {
 
     /// A read-only server refuses all heartbeats, but still lists the members. If that time counted,
     /// the first broker to write again would end the others' sessions, and fence their cached writes.
+    /// In return, a broker that dies meanwhile keeps its session for a TTL after writes resume.
     fn note_if_read_only<T>(&self, result: &Result<T, Error>) {
         if matches!(result, Err(error) if error.has_code(code::READ_ONLY)) {
             self.observer.lock().restart();
         }
     }
 
-    fn fetch(&self, lane: Lane, first: &str) -> Result<Listing, Error> {
+    fn fetch(&self) -> Result<Listing, Error> {
         let database = &self.link().database;
-        let read = |first: &str, known: Option<&Listing>| {
+        let read = |known: Option<&Listing>| {
             let query = Listing::query(database.schema(), database.only_reads, known);
-            let rows = self.link().run(lane, format!("{first} {query}"));
+            let rows = self.link().run(Lane::Quick, query);
             rows.map(|rows| Listing::read(&rows, known, self.ttl))
         };
         let known = self.known.lock().clone();
         let known = known.filter(|known| !database.hints.has_member_after(known.members.newest()));
-        let listing = match read(first, known.as_deref())? {
+        let listing = match read(known.as_deref())? {
             Some(listing) => listing,
-            None => read("", None)?.ok_or_else(|| database.unexpected())?,
+            None => read(None)?.ok_or_else(|| database.unexpected())?,
         };
         *self.known.lock() = Some(Arc::new(listing.clone()));
         Ok(listing)
@@ -95,7 +96,7 @@ impl PostgresRegistry {
 
     /// Ends the sessions that have expired, and lists the members.
     fn expire_and_list(&self) -> Result<Listing, Error> {
-        let listing = self.list(Lane::Quick, "")?;
+        let listing = self.list()?;
         let database = &self.link().database;
         let expired = listing.expired.iter();
         let expired = expired.filter(|lease| Some(**lease) != listing.recovery);
@@ -114,10 +115,11 @@ impl PostgresRegistry {
         // the others do not queue for the lock of the log.
         let schema = database.schema();
         let values = values.join(", ");
+        let try_lock = sql::try_lock_expiry(schema);
         let expire = format!(
             "select max({schema}.leave(token, how, beats)) from (values {values}) \
              expired (token, how, beats) \
-             where pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))"
+             where {try_lock}"
         );
         let ended = self.link().one(Lane::Write, expire);
         self.note_if_read_only(&ended);
@@ -127,7 +129,7 @@ impl PostgresRegistry {
             return Ok(listing);
         };
         self.written(row.number(0));
-        self.list(Lane::Quick, "")
+        self.list()
     }
 
     /// Calls a function that appends a membership record. None if it had nothing to change.
@@ -252,10 +254,16 @@ impl Registry for PostgresRegistry {
         let schema = self.link().database.schema();
         let token = sql::number(session.get());
         self.link().database.heartbeats.note_renewal(token);
-        let renew = format!("select {schema}.renew({token});");
-        let listing = self.list(Lane::Heartbeat, &renew)?;
-        let is_alive = listing.members.is_alive(session);
-        is_alive
+        // Two renewals must fit into a lease, so this is one round trip whatever other members do.
+        let renew = format!(
+            "select {schema}.renew({token}); \
+             select token from {schema}.sessions where token = {token}"
+        );
+        let rows = self.link().run(Lane::Heartbeat, renew);
+        self.note_if_read_only(&rows);
+        // What keeps this heartbeat out may keep those of the others out too.
+        let rows = rows.inspect_err(|_| self.observer.lock().note_failure())?;
+        (!rows.is_empty())
             .then_some(())
             .ok_or(registry::Error::SessionLost { session })
     }

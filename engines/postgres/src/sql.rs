@@ -66,6 +66,12 @@ pub(crate) fn call_settings(timeout: Duration) -> String {
     )
 }
 
+/// An expression that tries to take the lock without which no transaction expires sessions. Brokers
+/// of all releases must use the same key.
+pub(crate) fn try_lock_expiry(schema: &str) -> String {
+    format!("pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))")
+}
+
 /// A non-negative `bigint` that no other process picks.
 pub(crate) fn unique() -> u64 {
     RandomState::new().hash_one(()) >> 1

@@ -26,7 +26,7 @@ impl PostgresCluster {
     /// observer ends a session, and a cluster without a live broker has none.
     #[doc(hidden)]
     pub fn wait_for_overdue_sessions(&self) -> Result<(), Error> {
-        if let Some(ttl) = self.registry.list(Lane::Quick, "")?.overdue {
+        if let Some(ttl) = self.registry.list()?.overdue {
             self.log.link.pause(ttl.mul_f64(1.02));
         }
         Ok(())

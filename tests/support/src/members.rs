@@ -3,7 +3,7 @@
 use crate::{Proxy, until};
 use deedbook::ids::{BrokerId, Holder};
 use deedbook::log::SessionEnd;
-use deedbook::registry::{GuestRegistry, Registry};
+use deedbook::registry::{Error, GuestRegistry, Registry};
 use std::sync::Arc;
 
 /// The reader must be connected through the proxy, and the writer's sessions must outlast the test.
@@ -24,6 +24,38 @@ pub fn assert_unchanged_list_is_not_sent_again(
         proxy.response_bytes() - before
     });
     assert!(many < 2 * few, "{few} bytes, then {many}");
+}
+
+/// Two renewals must fit into a lease, so each further round trip lowers the latency that stops all
+/// owners. `requests` counts those of `own`, and all sessions must outlast the test.
+pub fn assert_round_trips_of_a_renewal(
+    own: &dyn Registry,
+    others: &dyn Registry,
+    requests: impl Fn() -> usize,
+    expected: usize,
+) {
+    // If `own` registered, its background work would be counted. Its first calls open connections.
+    let session = others.register(&broker(1)).unwrap();
+    own.renew(session).unwrap();
+    own.members().unwrap();
+    let renew = |change: &str| {
+        let before = requests();
+        own.renew(session).unwrap();
+        assert_eq!(requests() - before, expected, "after {change}");
+        own.members().unwrap();
+    };
+    renew("no change");
+    let other = others.register(&broker(2)).unwrap();
+    renew("a registration");
+    others.campaign(other).unwrap().unwrap();
+    renew("an election");
+    others.drain(other).unwrap();
+    renew("a drain");
+    others.close_session(other).unwrap();
+    renew("a departure");
+
+    others.register(&broker(1)).unwrap();
+    assert!(matches!(own.renew(session), Err(Error::SessionLost { .. })));
 }
 
 /// A listed expiry turns fast failover off. This waits for sessions to expire, so use a short TTL.

@@ -9,7 +9,9 @@ use deedbook_test_support::etcd::{Etcd, endpoint, patient};
 use deedbook_test_support::{Proxy, members, until};
 use etcd_client::{DeleteOptions, Txn, TxnOp};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 const LONG: Duration = Duration::from_secs(600);
@@ -25,6 +27,25 @@ fn unchanged_member_list_is_not_sent_again() {
     members::assert_unchanged_list_is_not_sent_again(&*writer, &*reader, &proxy);
 }
 
+/// One finds the session's lease, and one renews it.
+#[test]
+fn renewal_takes_two_round_trips_while_members_change() {
+    let server = Etcd::one();
+    let others = server.connect(patient().session_ttl(LONG)).registry();
+    let proxy = Proxy::start(server.port(0));
+    let own = EtcdCluster::connect([endpoint(proxy.port())], patient())
+        .unwrap()
+        .registry();
+    let count = Arc::new(AtomicUsize::new(0));
+    let counted = Arc::clone(&count);
+    proxy.filter_requests(move |bytes| {
+        counted.fetch_add(requests_in(bytes), Ordering::SeqCst);
+        ControlFlow::Continue(())
+    });
+    let requests = || count.load(Ordering::SeqCst);
+    members::assert_round_trips_of_a_renewal(&*own, &*others, requests, 2);
+}
+
 #[test]
 fn only_brokers_are_listed_as_expired() {
     let server = Etcd::one();
@@ -32,6 +53,21 @@ fn only_brokers_are_listed_as_expired() {
         .connect(patient().session_ttl(Duration::from_secs(4)))
         .registry();
     members::assert_only_brokers_are_listed_as_expired(brokers);
+}
+
+/// Each request of HTTP/2 begins with a HEADERS frame. A frame starts with its length and its type.
+fn requests_in(mut frames: &[u8]) -> usize {
+    const HEADERS: u8 = 1;
+    const FRAME_HEADER_BYTES: usize = 9;
+    let mut count = 0;
+    while let &[high, middle, low, kind, ..] = frames {
+        count += usize::from(kind == HEADERS);
+        let length = u32::from_be_bytes([0, high, middle, low]) as usize;
+        frames = frames
+            .get(FRAME_HEADER_BYTES + length..)
+            .unwrap_or_default();
+    }
+    count
 }
 
 fn connect(server: &Etcd) -> Arc<dyn Registry> {

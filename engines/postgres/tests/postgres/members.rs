@@ -19,6 +19,17 @@ fn unchanged_member_list_is_not_sent_again() {
 }
 
 #[test]
+fn renewal_takes_one_round_trip_while_members_change() {
+    let server = Postgres::start();
+    server.restart_with("log_statement = 'all'");
+    let [own, others] = [(); 2].map(|()| server.connect(options().session_ttl(LONG)).registry());
+    // Notifications are sent in the background.
+    let is_call = |line: &&str| line.contains("statement: ") && !line.contains("notify ");
+    let requests = || server.log().lines().filter(is_call).count();
+    members::assert_round_trips_of_a_renewal(&*own, &*others, requests, 1);
+}
+
+#[test]
 fn only_brokers_are_listed_as_expired() {
     let server = Postgres::start();
     let brokers = server

@@ -291,3 +291,78 @@ fn calls_on_the_shared_connection_do_not_each_try_to_log_in() {
     // Each second, the pool makes one attempt, and the cleanup of the broken connection makes two.
     assert!(logins() - before <= 3 * (BootClock.now().since(began).as_secs() + 2));
 }
+
+/// A member with the default lease, whose last heartbeat has taken a fifth of it.
+struct SlowMember {
+    cluster: PostgresCluster,
+    session: SessionToken,
+    server: Postgres,
+}
+
+impl SlowMember {
+    fn start() -> Self {
+        let server = start_server();
+        server.set("log_statement", "all");
+        let cluster = server.connect(options().session_ttl(Duration::from_secs(10)));
+        let session = cluster.registry().register(&broker(1)).unwrap();
+        until("it has announced its session", || {
+            server.log().contains("notify ")
+        });
+        // Only a session's first heartbeat is an insert.
+        server.script(
+            "create function delay() returns trigger language plpgsql as $$
+                 begin perform pg_sleep(2); return null; end $$;
+             create trigger delay after insert on deedbook.heartbeats execute function delay()",
+        );
+        cluster.registry().renew(session).unwrap();
+        Self {
+            cluster,
+            session,
+            server,
+        }
+    }
+
+    fn renew(&self) {
+        self.cluster.registry().renew(self.session).unwrap();
+    }
+}
+
+#[test]
+fn log_does_not_share_the_connection_while_heartbeats_are_slow() {
+    let member = SlowMember::start();
+    member.server.admin(REFUSE_LOGINS);
+    terminate(&member.server, "query !~ 'renew'");
+    let registry = member.cluster.registry();
+    until("only the connection for heartbeats is left", || {
+        member.server.connections("true") == 1
+    });
+    until("the log gives way", || {
+        registry
+            .members()
+            .unwrap_err()
+            .to_string()
+            .contains("heartbeats are slow")
+    });
+    append(&member.cluster, 1).unwrap_err();
+    until("a quick heartbeat lets it share again", || {
+        member.renew();
+        append(&member.cluster, 2).is_ok()
+    });
+}
+
+#[test]
+fn notifications_are_left_out_while_heartbeats_are_slow() {
+    let member = SlowMember::start();
+    let notifications = || member.server.log().matches("notify ").count();
+    let before = notifications();
+    for counter in 1..=3 {
+        append(&member.cluster, counter).unwrap();
+    }
+    assert_eq!(notifications(), before);
+    let mut counters = 4..;
+    until("a quick heartbeat lets it notify again", || {
+        member.renew();
+        append(&member.cluster, counters.next().unwrap()).unwrap();
+        notifications() > before
+    });
+}
