@@ -7,7 +7,8 @@
 //! writers of every release.
 //!
 //! A write removes the names once 500 to 1,000 of them hold no bundle. That changes no row and no
-//! verdict, but takes a few more positions in the log.
+//! verdict, but takes a few more positions in the log. A name stays for as long as more than
+//! [`RESTORED_MAX`] brokers with older sessions still hold bundles.
 
 use crate::ids::{Holder, SessionToken};
 use crate::table::Table;

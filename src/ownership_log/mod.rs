@@ -7,6 +7,7 @@ mod error;
 mod invalid_step;
 mod names;
 mod next_state;
+mod renewal;
 mod schedule;
 mod step;
 mod writer;
@@ -77,6 +78,10 @@ pub struct OwnershipLog {
 impl OwnershipLog {
     /// Opens or creates the log in a directory, and rebuilds its table view. The log grows until
     /// it is compacted, so most programs call [`auto_compact`](Self::auto_compact) next.
+    ///
+    /// After a restore, a copy or a repair, this gives every owner a new fencing token, which also
+    /// changes the version of its row. If the disk is too full for that, the log opens with old
+    /// tokens. The next write or compaction that finds space renews them, and no write succeeds before.
     ///
     /// # Errors
     ///
@@ -370,7 +375,9 @@ impl OwnershipLog {
     ///
     /// Fails if the log cannot be read or written.
     pub fn compact(&mut self) -> Result<Report, Error> {
-        self.writer.compact()
+        let report = self.writer.compact()?;
+        self.writer.renew_fences_unless_full()?;
+        Ok(report)
     }
 
     /// Replaces the table view with one that is read from the newest snapshot and the entries after

@@ -27,6 +27,7 @@ mod real_disks;
 mod replay;
 mod reserve;
 mod restarts;
+mod restores;
 mod snapshot_memory;
 mod unattended;
 mod workload;

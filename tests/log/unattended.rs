@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// What a crash keeps of the unsynced changes.
-const CRASHES: [fn(Unsynced<'_>) -> bool; 5] = [
+pub(crate) const CRASHES: [fn(Unsynced<'_>) -> bool; 5] = [
     |_| false,
     |_| true,
     |change| matches!(change, Unsynced::Name { .. }),
@@ -235,7 +235,9 @@ fn operations_are_whole_or_absent_wherever_a_segment_ends() {
             storage.halt_at(operation);
             let mut done = Vec::new();
             run(&mut log, &bundles, &mut done).unwrap_err();
-            let found = open(&storage.crash(keep)).view().digest();
+            let storage = storage.crash(keep);
+            assert!(inspect::verify(&storage).unwrap().is_sound());
+            let found = open(&storage).view().digest();
             assert!(
                 digests[done.len() - 1..=done.len()].contains(&found),
                 "{first_bytes}, {operation}"

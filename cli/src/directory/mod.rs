@@ -82,7 +82,7 @@ fn is_log_file(name: &str) -> bool {
     let is_position = |text: &str| text.len() == 20 && is_number(text);
     match name.split_once('.') {
         Some(("spare", "raw" | "ready")) => true,
-        Some((stem, "log" | "snapshot" | "snapshot.damaged")) => is_position(stem),
+        Some((stem, "log" | "snapshot" | "snapshot.damaged" | "restored")) => is_position(stem),
         Some((stem, "part")) => stem
             .split_once('-')
             .is_some_and(|(horizon, attempt)| is_position(horizon) && is_number(attempt)),

@@ -224,7 +224,9 @@ impl FileLogBuilder {
             }
         };
         let spare_after = |bytes| Spare::new(storage.clone(), self.sizes, bytes);
-        let (log, segments, end) = match recovery::chain(&*storage, &listing, None)? {
+        let chain = recovery::chain(&*storage, &listing, None)?;
+        let restored_at = chain.as_ref().and_then(|chain| chain.restored_at);
+        let (log, segments, end) = match chain {
             Some(chain) => {
                 let end = recover(&*storage, &listing, &chain, end_min)?;
                 (chain.log, chain.segments, end)
@@ -249,6 +251,7 @@ impl FileLogBuilder {
         let published = Published::new(end.next, segments);
         let parts = Parts {
             id: log,
+            restored_at,
             clock: self.clock,
             storage,
             snapshots_kept: self.snapshots_kept,

@@ -15,6 +15,8 @@ const SEGMENT: &str = "log";
 const SNAPSHOT: &str = "snapshot";
 /// A snapshot that is being written. It is discarded after a crash.
 const PART: &str = "part";
+/// The marker that replaces the first segment of a restored log.
+const RESTORED: &str = "restored";
 const DIGITS: usize = 20;
 
 /// The suffix of a damaged snapshot that was set aside.
@@ -32,6 +34,8 @@ pub(super) struct Listing {
     pub(super) snapshots: Vec<Position>,
     /// Snapshots that were never committed.
     pub(super) parts: Vec<String>,
+    /// The positions in the markers of restores, in order.
+    pub(super) restores: Vec<Position>,
 }
 
 pub(super) fn segment_name(first: Position) -> String {
@@ -40,6 +44,10 @@ pub(super) fn segment_name(first: Position) -> String {
 
 pub(super) fn snapshot_name(horizon: Position) -> String {
     format!("{horizon:0DIGITS$}.{SNAPSHOT}")
+}
+
+pub(super) fn restored_name(start: Position) -> String {
+    format!("{start:0DIGITS$}.{RESTORED}")
 }
 
 /// The name of this process's snapshot number `attempt` while it is being written.
@@ -86,6 +94,7 @@ pub(super) fn list(storage: &dyn Storage) -> Result<Listing, storage::Error> {
         match name.rsplit_once('.') {
             Some((stem, SEGMENT)) => listing.segments.extend(parse_position(stem)),
             Some((stem, SNAPSHOT)) => listing.snapshots.extend(parse_position(stem)),
+            Some((stem, RESTORED)) => listing.restores.extend(parse_position(stem)),
             Some((stem, PART)) if is_part_stem(stem) => listing.parts.push(name),
             _ => {}
         }
@@ -121,6 +130,7 @@ mod tests {
             &segment_name(Position::new(u64::MAX)),
             &snapshot_name(Position::new(100)),
             &part_name(Position::new(9), 2),
+            &restored_name(Position::new(5)),
             SPARE_RAW,
             "8.log",
             "0000000000000000000x.log",
@@ -134,6 +144,7 @@ mod tests {
             segments: vec![Position::new(7), Position::new(u64::MAX)],
             snapshots: vec![Position::new(100)],
             parts: vec![part_name(Position::new(9), 2)],
+            restores: vec![Position::new(5)],
         };
         assert_eq!(list(&storage).unwrap(), expected);
         assert_eq!(segment_name(Position::new(42)), "00000000000000000042.log");

@@ -30,6 +30,7 @@ mod reader;
 mod recovery;
 pub mod repair;
 mod reserve;
+mod restored;
 mod segment;
 mod shared;
 mod sink;

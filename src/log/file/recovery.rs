@@ -6,7 +6,8 @@
 use super::directory::{self, Listing};
 use super::frame::SyncState;
 use super::open_error::OpenError;
-use super::segment::{SegmentReader, Step};
+use super::restored;
+use super::segment::{PAST_THE_END, SegmentReader, Step};
 use super::snapshot::SnapshotReader;
 use super::writer::ActiveSegment;
 use crate::ids::{LogId, Position};
@@ -37,6 +38,8 @@ pub(super) struct Chain {
     pub(super) segments: Vec<Position>,
     /// Segments that a trim removed and a crash brought back.
     pub(super) leftovers: Vec<Position>,
+    /// Where the log began, if it was made from an older one.
+    pub(super) restored_at: Option<Position>,
 }
 
 /// The end of a log.
@@ -73,6 +76,7 @@ pub(super) fn chain(
         log: head.log(),
         segments: vec![first],
         leftovers: Vec::new(),
+        restored_at: restored::find(listing, &head),
     };
     let mut last = first;
     for &first in listing.segments.iter().skip(1) {
@@ -87,6 +91,7 @@ pub(super) fn chain(
             // A snapshot covers everything before this segment, so the missing segments were being
             // trimmed.
             chain.leftovers.append(&mut chain.segments);
+            chain.restored_at = restored::find(listing, &segment);
         }
         chain.segments.push(first);
         last = first;
@@ -163,6 +168,7 @@ pub(super) struct LastSegment {
     /// The offset of the last frame with the flag `SYNCED_BEFORE`.
     synced_to: u64,
     cut: Option<Cut>,
+    ends_inside_frame: bool,
 }
 
 /// Reads the last segment, and tells a torn end from damage. Changes nothing.
@@ -211,12 +217,23 @@ pub(super) fn read_tail(
         reader,
         synced_to,
         cut,
+        ends_inside_frame: matches!(step, Step::Invalid(PAST_THE_END)),
     })
 }
 
 impl LastSegment {
     pub(super) fn cut(&self) -> Option<&Cut> {
         self.cut.as_ref()
+    }
+
+    /// Fails if the file was truncated, which no crash does: its size is durable before its frames
+    /// are written. The first frame proves nothing, because releases up to 0.10.0 enlarge a segment
+    /// for it without a sync.
+    pub(super) fn check_length(&self) -> Result<(), ReadError> {
+        if self.ends_inside_frame && self.next() > self.reader.first() {
+            return Err(self.reader.damaged(PAST_THE_END));
+        }
+        Ok(())
     }
 
     pub(super) fn next(&self) -> Position {

@@ -9,6 +9,7 @@ use super::directory::{self, Listing, segment_name};
 use super::header::{Header, Kind};
 use super::open_error::OpenError;
 use super::reader::LogReader;
+use super::recovery;
 use super::segment::SegmentReader;
 use super::snapshot::{SnapshotReader, SnapshotWriter};
 use crate::ids::{Epoch, LogId, Position};
@@ -156,6 +157,10 @@ impl Salvage {
         if self.ready.is_empty() {
             let segments = &self.listing.segments;
             let read = self.reader.read(&|| Ok(segments.clone()));
+            let read = match read {
+                Ok(records) if records.is_empty() => self.check_length().map(|()| records),
+                read => read,
+            };
             self.is_damaged = read.is_err();
             self.ready = read?;
         }
@@ -183,10 +188,18 @@ impl Salvage {
         let file = self.storage.open(&segment_name(last), Access::Read)?;
         Ok(beyond.max(Position::new(last.get().saturating_add(file.size()?))))
     }
+
+    /// A reader takes the end of a truncated file for a torn write, which would lose nothing.
+    fn check_length(&self) -> Result<(), ReadError> {
+        self.listing.segments.last().map_or(Ok(()), |&last| {
+            recovery::read_tail(&*self.storage, last, self.log)?.check_length()
+        })
+    }
 }
 
 /// Creates a log in an empty directory. It begins with a snapshot of everything below `next` and
-/// continues at `next`. The log exists once the snapshot is committed.
+/// continues at `next`. The log exists once the snapshot is committed. An
+/// [`OwnershipLog`](crate::OwnershipLog) that opens it renews the fencing tokens below `next`.
 ///
 /// # Errors
 ///

@@ -24,6 +24,9 @@ const CHUNK_BYTES_MIN: usize = 4 * 1024;
 /// How many bytes to read at a time when checking that only zeroes follow.
 const SCAN_BYTES: usize = 32 * 1024;
 
+/// Why a frame is invalid if the file ends inside it.
+pub(super) const PAST_THE_END: &str = "the frame extends past the end of the file";
+
 /// Reads a segment. Invalid bytes are read again before they are reported, because another process
 /// may be writing.
 #[derive(Debug)]
@@ -214,7 +217,7 @@ impl SegmentReader {
                 }
                 Parsed::Invalid(found) => return Ok(Step::Invalid(found)),
                 Parsed::Incomplete { .. } if rest.iter().any(|&byte| byte != 0) => {
-                    return Ok(Step::Invalid("the frame extends past the end of the file"));
+                    return Ok(Step::Invalid(PAST_THE_END));
                 }
                 // Near its end a file has no space for a further frame.
                 Parsed::Unwritten | Parsed::Incomplete { .. } => {

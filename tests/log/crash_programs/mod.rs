@@ -15,6 +15,7 @@ use deedbook::log::{EventLog, Payload};
 use deedbook::storage::{MemoryStorage, Storage, Unsynced};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
+use std::time::Duration;
 use world::{LogConfig, Oracle, STEPS, Step, StepOutcome};
 
 /// What a crash keeps of the unsynced changes.
@@ -121,6 +122,21 @@ fn short_programs_leave_a_prefix_without_syncs() {
         ..ALWAYS
     };
     assert_all_programs_recover(config, 2, 0..6);
+}
+
+#[test]
+fn short_programs_leave_a_prefix_if_unsynced_writes_are_torn_at_any_byte() {
+    for durability in [
+        Durability::Interval(Duration::from_secs(1)),
+        Durability::Never,
+    ] {
+        let config = LogConfig {
+            durability,
+            sector_bytes: 1,
+            first_segment_bytes: SEGMENT_BYTES_MIN,
+        };
+        assert_all_programs_recover(config, 2, 4..6);
+    }
 }
 
 #[test]

@@ -142,6 +142,10 @@ impl LogConfig {
         lost: usize,
         case: &str,
     ) -> Option<Process> {
+        // Opening removes what a crash has left, and that must not count as damage either.
+        if let Ok(report) = inspect::verify(storage) {
+            assert!(report.is_sound(), "{case}: {report:?}");
+        }
         let log = builder(storage)
             .first_segment_bytes(self.first_segment_bytes)
             .durability(self.durability)

@@ -4,8 +4,12 @@ use crate::support::book::MIDDLE;
 use crate::support::cases::case_count;
 use crate::support::model::{Bundle, Model, Reason, reason_of};
 use crate::support::*;
+use deedbook::ids::LogId;
+use deedbook::log::file::repair::create_log;
 use deedbook::ownership_log::{Error, Step};
 use deedbook::state::{Body, Record, State};
+use deedbook::storage::FsStorage;
+use deedbook::table::Table;
 use deedbook::{BrokerId, BundleId, Cuts, NextState, OwnershipLog, Position};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -13,7 +17,8 @@ use proptest::sample::{Index, select};
 use proptest::test_runner::{RngSeed, TestRunner};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::mpsc;
+use std::path::Path;
+use std::sync::{Arc, mpsc};
 
 const BROKERS: &[&str] = &["a", "b", "c"];
 
@@ -35,6 +40,9 @@ enum Action {
     Compact,
     Rebuild,
     Reopen,
+    Backup,
+    /// Continues from one of the backups, or from a copy of the current table.
+    Restore(Index),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -150,9 +158,48 @@ struct Checker {
     old_versions: BTreeMap<BundleId, Vec<u64>>,
     /// The states that were reached, the reasons for rejections, and the results of operations.
     outcomes: BTreeSet<String>,
+    /// The tokens after the last action, and the highest so far, even in a history that was lost.
+    fences: BTreeMap<BundleId, u64>,
+    highest_fence: u64,
 }
 
 impl Checker {
+    /// Each token that the last action has issued must exceed all earlier ones.
+    fn check_fences(&mut self, log: &OwnershipLog) {
+        let earlier = std::mem::take(&mut self.fences);
+        let highest = self.highest_fence;
+        for (id, row) in log
+            .view()
+            .rows()
+            .filter(|(_, row)| row.record.state().is_active())
+        {
+            let fence = row.fence.get();
+            assert!(
+                earlier.get(id) == Some(&fence) || fence > highest,
+                "{id}: {fence} follows {highest}"
+            );
+            self.fences.insert(id.clone(), fence);
+            self.highest_fence = self.highest_fence.max(fence);
+        }
+    }
+
+    /// Returns to the model of a backup. Only versions and tokens may differ, and all tokens count
+    /// as newly issued.
+    fn restore(&mut self, log: &OwnershipLog, backup: Model) {
+        self.model = backup;
+        self.fences.clear();
+        for (id, bundle) in self
+            .model
+            .bundles
+            .iter_mut()
+            .filter(|(_, it)| it.state.is_active())
+        {
+            let row = log.view().get(id).unwrap();
+            (bundle.version, bundle.fence) = (row.version.get(), row.fence.get());
+            self.outcomes.insert(format!("{} restored", bundle.state));
+        }
+    }
+
     fn write(&mut self, log: &mut OwnershipLog, mut draft: Draft) {
         let id = &self.choose_bundle(&mut draft);
         let at = halves(id);
@@ -335,9 +382,15 @@ impl Checker {
     }
 }
 
+fn restore_files(backup: &Table, directory: &Path, next: Position) {
+    let storage = Arc::new(FsStorage::create(directory).unwrap());
+    let sink = create_log(storage, LogId::new(7), next, backup.facts().epoch);
+    backup.save(sink.unwrap(), next).unwrap();
+}
+
 /// Checks one history, and returns its outcomes.
 fn run(store: Store, actions: Vec<Action>) -> BTreeSet<String> {
-    let directory = tempfile::tempdir().unwrap();
+    let mut directory = tempfile::tempdir().unwrap();
     let mut checker = Checker::default();
     if store == Store::FilesOfBrokers {
         let raise = Body::RaiseRules { version: 2 };
@@ -345,16 +398,16 @@ fn run(store: Store, actions: Vec<Action>) -> BTreeSet<String> {
         checker.model.is_version_2 = true;
     }
     let (sender, changes) = mpsc::channel();
-    let open = || {
+    let open = |directory: &Path| {
         let mut log = match store {
             Store::Memory => OwnershipLog::memory(),
-            _ => OwnershipLog::open(directory.path()).unwrap(),
+            _ => OwnershipLog::open(directory).unwrap(),
         };
         let sender = sender.clone();
         log.listen(move |change| sender.send(change.clone()).unwrap());
         log
     };
-    let mut log = open();
+    let mut log = open(directory.path());
     let creation = entry("l1", None, create("t/n", &[MIDDLE], 0));
     checker
         .model
@@ -363,6 +416,7 @@ fn run(store: Store, actions: Vec<Action>) -> BTreeSet<String> {
     log.ensure_namespace(&namespace("t/n"), Cuts::bundles(2))
         .unwrap();
 
+    let mut backups = Vec::new();
     let mut mirror = BTreeMap::new();
     for action in actions {
         match action {
@@ -376,10 +430,28 @@ fn run(store: Store, actions: Vec<Action>) -> BTreeSet<String> {
             ),
             Action::Reopen if store != Store::Memory => {
                 drop(log);
-                log = open();
+                log = open(directory.path());
             }
-            Action::Reopen | Action::Rebuild => log.rebuild().unwrap(),
+            Action::Backup => backups.push((log.view().clone(), checker.model.clone())),
+            Action::Restore(index) if store != Store::Memory => {
+                backups.push((log.view().clone(), checker.model.clone()));
+                let (table, model) = index.get(&backups);
+                let next = log.view().next();
+                drop(log);
+                directory = tempfile::tempdir().unwrap();
+                restore_files(table, directory.path(), next);
+                log = open(directory.path());
+                checker.restore(&log, model.clone());
+                mirror = log
+                    .view()
+                    .rows()
+                    .map(|(id, row)| (id.clone(), row.clone()))
+                    .collect();
+                changes.try_iter().for_each(drop);
+            }
+            Action::Reopen | Action::Rebuild | Action::Restore(_) => log.rebuild().unwrap(),
         }
+        checker.check_fences(&log);
         assert_eq!(rows(&log), checker.model.bundles);
         assert_eq!(Model::from_table(log.view()).offers, checker.model.offers);
 
@@ -403,6 +475,8 @@ fn check_random_histories(store: Store) {
         1 => Just(Action::Compact),
         1 => Just(Action::Rebuild),
         2 => Just(Action::Reopen),
+        1 => Just(Action::Backup),
+        1 => any::<Index>().prop_map(Action::Restore),
     ];
     let mut runner = TestRunner::new(ProptestConfig {
         rng_seed: RngSeed::Fixed(store as u64),
@@ -429,6 +503,10 @@ fn check_random_histories(store: Store) {
     required.extend(["2 splits done", "2 splits refused"].map(str::to_owned));
     for operation in OPERATIONS {
         required.extend(["done", "refused"].map(|outcome| format!("{operation:?} {outcome}")));
+    }
+    if store != Store::Memory {
+        let active = State::ALL.into_iter().filter(|state| state.is_active());
+        required.extend(active.map(|state| format!("{state} restored")));
     }
     for outcome in required {
         assert!(

@@ -30,8 +30,9 @@ pub(crate) struct Backup {
 
 /// Create a new log from a backup, with a new id so that it is never mistaken for the original
 ///
-/// DIR is the backup. The new log has its ownership, without its history. The new fencing tokens
-/// are higher than any that the original issued, even after the backup was made.
+/// DIR is the backup. The new log has its ownership, without its history. Owners get new fencing
+/// tokens when brokers start on it, or an `OwnershipLog` opens it. These are higher than any that the
+/// original issued, even after the backup was made.
 ///
 /// To restore to PostgreSQL or etcd, use `deedbook log copy BACKUP ADDRESS`.
 #[derive(Debug, Args)]

@@ -76,12 +76,11 @@ fn fences_increase_across_any_sequence_of_restores_copies_and_repairs() {
     }
 }
 
-/// The recipe of `docs/table-view.md`.
 #[test]
-fn restored_ownership_log_keeps_its_old_fences_until_bundles_are_assigned_again() {
+fn restored_ownership_log_renews_its_fences_even_after_compactions() {
     let directory = tempfile::tempdir().unwrap();
-    let [live, backup, restored] = ["live", "backup", "restored"]
-        .map(|name| directory.path().join(name).display().to_string());
+    let place = |name: &str| directory.path().join(name).display().to_string();
+    let [live, backup] = ["live", "backup"].map(place);
     let [red, blue] = ["red", "blue"].map(|name| name.parse().unwrap());
     let mut log = OwnershipLog::open(&live).unwrap();
     let bundles = log.ensure_namespace(&"t/n".parse().unwrap(), Cuts::bundles(2));
@@ -90,20 +89,52 @@ fn restored_ownership_log_keeps_its_old_fences_until_bundles_are_assigned_again(
     log.assign(&owned, &red).unwrap();
     let step = NextState::Assigning { to: &red };
     log.append(&red, &assigning, step).unwrap().unwrap();
-    let at_backup = fence(&log, &owned);
     json(&["log", "backup", &live, &backup], 0);
     log.transfer(&owned, &blue).unwrap();
-    let highest = fence(&log, &owned);
+    let mut highest = fence(&log, &owned);
 
-    json(&["log", "restore", &backup, &restored], 0);
-    let mut log = OwnershipLog::open(&restored).unwrap();
-    assert_eq!(log.view().owner(&owned), Some(&red));
-    assert_eq!(fence(&log, &owned), at_backup);
-    for bundle in [&owned, &assigning] {
-        log.force(bundle, NextState::Free).unwrap().unwrap();
-        log.assign(bundle, &red).unwrap();
-        assert!(fence(&log, bundle) > highest);
+    for (command, compactions) in [("restore", 0), ("restore", 3), ("copy", 2)] {
+        let restored = place(&format!("{command}-{compactions}"));
+        json(&["log", command, &backup, &restored], 0);
+        for _ in 0..compactions {
+            json(&["log", "compact", &restored], 0);
+        }
+        let mut log = OwnershipLog::open(&restored).unwrap();
+        log.append(&red, &assigning, NextState::Owned)
+            .unwrap()
+            .unwrap();
+        assert_eq!(log.view().owned_by(&red).count(), 2);
+        let fences = [fence(&log, &owned), fence(&log, &assigning)];
+        assert!(fences.iter().all(|fence| *fence > highest), "{restored}");
+        highest = fences[0].max(fences[1]);
     }
+}
+
+#[test]
+fn truncated_log_is_damaged_and_its_repair_renews_the_fences() {
+    let directory = tempfile::tempdir().unwrap();
+    let live = directory.path().join("live").display().to_string();
+    let [red, blue] = ["red", "blue"].map(|name| name.parse().unwrap());
+    let mut log = OwnershipLog::open(&live).unwrap();
+    let bundle = &log.ensure_namespace(&"t/n".parse().unwrap(), None).unwrap()[0];
+    log.assign(bundle, &red).unwrap();
+    let first_lost = log.view().next().get();
+    log.transfer(bundle, &blue).unwrap();
+    let highest = log.view().get(bundle).unwrap().fence;
+    drop(log);
+
+    let used = json(&["log", "verify", &live], 0)["segments"][0]["used_bytes"].as_u64();
+    let last = segments(Path::new(&live)).pop().unwrap();
+    let file = File::options().write(true).open(last).unwrap();
+    file.set_len(used.unwrap() - 1).unwrap();
+    drop(file);
+    assert_eq!(json(&["log", "verify", &live], 1)["sound"], false);
+    let repaired = json(&["log", "repair", &live, "--apply"], 0);
+    assert_eq!(repaired["saved"]["lost_from"], first_lost);
+
+    let log = OwnershipLog::open(&live).unwrap();
+    assert_eq!(log.view().owner(bundle), Some(&red));
+    assert!(log.view().get(bundle).unwrap().fence > highest);
 }
 
 #[test]

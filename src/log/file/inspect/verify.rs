@@ -283,6 +283,7 @@ impl SegmentReport {
         let tail = recovery::read_tail(storage, self.first, reader.log())?;
         self.end = tail.next();
         self.used_bytes = tail.used_bytes();
+        tail.check_length()?;
         Ok(tail.cut().cloned())
     }
 }

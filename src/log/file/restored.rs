@@ -1,0 +1,37 @@
+//! Remembers the position at which a restore, a copy or a repair created a log.
+//!
+//! The original may have issued any lower fencing token, so an `OwnershipLog` renews those. The first
+//! segment shows the position: it has no predecessor, and starts above 1. Any writer can trim that
+//! segment before the renewal is complete, so a trim leaves an empty marker file in its place.
+//! The marker stays, because only the table shows whether old tokens remain.
+
+use super::directory::{Listing, restored_name};
+use super::segment::SegmentReader;
+use crate::ids::Position;
+use crate::storage::{self, Storage};
+
+/// The position of the last restore, given the first retained segment.
+pub(super) fn find(listing: &Listing, oldest: &SegmentReader) -> Option<Position> {
+    let first = oldest.first();
+    if oldest.previous() == Position::ZERO {
+        return (first > Position::ZERO.next()).then_some(first);
+    }
+    // A higher one is left from another log in this directory.
+    listing
+        .restores
+        .iter()
+        .copied()
+        .rfind(|start| *start < first)
+}
+
+/// Makes the marker durable. Call it before the segment at `start` is removed.
+pub(super) fn mark(
+    storage: &dyn Storage,
+    listing: &Listing,
+    start: Position,
+) -> Result<(), storage::Error> {
+    if !listing.restores.contains(&start) {
+        storage.create(&restored_name(start))?.sync()?;
+    }
+    storage.sync()
+}

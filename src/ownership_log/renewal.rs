@@ -1,0 +1,50 @@
+//! Which fencing tokens a restored log has to renew. Pure.
+//!
+//! The original log may have moved a bundle after the backup, so storage may have seen a higher
+//! token than that of the restored owner. Every token below the new log's first position is therefore
+//! replaced, by ordinary transitions that readers of every release accept. The table itself shows
+//! what is left to do, so a renewal continues after a crash or a refused write.
+//!
+//! Owners, states, offers of transfers and operators' waiting commands stay. As in the restart of a
+//! broker, the offer of a merge and a bundle's failed attempts do not. An assignment in a namespace
+//! that is being deleted cannot be made again, so its bundle becomes free.
+
+use crate::ids::{BundleId, Position};
+use crate::state::{Record, State};
+use crate::table::{Destination, Table};
+
+/// Even with the longest names, the entries for this many bundles fit into one frame. So a crash
+/// cannot separate the entries of one bundle.
+const BATCH_BUNDLES_MAX: usize = 500;
+
+/// The bundles whose tokens are from before a restore.
+pub(super) struct Renewal {
+    /// A split needs a single entry, but one of any size. In a batch with others, it could move the
+    /// end of a frame between their entries.
+    splitting: Vec<BundleId>,
+    others: Vec<BundleId>,
+}
+
+impl Renewal {
+    /// Finds the tokens below `start` that a broker has, or would get by confirming an assignment.
+    pub(super) fn find(table: &Table, start: Position) -> Self {
+        let names_broker = |record: &Record| match record {
+            Record::Assigning { destination } => {
+                Destination::from_name(destination).broker().is_some()
+            }
+            _ => record.holder().is_some(),
+        };
+        let (splitting, others) = table
+            .rows()
+            .filter(|(_, row)| row.chosen_at() < start && names_broker(&row.record))
+            .map(|(bundle, _)| bundle.clone())
+            .partition(|bundle| table.state(bundle) == State::Splitting);
+        Self { splitting, others }
+    }
+
+    /// The bundles of each write.
+    pub(super) fn batches(&self) -> impl Iterator<Item = &[BundleId]> {
+        let groups = [&self.others, &self.splitting].into_iter();
+        groups.flat_map(|bundles| bundles.chunks(BATCH_BUNDLES_MAX))
+    }
+}
