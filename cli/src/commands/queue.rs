@@ -1,4 +1,8 @@
 //! `deedbook simulate --queue`: how large receiver queues become, and what that costs and saves.
+//!
+//! The network has a round trip of 5 ms, and the consumer pauses for up to 30 ms about twice a
+//! second. The runs use all CPUs, whose number does not change the results. Ctrl-C ends them
+//! without a result.
 
 use crate::printer::Printer;
 use crate::text::{Grid, count, joined, or_dash, rate};

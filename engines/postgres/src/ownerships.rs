@@ -3,6 +3,10 @@
 //!
 //! A bundle is forgotten when the last `Served` of its ownerships is dropped. Any earlier, a
 //! repeated claim could revive an owner that can still write.
+//!
+//! A claim is also forgotten if its `acquire` fails. The process can notice neither if the program
+//! claims by hand outside an async `acquire`, and never calls `begin`. It then keeps one entry for
+//! each bundle.
 
 use crate::error::Error;
 use deedbook::{BundleId, Fence};

@@ -1,4 +1,32 @@
-//! The order in which callers get the connections of a pool (docs/decisions/postgres-engine.md).
+//! The order in which callers get the connections of a pool.
+//!
+//! If hooks always went first, requests would be refused on bundles that do not move, and outlast
+//! `request_grace` on those that do. Connections that were reserved for hooks would be idle most of
+//! the time, and too few in a drain. So both get shares. These are counted in connections and not
+//! in turns, because slow callers would otherwise end up with nearly all of them. The library marks
+//! the thread that is calling or polling a hook, so programs need no separate method for their
+//! hooks.
+//!
+//! A timeout on each wait would fail the tail of a harmless burst, and no limit would let the queue
+//! grow forever. The age of the oldest waiter separates the two: a burst has arrived before the
+//! queue is old.
+//!
+//! If an overloaded group did not yield to releases, its backlog would keep half of the pool until
+//! the deadline of `close`, for answers that are late anyway. Letting a flush go first once it has
+//! itself waited that long helps less, and would also starve a light load.
+//!
+//! The share of requests ends with the last served bundle, because other work, such as reads that
+//! any broker answers, would halve the rate of flushes until the deadline. Their one remaining
+//! connection is for a health check. If a request has outlasted its grace, those that were queued
+//! before its flush keep their share, because it may still write to a cache. A `FencedStore` that
+//! has claimed no bundle for `acquire` or `activate` cannot tell what is served, so its shares stay
+//! equal. A bundle whose `Served` the program still holds counts as served until its `release`
+//! calls `begin`.
+//!
+//! A flush must not overtake the transactions of its own bundle, because one of them could then
+//! overwrite it with older data. But waiting for a lasting backlog would put it behind the overload
+//! again. Running only the oldest is enough for a periodic flush, and the others have outlasted
+//! `request_grace` by then.
 
 use deedbook::clock::{BootClock, Clock, Tick};
 use deedbook::{BundleId, Fence};

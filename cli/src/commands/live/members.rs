@@ -1,4 +1,7 @@
 //! Derives the members from the retained part of a log.
+//!
+//! A snapshot does not store them. So a missing leader or a dead broker is reported only if the
+//! retained records show it.
 
 use crate::commands::{COPIER, IMPORTER};
 use deedbook::ids::{BrokerId, Epoch, Holder, Position, SessionToken};

@@ -1,4 +1,7 @@
 //! Rebuilds the table of an earlier time from the retained history.
+//!
+//! A server does not record when its snapshot was written, so its history starts with the first entry
+//! after that. In files it starts when the oldest snapshot was written or copied, if that is earlier.
 
 use super::connection::Connection;
 use super::owned_since::OwnedSince;

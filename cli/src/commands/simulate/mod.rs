@@ -82,6 +82,10 @@ pub(crate) struct Simulate {
     #[command(flatten)]
     details: Details,
     /// Simulate receiver queues instead, at several rates and under a memory limit
+    ///
+    /// Exit status 1 if a higher rate leads to a smaller queue, if a size exceeds 1 % of the maximum,
+    /// or if throughput is below 95 % of the fixed queue's. A very short run can fail because its
+    /// queues have had no time to grow.
     #[arg(long, hide = true, conflicts_with_all = ["scenario", "log", "engine", "rounds"])]
     queue: bool,
     /// Virtual time of each run of --queue, in seconds

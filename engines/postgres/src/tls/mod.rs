@@ -2,6 +2,18 @@
 //!
 //! webpki verifies the server's chain (`trust`), and `restrictions` then refuses what only OpenSSL
 //! would refuse. The test module `certificates` compares the result with `psql`.
+//!
+//! Without a root file, libpq refuses `verify-full` before it sees a certificate. The engine uses
+//! the system's authorities then, as libpq does for `sslrootcert=system`. Deployed brokers may rely
+//! on that, and would stop after an upgrade if the engine refused it.
+//!
+//! ring is the fallback provider, so an application with the default features of rustls has two,
+//! and must choose. Each alternative would break applications that work today:
+//!
+//! - With aws-lc-rs as the fallback, applications that enable `ring` would have two providers, and panic instead.
+//! - If the engines installed a provider, the application's own later `install_default` would fail.
+//! - A provider from another crate needs no feature of rustls, but applications that rely on the engines to enable `ring`
+//!   would have none.
 
 mod certificate;
 mod restrictions;
