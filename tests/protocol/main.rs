@@ -26,6 +26,7 @@ mod version_1 {
     mod assign;
     mod balance;
     mod closing;
+    mod confirming_first;
     mod counters;
     mod destinations;
     mod drain;
@@ -58,6 +59,7 @@ mod balancing_faults;
 mod blame;
 mod bulk;
 mod closing;
+mod confirming_first;
 mod counters;
 mod destinations;
 mod drain;

@@ -44,12 +44,20 @@ fn seeds_from_0() {
 
 #[test]
 fn seeds_from_45() {
-    let once_failed = [
-        92, 374, 519, 622, 648, 1_358, 1_732, 1_846, 2_169, 2_212, 2_500, 3_791, 4_749, 6_097,
-        6_892, 7_009, 7_276, 75_690,
-    ];
-    let seeds = (45..90).chain(once_failed);
-    check(seeds.take(local_or_ci(1, quick_or_full(2, usize::MAX))));
+    check((45..90).take(local_or_ci(1, quick_or_full(2, usize::MAX))));
+}
+
+/// Each seed draws only some kinds of fault, so a sample of the seeds above can miss a kind.
+#[test]
+fn every_kind_of_fault_happens_and_is_survived() {
+    let mut missing = BTreeSet::from_iter(FaultKind::all());
+    let has_seen_all = (0..20).any(|seed| {
+        let chaos = Chaos::new(seed, 2 * STEPS).with_faults(missing.clone());
+        let report = chaos.run(|_| {}).unwrap();
+        missing.retain(|kind| !report.faults.contains_key(kind));
+        missing.is_empty()
+    });
+    assert!(has_seen_all, "{missing:?}");
 }
 
 #[test]
