@@ -7,7 +7,6 @@ use deedbook::clock::ManualClock;
 use deedbook::planner::{BrokerLoad, Constraints, LoadReport, Mode, Resource};
 use deedbook::{AsyncHandler, BundleId, Channel, Cluster, Cuts, Fence, HookError, KeyRange};
 use deedbook::{Namespace, Strategy};
-use deedbook_test_support::fixtures::cases::selected_locally;
 use parking_lot::Mutex;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -237,7 +236,7 @@ fn metric_that_the_strategy_ignores_is_reported() {
 
 #[test]
 fn leader_reports_missing_load_and_missing_traffic() {
-    for strategy in selected_locally([Strategy::Avg, Strategy::Threshold]) {
+    for strategy in [Strategy::Avg, Strategy::Threshold] {
         let (cluster, clock) = manual_cluster();
         let start = |pod| start(join(&cluster, pod).balance(balancer(strategy, Mode::Safe)));
         let a = start("a");

@@ -2,7 +2,7 @@
 
 use crate::roll_out::Input;
 use crate::scene::*;
-use crate::support::cases::{selected, selected_locally};
+use crate::support::cases::selected;
 use deedbook::balance::{BalanceCommand, ByCount, LeaderBalancer, Reported, Transfer};
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::planner::{Allowed, BrokerLoad, Constraints, Strategy};
@@ -326,7 +326,7 @@ fn unserved(cluster: &SimulatedCluster) -> usize {
 
 #[test]
 fn storage_outage_costs_only_the_moves_in_flight() {
-    for fault in selected_locally([HookFault::fails(), HookFault::retries()]) {
+    for fault in [HookFault::fails(), HookFault::retries()] {
         let mut scene = storage_outage(fault);
         scene.run(300);
         assert_eq!(unserved(&scene.cluster), 10);

@@ -116,7 +116,7 @@ fn failures_do_not_expire_during_a_probe() {
 
 #[test]
 fn drain_ends_within_three_minutes_of_a_repair() {
-    for fault in selected([HookFault::fails(), HookFault::crashes()]) {
+    for fault in [HookFault::fails(), HookFault::crashes()] {
         // A single bundle is every probe, so its own backoff grows too.
         for count in selected([1, 6]) {
             let mut cluster = owned_by(&["a", "b"], &vec!["a"; count]);

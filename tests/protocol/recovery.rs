@@ -66,11 +66,11 @@ fn retries_reach_a_secondary_and_then_a_drained_broker() {
 #[test]
 fn drain_towards_a_broken_broker_leaves_the_bundles_served() {
     // A restarted destination may begin a trial before the last bundle is back.
-    for (fault, at_risk) in selected([
+    for (fault, at_risk) in [
         (HookFault::fails(), 1),
         (HookFault::hangs(), 1),
         (HookFault::crashes(), 2),
-    ]) {
+    ] {
         let mut cluster = owned_by(&["old", "new"], &["old"; 12]);
         break_acquire(&mut cluster, "new", fault.clone());
         drain(&mut cluster, "old");
@@ -185,11 +185,11 @@ fn lookup_is_refused_while_no_broker_may_have_a_wanted_bundle() {
 #[test]
 fn bundle_that_kills_its_brokers_backs_off_and_is_named() {
     let slow = HookFault::takes(seconds(20)).in_hook(HookKind::Acquire);
-    for (brokers, is_slow) in selected([
+    for (brokers, is_slow) in [
         (&["a"][..], false),
         (&["a", "b", "c"], false),
         (&["a"], true),
-    ]) {
+    ] {
         // Protocol version 1 cannot show that a confirmed bundle is still being opened.
         if is_slow && !PREPARES {
             continue;

@@ -2,7 +2,6 @@
 
 use super::scene::*;
 use super::windows::{NAMES, served_by, stopped_cluster};
-use crate::support::cases::selected;
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 
 /// Starts the three brokers two seconds apart, and checks that they share 60 bundles.
@@ -34,14 +33,14 @@ fn stop(cluster: &mut SimulatedCluster, is_graceful: bool) {
 
 #[test]
 fn brokers_that_start_two_seconds_apart_share_the_bundles() {
-    for is_graceful in selected([false, true]) {
+    for is_graceful in [false, true] {
         assert_restart_spreads(&mut stopped_cluster(is_graceful));
     }
 }
 
 #[test]
 fn service_that_restarts_beside_a_worker_spreads_its_bundles() {
-    for is_graceful in selected([false, true]) {
+    for is_graceful in [false, true] {
         let builder = seeded(1).configured_by(broker("worker"), |worker, runtime| {
             worker.run("shop/outbox", 1, runtime, |_, _| std::future::pending())
         });
@@ -71,7 +70,7 @@ fn broker_that_is_not_allowed_the_namespace_does_not_hide_its_restart() {
 #[test]
 fn lone_broker_has_everything_after_one_wait_whoever_was_there_before() {
     for name in ["a", "renamed"] {
-        for is_graceful in selected([false, true]) {
+        for is_graceful in [false, true] {
             let mut cluster = stopped_cluster(is_graceful);
             cluster.add_broker(&broker(name));
             cluster.advance(seconds(4)).unwrap();

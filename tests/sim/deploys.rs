@@ -100,9 +100,9 @@ fn deploy_moves_each_bundle_about_once_and_overloads_no_broker() {
         ),
         (3, 60, json!({ "round": 6, "overlap": 1, "every": 3 })),
     ];
-    for strategy in selected(Strategy::all().chain([Strategy::Count])) {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
         print!("| `{strategy}` |");
-        for (brokers, interval, steps) in &deploys {
+        for (brokers, interval, steps) in selected(&deploys) {
             let mut scenario = scenario(*brokers, None, 24);
             scenario.rounds.interval = Duration::from_secs(*interval);
             let (moves, peak, end) = deploy(scenario, strategy, steps);

@@ -1,7 +1,7 @@
 //! A fast run decides like a run on the whole cluster, and both are measured alike: in scenarios
 //! without random choices they make the same moves in the same rounds.
 
-use crate::cases::{quick_or_full, selected, selected_locally};
+use crate::cases::{quick_or_full, selected_locally};
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::planner::payback::{Config, Places};
@@ -110,10 +110,12 @@ fn measured(name: &str, history: &History) -> f64 {
 #[test]
 fn fast_run_matches_the_cluster_run_in_moves_and_measures() {
     let mut scenario = scenario(60_000.0);
-    scenario.rounds.max = quick_or_full(18, 40);
+    scenario.rounds.max = quick_or_full(8, 40);
+    // The late broker must also join in the short run.
+    scenario.events[0].round = quick_or_full(5, 15);
     let transfer = Strategy::Transfer.settings(Mode::Reference);
     let strategies = Strategy::all().chain([Strategy::Count]);
-    for settings in selected(strategies.map(safe).chain([transfer])) {
+    for settings in strategies.map(safe).chain([transfer]) {
         let strategy = format!("{}, {}", settings.strategy(), settings.mode());
         let fast = fast_run(&scenario, settings.clone());
         let whole = cluster_run(&scenario, settings);

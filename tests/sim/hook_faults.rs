@@ -1,6 +1,5 @@
 //! Faults of the application's hooks, as an embedder injects them.
 
-use crate::cases::local_or_ci;
 use deedbook::channel::{Completion, OwnershipHandler};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange};
 use deedbook::protocol::{Action, Origin, Request};
@@ -117,7 +116,7 @@ fn bundle_of_a_broken_broker_moves_without_a_request() {
         (HookFault::hangs(), Some(50), 15),
         (HookFault::retries(), Some(3_500), 200),
     ];
-    for (fault, unserved_for, served_after) in cases.into_iter().take(local_or_ci(3, usize::MAX)) {
+    for (fault, unserved_for, served_after) in cases {
         let mut scene = Scene::new();
         let name = fault.to_string();
         scene.cluster.break_hooks(fault.on_broker(broker("a")));

@@ -12,8 +12,12 @@ use deedbook::sim::scenario::Scenario;
 #[test]
 fn faulty_broker_is_avoided_until_it_recovers() {
     use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
-    for fault in selected([PrepareFails, PrepareHangs, AcquireFails, AcquireHangs]) {
-        for strategy in selected([Strategy::Count, Strategy::Avg, Strategy::Payback]) {
+    let mut strategies = [Strategy::Count, Strategy::Avg, Strategy::Payback];
+    for fault in [PrepareFails, PrepareHangs, AcquireFails, AcquireHangs] {
+        // A sample pairs each fault with another strategy, so that it has all of both.
+        let sample = selected(strategies);
+        strategies.rotate_left(1);
+        for strategy in sample {
             let mut scenario = scale_out(2, 2, 24);
             let mut hooks = SyntheticHooks::default();
             hooks.on.insert("new-1".parse().unwrap());

@@ -206,7 +206,7 @@ fn every_strategy_balances_a_cluster_and_stops() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("scenario.toml");
     let reports = crate::root().join("scenarios/reports/scale-out");
-    for strategy in selected(Strategy::all().chain([Strategy::Count])) {
+    for strategy in Strategy::all().chain([Strategy::Count]) {
         let text = format!(
             "reports = {reports:?}\n[shedder]\nstrategy = \"{strategy}\"\n[balance]\n\
              cool_down = \"5min\"\n"

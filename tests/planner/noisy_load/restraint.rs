@@ -2,7 +2,6 @@
 
 use super::STRATEGIES;
 use super::cluster::{Cluster, MINUTE, pick};
-use crate::support::cases::selected_locally;
 use crate::support::load::cluster_with_bundles;
 use crate::support::random_load::for_each_seed;
 use deedbook::planner::{Constraints, Context, DryRun, Mode, Resource, Settings, Strategy};
@@ -19,7 +18,7 @@ fn noisy_cluster(strategy: Strategy, rng: &mut ChaCha8Rng) -> Cluster {
 #[test]
 fn noise_alone_moves_less_than_a_twentieth_of_the_load_per_hour() {
     for_each_seed("noise_alone_moves", |rng| {
-        for strategy in selected_locally(STRATEGIES) {
+        for strategy in STRATEGIES {
             let mut cluster = noisy_cluster(strategy, rng);
             cluster.run(180 * MINUTE);
             assert!(cluster.moved < 3.0 * 0.05, "{strategy}: {}", cluster.moved);

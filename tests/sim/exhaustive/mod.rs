@@ -10,7 +10,7 @@ mod scope;
 mod search;
 mod world;
 
-use crate::cases::{local_or_ci, selected};
+use crate::cases::local_or_ci;
 use scope::Operation::{Cancel, Close, Drain, Merge, Split, Transfer, Undrain};
 use scope::Scope;
 
@@ -35,27 +35,27 @@ fn check_newest_versions(count: usize, scopes: impl IntoIterator<Item = Scope>) 
 #[test]
 fn transfer_survives_one_fault_or_a_cancellation() {
     let transfer = || Scope::of(2).asking(0, Transfer);
-    check(selected([
+    check([
         transfer().failures(1),
         transfer().hangs(1),
         transfer().crashes(1),
         transfer().asking(1, Cancel),
-    ]));
+    ]);
 }
 
 #[test]
 fn drain_survives_one_fault() {
     let drain = || Scope::of(2).asking(0, Drain);
-    let scopes = selected([drain().failures(1), drain().hangs(1)]);
+    let scopes = [drain().failures(1), drain().hangs(1)];
     check_newest_versions(local_or_ci(1, usize::MAX), scopes);
 }
 
 #[test]
 fn bundles_are_served_after_a_restart() {
-    check(selected([
+    check([
         Scope::of(1).asking(0, Close).restarting(),
         Scope::of(1).crashes(1).restarting(),
-    ]));
+    ]);
 }
 
 #[test]
