@@ -2,11 +2,14 @@
 
 use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::{at_limits, broker, entry, entry_of};
+use super::retries::Failure;
 use super::rules;
-use super::snapshots::compact;
 use super::subject::{Subject, TIMEOUT};
+use super::upload::compact;
 use crate::ids::{Holder, Position};
-use crate::log::{Append, AppendError, AppendRefused, Appended, ENTRY_BYTES_MAX, Guard};
+use crate::log::{
+    Append, AppendError, AppendRefused, Appended, ENTRY_BYTES_MAX, Guard, Indeterminate,
+};
 
 /// Every position is greater than all before it, also after the whole log was trimmed. Sessions
 /// outlast that trim.
@@ -51,13 +54,25 @@ pub fn an_append_that_is_repeated_is_the_same_append(subject: &Subject) {
     expect_eq(rules::IDEMPOTENT, found, positions);
 
     // Counters exceed 32 bits, have gaps, and may arrive out of order.
-    for (session, counter) in [(8, 1), (9, (1 << 50) + 1), (9, 11)] {
-        let appended = subject.append(&entry(session, counter), Guard::None);
-        expect(
-            rules::ENTRY_IDS,
-            !expect_ok(rules::ENTRY_IDS, appended).already,
-        );
-    }
+    let is_acknowledged_as_new = |session, counter| {
+        let entry = entry(session, counter);
+        let appended = expect_ok(rules::ENTRY_IDS, subject.append(&entry, Guard::None));
+        let read = subject.entries(appended.position);
+        expect_eq(rules::ENTRY_IDS, read, vec![(appended.position, entry)]);
+        !appended.already
+    };
+    is_acknowledged_as_new(8, 1);
+    // After a lost answer, `already` is true for a new entry too. But that cannot depend on the order
+    // of the counters.
+    let depends_on_order = (1..=10).all(|counter| {
+        let in_order = is_acknowledged_as_new(9, (1 << 50) + counter);
+        let late = [10, 20].map(|base| is_acknowledged_as_new(9, base + counter));
+        let in_order_again = is_acknowledged_as_new(8, 1 + counter);
+        in_order && in_order_again && late == [false; 2]
+    });
+    expect(rules::ENTRY_IDS, !depends_on_order);
+    // This read finds the positions that the retries have used up.
+    subject.read(Position::ZERO);
 }
 
 /// A batch has one result for each entry, in order, and its entries succeed or fail independently.
@@ -68,15 +83,19 @@ pub fn a_batch_says_what_became_of_each_entry(subject: &Subject) {
         entry: entry(9, counter),
         guard: Guard::None,
     };
-    let answer = subject.log.append_batch((1..=5).map(append).collect());
-    let Some(Ok(results)) = answer.wait_for(TIMEOUT) else {
-        violated("a batch is answered");
-    };
+    let results = subject.retry(|| {
+        let answer = subject.log.append_batch((1..=5).map(append).collect());
+        let Some(answer) = answer.wait_for(TIMEOUT) else {
+            violated("a batch is answered");
+        };
+        answer.map_err(|_| AppendError::Unknown(Indeterminate::NoAnswer))
+    });
+    let results = expect_ok("a batch is answered", results);
     expect_eq(rules::BATCH_RESULTS, results.iter().count(), 5);
     for (counter, result) in (1..).zip(results.iter()) {
         // Repeating the append returns the entry's position.
         let position = subject.must_append(9, counter);
-        if !matches!(result, Err(AppendError::Unknown(_))) {
+        if !matches!(&result, Err(error) if error.is_transient()) {
             expect_eq(
                 rules::BATCH_RESULTS,
                 expect_ok("an entry is accepted", result).position,
@@ -105,7 +124,7 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     );
     expect_ok("a leader may append", subject.append(&by_leader(2), lead));
 
-    expect_ok("a leader can resign", subject.registry.resign(epoch));
+    expect_ok("a leader can resign", subject.retrying().resign(epoch));
     expect_eq(rules::GUARDS, subject.append(&by_leader(3), lead), fenced());
     expect_eq(
         rules::REFUSAL_IS_FINAL,
@@ -119,7 +138,7 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
 
     let again = expect_ok(
         "a former leader can campaign again",
-        subject.registry.campaign(leader.session),
+        subject.retrying().campaign(leader.session),
     );
     let lead_again = again.map_or(Guard::None, Guard::Epoch);
     expect_ok(
@@ -128,7 +147,10 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     );
     expect_eq(rules::GUARDS, subject.append(&by_leader(5), lead), fenced());
 
-    expect_ok("a session can end", subject.registry.leave(leader.session));
+    expect_ok(
+        "a session can end",
+        subject.retrying().leave(leader.session),
+    );
     expect_eq(
         rules::GUARDS,
         subject.append(&by_leader(5), session),
@@ -155,6 +177,11 @@ pub fn a_guard_that_does_not_hold_is_refused(subject: &Subject) {
     expect_ok(
         "a session may append",
         subject.append(&entry_of(successor, 1), guard),
+    );
+    expect_eq(
+        rules::REFUSAL_IS_FINAL,
+        subject.entries(Position::ZERO).len(),
+        5,
     );
 }
 

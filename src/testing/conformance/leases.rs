@@ -53,17 +53,20 @@ impl<'a> Lease<'a> {
         }
     }
 
+    pub(super) fn renew(&mut self) -> Result<(), Error> {
+        let sent_at = self.subject.now();
+        self.subject.retrying().renew(self.holder.session)?;
+        self.sent_at = sent_at;
+        Ok(())
+    }
+
     /// Renews the session. If the test itself was too late for that, it registers again.
     pub(super) fn keep_alive(&mut self) {
-        let sent_at = self.subject.now();
-        match self.subject.registry.renew(self.holder.session) {
+        match self.renew() {
             Err(Error::SessionLost { .. }) if !self.is_running() => {
                 *self = Self::register(self.subject, self.holder.broker.clone());
             }
-            renewed => {
-                expect_ok(rules::LEASE_LASTS, renewed);
-                self.sent_at = sent_at;
-            }
+            renewed => expect_ok(rules::LEASE_LASTS, renewed),
         }
     }
 
@@ -82,16 +85,20 @@ impl<'a> Lease<'a> {
 
     /// Keeps this session alive until `others` have expired, and passes each list to `check`.
     pub(super) fn outlive(&mut self, others: &[&Self], check: impl Fn(&Members)) {
-        for _ in 0..EXPIRY_TTLS_MAX * STEPS_PER_TTL {
-            let listed = self.step(others);
-            check(&listed);
-            if !others
+        self.step_until(others, |listed| {
+            check(listed);
+            !others
                 .iter()
                 .any(|lease| listed.is_alive(lease.holder.session))
-            {
-                return;
-            }
-        }
-        violated(rules::LEASE_ENDS)
+        });
+    }
+
+    /// Takes steps until a list shows the expiry that the caller waits for.
+    pub(super) fn step_until(&mut self, others: &[&Self], has_expired: impl Fn(&Members) -> bool) {
+        let mut steps = 0..EXPIRY_TTLS_MAX * STEPS_PER_TTL;
+        expect(
+            rules::LEASE_ENDS,
+            steps.any(|_| has_expired(&self.step(others))),
+        );
     }
 }

@@ -7,6 +7,9 @@
 //! generates a test for each. The functions rely only on the traits and on the engine's
 //! [`Limits`](crate::log::Limits).
 //!
+//! The suite uses an engine as brokers do. It reads on [other connections](Subject::with_connections)
+//! than it writes on, and repeats a call for 30 s while the store is unavailable or the answer is lost.
+//!
 //! Three tests check little or nothing if an engine lacks guards, wakers or membership records. The
 //! manual's page `docs/engines.md` explains how to write an engine, and what the suite cannot check.
 //!
@@ -40,13 +43,17 @@ mod appends;
 mod assertions;
 mod entries;
 mod leases;
+mod outages;
 mod registry;
+mod retries;
 mod rules;
 mod shared;
 mod snapshots;
 mod storage;
 mod subject;
 mod tails;
+mod trims;
+mod upload;
 
 pub use appends::{
     a_batch_says_what_became_of_each_entry, a_guard_that_does_not_hold_is_refused,
@@ -54,23 +61,23 @@ pub use appends::{
     what_is_too_large_is_refused_and_the_largest_is_taken,
 };
 pub use entries::{AtLimit, at_limits, broker, entry, entry_of};
+pub use outages::an_outage_longer_than_a_session_loses_nothing;
 pub use registry::{
     a_session_lives_while_it_is_renewed_and_never_again, expire_ends_only_the_given_session,
     members_stand_in_the_log, members_that_drain_or_leave_are_listed_so,
     there_is_one_leader_at_a_time, tokens_grow_and_a_new_session_ends_the_earlier_one,
 };
-pub use shared::{
-    an_outage_longer_than_a_session_loses_nothing, writers_on_separate_connections_share_one_order,
-};
+pub use shared::writers_on_separate_connections_share_one_order;
 pub use snapshots::{
-    a_reader_that_fell_behind_is_told_where_to_go_on, a_snapshot_is_read_as_it_was_written,
-    a_snapshot_that_is_not_committed_leaves_nothing_behind, the_horizon_only_moves_forward,
+    a_snapshot_is_read_as_it_was_written, a_snapshot_that_is_not_committed_leaves_nothing_behind,
+    the_horizon_only_moves_forward,
 };
 pub use storage::{FencedStorage, check_storage};
 pub use subject::Subject;
 pub use tails::{
     a_reader_that_waits_is_woken, a_tail_says_when_it_has_caught_up, every_reader_sees_the_same,
 };
+pub use trims::a_reader_that_fell_behind_is_told_where_to_go_on;
 
 #[doc(hidden)]
 #[deprecated(note = "renamed to `members_that_drain_or_leave_are_listed_so`")]

@@ -17,7 +17,7 @@ const RACES: u32 = 5;
 /// Each registration gets a greater token, and ends the earlier session of the same broker. That
 /// session's process may still serve, so its bundles cannot be taken over at once.
 pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
-    let registry = &*subject.registry;
+    let registry = subject.retrying();
     let replaced = Lease::register(subject, broker(1));
     let first = replaced.holder.session;
     let other = subject.register(&broker(2));
@@ -52,8 +52,9 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
     }
     expect(rules::TOKENS_GROW, subject.register(&broker(1)) > second);
 
+    let shared = &*subject.registry;
     for _ in 0..RACES {
-        let mut tokens = race(0..RACERS, |_| registry.register(&broker(1)).ok());
+        let mut tokens = race(0..RACERS, |_| shared.register(&broker(1)).ok());
         tokens.sort();
         expect(rules::TOKENS_GROW, tokens.is_sorted_by(|a, b| a < b));
         expect(rules::ONE_SESSION_PER_BROKER, sessions(subject).len() <= 1);
@@ -64,10 +65,10 @@ pub fn tokens_grow_and_a_new_session_ends_the_earlier_one(subject: &Subject) {
 /// Its leadership ends with it.
 #[doc(alias = "expired_session_is_never_revived")]
 pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
-    let registry = &*subject.registry;
+    let registry = subject.retrying();
     expect(
         rules::TTL_MIN,
-        registry.ttl() >= subject.log.limits().session_ttl_min,
+        subject.registry.ttl() >= subject.log.limits().session_ttl_min,
     );
     let leader = Lease::register(subject, broker(1));
     let epoch = subject.elect(leader.holder.session);
@@ -85,7 +86,13 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
     }
     let successor = Lease::register(subject, replaced.holder.broker.clone());
     expect_ok("a session can leave", registry.leave(left.holder.session));
-    survivor.outlive(&[&leader, &renewed, &successor], |listed| {
+    // A broker may crash while it drains.
+    let draining = Lease::register(subject, broker(6));
+    let drained = registry.drain(draining.holder.session);
+    if draining.is_running() {
+        expect_ok("a session can drain", drained);
+    }
+    survivor.outlive(&[&leader, &renewed, &successor, &draining], |listed| {
         replaced.expect_no_early_takeover(rules::REPLACED_MAY_SERVE, listed);
         left.expect_no_early_takeover(rules::LEFT_MAY_SERVE, listed);
         expect(
@@ -117,7 +124,7 @@ pub fn a_session_lives_while_it_is_renewed_and_never_again(subject: &Subject) {
 /// `expire` ends a session and its leadership, and lists it as expired. It is idempotent, and spares
 /// newer sessions of the same broker. A registry may instead keep the default, which does nothing.
 pub fn expire_ends_only_the_given_session(subject: &Subject) {
-    let registry = &*subject.registry;
+    let registry = subject.retrying();
     let expire = |session| expect_ok("any session can be expired", registry.expire(session));
     let (dead, epoch) = subject.lead(&broker(1));
     let other = Holder::new(broker(2), subject.register(&broker(2)));
@@ -157,7 +164,7 @@ pub fn expire_ends_only_the_given_session(subject: &Subject) {
 
 /// No session is elected while there is a leader, and each election has a greater epoch.
 pub fn there_is_one_leader_at_a_time(subject: &Subject) {
-    let registry = &*subject.registry;
+    let registry = subject.retrying();
     let leader = || subject.members().leader();
     let [a, b, c] = [1, 2, 3].map(|index| subject.register(&broker(index)));
     let first = subject.elect(a);
@@ -190,8 +197,9 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
     expect_recorded(subject);
 
     let candidates = Vec::from_iter((1..=RACERS).map(|index| subject.register(&broker(index))));
+    let shared = &*subject.registry;
     for _ in 0..RACES {
-        let epochs = race(&candidates, |session| registry.campaign(*session).ok()?);
+        let epochs = race(&candidates, |session| shared.campaign(*session).ok()?);
         expect(rules::ONE_LEADER, epochs.len() <= 1);
         if let Some(leader) = leader() {
             expect_ok("a leader can resign", registry.resign(leader.epoch));
@@ -202,7 +210,7 @@ pub fn there_is_one_leader_at_a_time(subject: &Subject) {
 /// The member list shows what each session has announced, whether it drains, and how it has left.
 #[doc(alias = "member_list_shows_drain_and_leave")]
 pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
-    let registry = &*subject.registry;
+    let registry = subject.retrying();
     let draining = |session| {
         let listed = subject.members();
         listed.sessions().get(&session).map(|info| info.draining)
@@ -229,7 +237,8 @@ pub fn members_that_drain_or_leave_are_listed_so(subject: &Subject) {
     );
     expect_ended(subject, closing);
 
-    let guest = registry.register_with(&broker(3), Registration::default().as_guest());
+    let as_guest = Registration::default().as_guest();
+    let guest = subject.retry(|| subject.registry.register_with(&broker(3), as_guest));
     let guest = expect_ok("a guest can join", guest);
     expect_eq(rules::DRAINING_LISTED, draining(guest), Some(true));
     expect_recorded(subject);
@@ -257,9 +266,11 @@ fn check_announcements(subject: &Subject) {
     for (version, metadata) in [(2, &large), (1, &none)] {
         let registration = Registration::knowing(version);
         let text = metadata.to_string();
-        let session = subject
-            .registry
-            .register_with_metadata(&name, registration, &text);
+        let session = subject.retry(|| {
+            subject
+                .registry
+                .register_with_metadata(&name, registration, &text)
+        });
         let session = expect_ok("a broker can register with metadata", session);
         let listed = subject.members();
         replaced.expect_no_early_takeover(rules::REPLACED_MAY_SERVE, &listed);
@@ -272,8 +283,11 @@ fn check_announcements(subject: &Subject) {
             [metadata, &none].contains(&listed.metadata_of(&name)),
         );
 
-        expect_ok("a session can be renewed", subject.registry.renew(session));
-        expect_ok("a session can drain", subject.registry.drain(session));
+        expect_ok(
+            "a session can be renewed",
+            subject.retrying().renew(session),
+        );
+        expect_ok("a session can drain", subject.retrying().drain(session));
         let later = subject.members();
         expect_eq(
             rules::VERSION_LISTED,
@@ -304,7 +318,7 @@ pub fn members_stand_in_the_log(subject: &Subject) {
     survivor.outlive(&[&expired], |_| {});
     expect_recorded(subject);
     let drains = subject.register(&broker(3));
-    expect_ok("a session can drain", subject.registry.drain(drains));
+    expect_ok("a session can drain", subject.retrying().drain(drains));
     expect_recorded(subject);
 }
 
@@ -314,7 +328,7 @@ fn sessions(subject: &Subject) -> Vec<SessionToken> {
 
 #[track_caller]
 fn expect_ended(subject: &Subject, session: SessionToken) {
-    let registry = &*subject.registry;
+    let registry = subject.retrying();
     // The second renewal shows that the refused calls have had no effect.
     for result in [
         registry.renew(session),
@@ -334,7 +348,7 @@ fn expect_ended(subject: &Subject, session: SessionToken) {
 #[track_caller]
 fn elect_successor(subject: &Subject, rule: &str, session: SessionToken, previous: Epoch) -> Epoch {
     expect_eq(rule, subject.members().leader(), None);
-    let Some(epoch) = expect_ok(rule, subject.registry.campaign(session)) else {
+    let Some(epoch) = expect_ok(rule, subject.retrying().campaign(session)) else {
         violated(rule)
     };
     expect(rules::EPOCHS_GROW, epoch > previous);

@@ -52,7 +52,8 @@ pub(super) const PREPARED_IN_LOG: &str =
     "`prepare_snapshot` returns no position beyond the end of the log";
 pub(super) const TRIM_NEEDS_SNAPSHOT: &str =
     "a trim above the committed horizon is refused as `BeyondSnapshot`";
-pub(super) const TRIM_KEEPS_RECORDS: &str = "a trim keeps all records from its horizon on";
+pub(super) const TRIM_KEEPS_RECORDS: &str =
+    "a trim keeps all records from its horizon on, and a tail can start there, even in a gap";
 pub(super) const TRIM_KEEPS_MEMBERS: &str = "a trim changes neither the sessions nor the leader";
 pub(super) const TRIMMED_IS_REPORTED: &str =
     "a reader of trimmed records gets `Trimmed`, and skips nothing";
@@ -107,3 +108,6 @@ pub(super) const CONNECTING_ENDS_NOTHING: &str =
 pub(super) const DURABLE: &str = "acknowledged entries survive an outage";
 pub(super) const RECONNECTS: &str =
     "the registry and the tails of a server work again after an outage";
+pub(super) const RESTART_KEEPS_LEASES: &str =
+    "after a restart, a session is neither `Expired` nor `Closed` while its lease may run";
+pub(super) const RESTART_KEEPS_SNAPSHOT: &str = "a committed snapshot survives a restart";

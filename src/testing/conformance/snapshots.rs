@@ -1,11 +1,12 @@
-//! The guarantees of snapshots and trims.
+//! The guarantees of snapshots.
 
 use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::broker;
 use super::rules;
-use super::subject::{Subject, TIMEOUT};
+use super::subject::Subject;
+use super::upload::{Upload, compact, download, put_snapshot};
 use crate::ids::{Epoch, Position};
-use crate::log::{ReadError, SnapshotError, TailItem, TrimError};
+use crate::log::SnapshotError;
 use crate::snapshot::BLOCK_BYTES_MAX;
 
 /// More than any gap between two positions of a log under test.
@@ -32,10 +33,13 @@ pub fn a_snapshot_is_read_as_it_was_written(subject: &Subject) {
         Some((horizon, written)),
     );
 
-    let Some(mut source) = expect_ok("a snapshot can be found", subject.log.snapshot()) else {
-        violated(rules::SNAPSHOT_UNCHANGED)
-    };
-    expect_ok("a snapshot can be read", source.next_block());
+    let started = subject.retry(|| {
+        let Some(mut source) = subject.other().snapshot()? else {
+            violated(rules::SNAPSHOT_UNCHANGED)
+        };
+        source.next_block().map(|_| source)
+    });
+    let mut source = expect_ok("a snapshot can be read", started);
     // An engine may keep the previous snapshot too, so this one is replaced twice.
     for counter in 2..=3 {
         let horizon = subject.must_append(9, counter).next();
@@ -64,10 +68,8 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
     let first = subject.must_append(9, 1).next();
     let second = subject.must_append(9, 2).next();
     let begin = |horizon| {
-        let sink = subject.log.put_snapshot(horizon, epoch);
-        let mut sink = expect_ok("a leader can begin a snapshot", sink);
-        expect_ok("a block can be written", sink.write_block(b"half of it"));
-        sink
+        let upload = Upload::begin(subject, horizon, epoch, &[b"half of it"]);
+        expect_ok("a leader can begin a snapshot", upload)
     };
     drop(begin(second));
     expect_eq(rules::SNAPSHOT_ATOMIC, newest(subject), None);
@@ -90,16 +92,16 @@ pub fn a_snapshot_that_is_not_committed_leaves_nothing_behind(subject: &Subject)
 
     // A former leader keeps writing at the horizon that its successor has chosen too.
     let third = subject.must_append(9, 3).next();
-    let mut superseded = begin(third);
-    expect_ok("a leader can resign", subject.registry.resign(epoch));
+    let superseded = begin(third);
+    expect_ok("a leader can resign", subject.retrying().resign(epoch));
     let (_, epoch) = subject.lead(&broker(1));
     expect_ok(
         rules::SINK_ISOLATED,
         put_snapshot(subject, third, epoch, &[b"3", b"3"]),
     );
     let late = superseded
-        .write_block(b"the other half")
-        .and_then(|()| superseded.commit());
+        .write(&[b"the other half"])
+        .and_then(Upload::commit);
     expect(rules::SNAPSHOT_FENCED, late.is_err());
     expect_eq(
         rules::SINK_ISOLATED,
@@ -133,7 +135,7 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     // Two attempts at once: the later one changes nothing.
     let late = expect_ok(
         "a leader can begin a snapshot",
-        subject.log.put_snapshot(*two, epoch),
+        Upload::begin(subject, *two, epoch, &[]),
     );
     expect_ok("a higher snapshot can commit meanwhile", put(*three, epoch));
     let stale = |wanted| {
@@ -152,9 +154,12 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     // A superseded leader cannot publish.
     let superseded = expect_ok(
         "a leader can begin a snapshot",
-        subject.log.put_snapshot(*four, epoch),
+        Upload::begin(subject, *four, epoch, &[]),
     );
-    expect_ok("a leader can leave", subject.registry.leave(leader.session));
+    expect_ok(
+        "a leader can leave",
+        subject.retrying().leave(leader.session),
+    );
     subject.lead(&broker(1));
     expect_eq(
         rules::SNAPSHOT_FENCED,
@@ -174,110 +179,13 @@ pub fn the_horizon_only_moves_forward(subject: &Subject) {
     );
 }
 
-/// Nothing above the horizon is trimmed. A reader that asks for trimmed positions, initially or
-/// later, gets an error with the first retained position. No reader silently skips entries.
-#[doc(alias = "lagging_reader_gets_trimmed_error")]
-pub fn a_reader_that_fell_behind_is_told_where_to_go_on(subject: &Subject) {
-    let (_, epoch) = subject.lead(&broker(0));
-    let positions: Vec<_> = (1..=40).map(|n| subject.must_append(9, n)).collect();
-    let mut reader = expect_ok("a log can be read", subject.log.tail(Position::ZERO));
-    let first_item = expect_ok("a tail can be read", reader.next(TIMEOUT));
-    expect(
-        rules::SAME_RECORDS,
-        matches!(first_item, Some(TailItem::Payload { .. })),
-    );
-    let (Some(&earlier), Some(&horizon)) = (positions.get(10), positions.get(30)) else {
-        return;
-    };
-    let beyond = TrimError::BeyondSnapshot {
-        wanted: horizon,
-        committed: Position::ZERO,
-    };
-    expect_eq(
-        rules::TRIM_NEEDS_SNAPSHOT,
-        subject.log.trim(horizon),
-        Err(beyond),
-    );
-    let whole = subject.read(Position::ZERO);
-    compact(subject, horizon, epoch, &[b"below"]);
-
-    expect_ok(rules::TRIM_KEEPS_RECORDS, subject.log.tail(horizon));
-    let kept_entries: Vec<_> = positions.iter().filter(|at| **at >= horizon).collect();
-    let read = subject.entries(horizon);
-    expect(
-        rules::TRIM_KEEPS_RECORDS,
-        read.iter().map(|(position, _)| position).eq(kept_entries),
-    );
-    expect_eq(rules::IDEMPOTENT, subject.must_append(9, 31), horizon);
-    // The trim of a former leader may arrive late. An engine may ignore or refuse it.
-    let _ = subject.log.trim(earlier);
-    for from in [Position::ZERO.next(), earlier] {
-        match subject.log.tail(from) {
-            Err(ReadError::Trimmed { horizon: first }) => {
-                expect(rules::TRIMMED_IS_REPORTED, first <= horizon)
-            }
-            Err(error) => violated(&format!("{}: {error}", rules::TRIMMED_IS_REPORTED)),
-            Ok(_) => {
-                let later = whole.iter().filter(|(position, _)| *position >= from);
-                expect_eq(
-                    rules::TRIMMED_IS_REPORTED,
-                    subject.read(from),
-                    later.cloned().collect(),
-                );
-            }
-        }
-    }
-    // The existing reader gets all remaining payloads, or a `Trimmed` error.
-    let mut expected = whole.into_iter().skip(1);
-    loop {
-        match reader.next(TIMEOUT) {
-            Ok(Some(TailItem::Payload { position, payload })) => {
-                expect_eq(
-                    rules::TRIMMED_IS_REPORTED,
-                    Some((position, payload)),
-                    expected.next(),
-                );
-            }
-            Ok(Some(TailItem::CaughtUp { .. })) => {
-                break expect_eq(rules::TRIMMED_IS_REPORTED, None, expected.next());
-            }
-            Err(ReadError::Trimmed { horizon: first }) => {
-                break expect(rules::TRIMMED_IS_REPORTED, first <= horizon);
-            }
-            Ok(None) => violated(rules::CAUGHT_UP_ONCE),
-            Err(error) => violated(&format!("{}: {error}", rules::TRIMMED_IS_REPORTED)),
-        }
-    }
-}
-
-/// Publishes a snapshot, and trims what it covers.
-pub(super) fn compact(subject: &Subject, horizon: Position, epoch: Epoch, blocks: &[&[u8]]) {
-    let published = put_snapshot(subject, horizon, epoch, blocks);
-    expect_ok("a snapshot can be published", published);
-    let trimmed = subject.log.trim(horizon);
-    expect_ok("positions below a snapshot can be trimmed", trimmed);
-}
-
-/// Publishes a snapshot of these blocks.
-fn put_snapshot(
-    subject: &Subject,
-    horizon: Position,
-    epoch: Epoch,
-    blocks: &[&[u8]],
-) -> Result<(), SnapshotError> {
-    let mut sink = subject.log.put_snapshot(horizon, epoch)?;
-    for block in blocks {
-        sink.write_block(block)?;
-    }
-    sink.commit()
-}
-
-/// The horizon and the blocks of the newest snapshot.
+/// The newest snapshot, which must be the same for its writer and for a second process.
 fn newest(subject: &Subject) -> Option<(Position, Vec<Vec<u8>>)> {
-    let mut source = expect_ok("a snapshot can be found", subject.log.snapshot())?;
-    let mut blocks = Vec::new();
-    while let Some(block) = expect_ok("a snapshot can be read", source.next_block()) {
-        blocks.push(block);
-    }
-    Some((source.horizon(), blocks))
+    let own = download(subject, &*subject.log);
+    expect_eq(
+        rules::SNAPSHOT_UNCHANGED,
+        &download(subject, subject.other()),
+        &own,
+    );
+    own
 }

@@ -1,19 +1,22 @@
 //! The engine under test.
 
-use super::assertions::{expect, expect_ok, violated};
+use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::entry;
+use super::retries::{Failure, RetryingRegistry, retry};
 use super::rules;
 use crate::clock::{BootClock, Clock, Tick};
 use crate::ids::{BrokerId, Epoch, Holder, Position, SessionToken};
 use crate::log::{
-    Append, AppendError, Appended, EventLog, Guard, Indeterminate, Members, Payload, Tail, TailItem,
+    Append, AppendError, Appended, EventLog, Guard, Indeterminate, Members, Payload, Tail,
+    TailItem, TrimError,
 };
 use crate::registry::Registry;
 use crate::state::Entry;
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 /// How long a test waits for the engine before it fails.
@@ -23,9 +26,13 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Subject {
     pub(super) log: Arc<dyn EventLog>,
     pub(super) registry: Arc<dyn Registry>,
+    /// The connection of a second process, which is opened at its first read.
+    other: OnceCell<Arc<dyn EventLog>>,
     advance_time: Rc<dyn Fn(Duration)>,
-    /// How much of the time that `advance_time` was asked for has not passed in real time.
-    skipped: Cell<Duration>,
+    /// The sum of all times that `advance_time` was asked for.
+    advanced: Cell<Duration>,
+    /// Whether `advance_time` has ever returned early, and so sets a clock forward.
+    skips_time: Cell<bool>,
     pub(super) connect: Box<dyn Fn() -> Arc<dyn EventLog>>,
     pub(super) outage: Rc<dyn Fn(Duration)>,
 }
@@ -54,21 +61,24 @@ impl Subject {
             registry,
             outage: advance_time.clone(),
             advance_time,
-            skipped: Cell::default(),
+            other: OnceCell::new(),
+            advanced: Cell::default(),
+            skips_time: Cell::default(),
             connect: Box::new(move || Arc::clone(&shared)),
         }
     }
 
-    /// Sets how to open another connection to the same log. Default: all writers share the first
-    /// one.
+    /// Sets how to open another connection to the same log. Like a second process, it should share
+    /// no cache with the first one. Default: all readers and writers share the first connection.
     #[must_use]
     pub fn with_connections(mut self, connect: impl Fn() -> Arc<dyn EventLog> + 'static) -> Self {
         self.connect = Box::new(connect);
+        self.other = OnceCell::new();
         self
     }
 
-    /// Sets how to stop the server for a duration and start it again. Default: time passes without
-    /// an outage.
+    /// Sets how to stop the server for a duration and start it again. The duration may be zero.
+    /// Default: time passes without an outage.
     #[must_use]
     pub fn with_outages(mut self, outage: impl Fn(Duration) + 'static) -> Self {
         self.outage = Rc::new(outage);
@@ -77,22 +87,52 @@ impl Subject {
 
     /// Reads a clock that runs at least as fast as the engine's, whether that is real or manual.
     pub(super) fn now(&self) -> Tick {
-        BootClock.now().after(self.skipped.get())
+        // A clock that is set forward may also run, even during that call, so both times count.
+        let skipped = self.skips_time.get().then(|| self.advanced.get());
+        BootClock.now().after(skipped.unwrap_or_default())
     }
 
     pub(super) fn advance(&self, time: Duration) {
         let due = BootClock.now().after(time);
         (self.advance_time)(time);
-        self.skipped
-            .set(self.skipped.get() + due.since(BootClock.now()));
+        self.advanced.set(self.advanced.get() + time);
+        if BootClock.now() < due {
+            self.skips_time.set(true);
+        }
+    }
+
+    /// Repeats a call after a transient error. To recover, an engine may need its own time or real
+    /// time, so both pass.
+    pub(super) fn retry<T, E: Failure>(&self, call: impl FnMut() -> Result<T, E>) -> Result<T, E> {
+        let pause = |time| {
+            self.advance(time);
+            thread::park_timeout(time);
+        };
+        retry(pause, call)
+    }
+
+    pub(super) fn retrying(&self) -> RetryingRegistry<'_> {
+        RetryingRegistry(self)
+    }
+
+    /// The connection that reads what `log` has written.
+    pub(super) fn other(&self) -> &dyn EventLog {
+        &**self.other.get_or_init(&self.connect)
     }
 
     pub(super) fn members(&self) -> Members {
-        expect_ok("members can be listed", self.registry.members())
+        expect_ok(
+            "members can be listed",
+            self.retry(|| self.registry.members()),
+        )
     }
 
     pub(super) fn append(&self, entry: &Arc<Entry>, guard: Guard) -> Result<Appended, AppendError> {
-        append_to(&*self.log, entry, guard)
+        self.retry(|| append_once(&*self.log, entry, guard))
+    }
+
+    pub(super) fn trim(&self, horizon: Position) -> Result<(), TrimError> {
+        self.retry(|| self.log.trim(horizon))
     }
 
     pub(super) fn must_append(&self, session: u64, counter: u64) -> Position {
@@ -103,7 +143,10 @@ impl Subject {
     }
 
     pub(super) fn register(&self, broker: &BrokerId) -> SessionToken {
-        expect_ok("a broker can register", self.registry.register(broker))
+        expect_ok(
+            "a broker can register",
+            self.retry(|| self.registry.register(broker)),
+        )
     }
 
     /// Registers a broker and makes it the leader.
@@ -113,18 +156,45 @@ impl Subject {
     }
 
     pub(super) fn elect(&self, session: SessionToken) -> Epoch {
-        let epoch = expect_ok("a session can lead", self.registry.campaign(session));
+        let epoch = expect_ok("a session can lead", self.retrying().campaign(session));
         epoch.unwrap_or_else(|| violated("a session that campaigns leads if there is no leader"))
     }
 
     pub(super) fn tail(&self, from: Position) -> Box<dyn Tail> {
-        expect_ok("retained positions can be read", self.log.tail(from))
+        self.tail_on(self.other(), from)
+    }
+
+    pub(super) fn tail_on(&self, log: &dyn EventLog, from: Position) -> Box<dyn Tail> {
+        expect_ok(
+            "retained positions can be read",
+            self.retry(|| log.tail(from)),
+        )
+    }
+
+    pub(super) fn wait(&self, tail: &mut dyn Tail, limit: Duration) -> Option<TailItem> {
+        expect_ok("a tail can be read", self.retry(|| tail.next(limit)))
+    }
+
+    /// Waits for the next item of a tail that has not caught up.
+    pub(super) fn next_item(&self, tail: &mut dyn Tail) -> TailItem {
+        self.wait(tail, TIMEOUT)
+            .unwrap_or_else(|| violated(rules::CAUGHT_UP_ONCE))
     }
 
     /// Reads everything from a position on, until the tail has caught up.
     pub(super) fn read(&self, from: Position) -> Vec<(Position, Payload)> {
-        let mut tail = self.tail(from);
-        read_to_end(|| next_item(&mut *tail))
+        self.read_tail(&mut *self.tail(from))
+    }
+
+    pub(super) fn read_tail(&self, tail: &mut dyn Tail) -> Vec<(Position, Payload)> {
+        let read = read_to_end(|| self.next_item(tail));
+        // Brokers stop at a gap, so no retry, refusal or restart may use up a position.
+        if self.log.limits().contiguous {
+            for ((previous, _), (position, _)) in read.iter().zip(read.iter().skip(1)) {
+                expect_eq(rules::CONTIGUOUS, *position, previous.next());
+            }
+        }
+        read
     }
 
     /// Reads the entries from a position on, without membership records.
@@ -138,12 +208,6 @@ impl Subject {
     }
 }
 
-/// Waits for the next item of a tail that has not caught up.
-pub(super) fn next_item(tail: &mut dyn Tail) -> TailItem {
-    let item = expect_ok("a tail can be read", tail.next(TIMEOUT));
-    item.unwrap_or_else(|| violated(rules::CAUGHT_UP_ONCE))
-}
-
 /// Collects the records before the first `CaughtUp`.
 pub(super) fn read_to_end(mut next: impl FnMut() -> TailItem) -> Vec<(Position, Payload)> {
     let mut read = Vec::new();
@@ -153,20 +217,14 @@ pub(super) fn read_to_end(mut next: impl FnMut() -> TailItem) -> Vec<(Position, 
     read
 }
 
-/// Appends an entry, and retries until the outcome is known.
-pub(super) fn append_to(
+pub(super) fn append_once(
     log: &dyn EventLog,
     entry: &Arc<Entry>,
     guard: Guard,
 ) -> Result<Appended, AppendError> {
-    loop {
-        let entry = Arc::clone(entry);
-        let Some(answer) = log.append(Append { entry, guard }).wait_for(TIMEOUT) else {
-            violated("an append is answered")
-        };
-        match answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer))) {
-            Err(AppendError::Unknown(_)) => {}
-            known => return known,
-        }
-    }
+    let entry = Arc::clone(entry);
+    let Some(answer) = log.append(Append { entry, guard }).wait_for(TIMEOUT) else {
+        violated("an append is answered")
+    };
+    answer.unwrap_or(Err(AppendError::Unknown(Indeterminate::NoAnswer)))
 }

@@ -3,7 +3,7 @@
 use super::assertions::{expect, expect_eq, expect_ok, violated};
 use super::entries::{broker, entry};
 use super::rules;
-use super::subject::{Subject, TIMEOUT, next_item, read_to_end};
+use super::subject::{Subject, TIMEOUT, read_to_end};
 use crate::ids::Position;
 use crate::log::{Append, Guard, Payload, Replayed, Tail, TailItem};
 use crate::sync::mpsc;
@@ -43,7 +43,7 @@ pub fn a_reader_that_waits_is_woken(subject: &Subject) {
         drop(waker);
         let position = subject.must_append(9, counter);
         expect_ok(rules::WAKER, woken.recv_timeout(TIMEOUT));
-        expect_entry(&mut *tail, position, counter);
+        expect_entry(subject, &mut *tail, position, counter);
     }
 }
 
@@ -60,6 +60,8 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
     );
     let all = subject.read(Position::ZERO);
     expect(rules::POSITIONS_GROW, all.is_sorted_by(|a, b| a.0 < b.0));
+    let own = subject.read_tail(&mut *subject.tail_on(&*subject.log, Position::ZERO));
+    expect_eq(rules::SAME_RECORDS, &own, &all);
     for (position, _) in all.iter().step_by(7) {
         for from in [*position, position.next()] {
             let later = all.iter().filter(|(position, _)| *position >= from);
@@ -74,14 +76,14 @@ pub fn every_reader_sees_the_same(subject: &Subject) {
     // Each of the other methods may have nothing to return, and leave the next item to `next`.
     let mut tail = subject.tail(Position::ZERO);
     let polled = read_to_end(|| {
-        let item = expect_ok("a tail can be read", tail.poll());
-        item.unwrap_or_else(|| next_item(&mut *tail))
+        let item = expect_ok("a tail can be read", subject.retry(|| tail.poll()));
+        item.unwrap_or_else(|| subject.next_item(&mut *tail))
     });
     expect_eq(rules::SAME_BY_ANY_METHOD, &polled, &all);
     let mut tail = subject.tail(Position::ZERO);
     let ready = read_to_end(|| match tail.poll_ready(Waker::noop()) {
         Poll::Ready(Some(item)) => item,
-        _ => next_item(&mut *tail),
+        _ => subject.next_item(&mut *tail),
     });
     expect_eq(rules::SAME_BY_ANY_METHOD, &ready, &all);
     let positions = all.iter().map(|(position, _)| *position).collect();
@@ -99,8 +101,11 @@ fn replayed_positions(subject: &Subject) -> Vec<Position> {
         let mut take = |first: Position, replayed: Replayed<'_>| {
             positions.extend((first.get()..replayed.end(first).get()).map(Position::new));
         };
-        if !expect_ok("a tail can be read", tail.replay(&mut take)) {
-            match next_item(&mut *tail) {
+        if !expect_ok(
+            "a tail can be read",
+            subject.retry(|| tail.replay(&mut take)),
+        ) {
+            match subject.next_item(&mut *tail) {
                 TailItem::Payload { position, .. } => positions.push(position),
                 TailItem::CaughtUp { .. } => return positions,
             }
@@ -114,12 +119,12 @@ fn replayed_positions(subject: &Subject) -> Vec<Position> {
 pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     let first = subject.must_append(9, 1);
     let mut tail = subject.tail(first);
-    expect_entry(&mut *tail, first, 1);
-    let next = expect_caught_up(&mut *tail, first);
+    expect_entry(subject, &mut *tail, first, 1);
+    let next = expect_caught_up(subject, &mut *tail, first);
     let second = subject.must_append(9, 2);
     expect(rules::CAUGHT_UP_POSITION, next <= second);
-    expect_entry(&mut *tail, second, 2);
-    expect_caught_up(&mut *tail, second);
+    expect_entry(subject, &mut *tail, second, 2);
+    expect_caught_up(subject, &mut *tail, second);
 
     // The first confirmation may still be that of the last entry.
     for _ in 0..2 {
@@ -128,9 +133,8 @@ pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
     drop(tail);
 
     write_backlog(subject);
-    let other = (subject.connect)();
-    let mut tail = expect_ok("a log can be read", other.tail(second.next()));
-    let read = read_to_end(|| next_item(&mut *tail));
+    let joiner = (subject.connect)();
+    let read = subject.read_tail(&mut *subject.tail_on(&*joiner, second.next()));
     let entries = read
         .iter()
         .filter(|(_, payload)| matches!(payload, Payload::Entry(_)));
@@ -138,20 +142,28 @@ pub fn a_tail_says_when_it_has_caught_up(subject: &Subject) {
 }
 
 #[track_caller]
-fn expect_entry(tail: &mut dyn Tail, position: Position, counter: u64) {
+fn expect_entry(subject: &Subject, tail: &mut dyn Tail, position: Position, counter: u64) {
     let payload = Payload::Entry(entry(9, counter));
     let expected = TailItem::Payload { position, payload };
-    expect_eq(rules::SAME_RECORDS, tail.next(TIMEOUT), Ok(Some(expected)));
+    expect_eq(
+        rules::SAME_RECORDS,
+        subject.wait(tail, TIMEOUT),
+        Some(expected),
+    );
 }
 
 /// Returns the position at which the tail says that the log continues.
 #[track_caller]
-fn expect_caught_up(tail: &mut dyn Tail, last: Position) -> Position {
-    let TailItem::CaughtUp { next } = next_item(tail) else {
+fn expect_caught_up(subject: &Subject, tail: &mut dyn Tail, last: Position) -> Position {
+    let TailItem::CaughtUp { next } = subject.next_item(tail) else {
         violated(rules::CAUGHT_UP_ONCE)
     };
     expect(rules::CAUGHT_UP_POSITION, next > last);
-    expect_eq(rules::CAUGHT_UP_ONCE, tail.next(Duration::ZERO), Ok(None));
+    expect_eq(
+        rules::CAUGHT_UP_ONCE,
+        subject.wait(tail, Duration::ZERO),
+        None,
+    );
     next
 }
 
@@ -161,7 +173,7 @@ fn expect_confirmation(subject: &Subject, tail: &mut dyn Tail) {
     let pause = TIMEOUT / IDLE_READS;
     for _ in 0..IDLE_READS {
         subject.advance(pause);
-        expect_ok("a tail can be read", tail.next(pause));
+        subject.wait(tail, pause);
         if tail.live_at() > before {
             return;
         }

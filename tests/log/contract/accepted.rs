@@ -1,6 +1,7 @@
 //! The conformance suite accepts correct engines other than ours, and brokers run on them.
 
 use super::engine::{Engine, Fault, subject};
+use super::unreliable::{self, Network};
 use deedbook::clock::BootClock;
 use deedbook::testing::conformance::{self, Subject};
 use deedbook::{Channel, Cluster, Cuts};
@@ -22,6 +23,47 @@ mod without_optional_parts {
     use super::*;
 
     deedbook::conformance_tests!(|| subject(Fault::LacksOptionalParts));
+}
+
+mod with_gaps {
+    use super::*;
+
+    deedbook::conformance_tests!(|| subject(Fault::HasGaps));
+}
+
+mod with_closed_connections {
+    use super::*;
+
+    deedbook::conformance_tests!(|| unreliable::subject(Network::ClosesConnections));
+}
+
+mod with_lost_answers {
+    use super::*;
+
+    deedbook::conformance_tests!(|| unreliable::subject(Network::LosesAnswers));
+}
+
+#[test]
+fn client_that_repeats_appends_by_itself_passes() {
+    let subject = unreliable::subject(Network::RepeatsAppends);
+    conformance::an_append_that_is_repeated_is_the_same_append(&subject);
+}
+
+#[test]
+fn restart_that_ends_sessions_without_an_early_takeover_passes() {
+    let subject = subject(Fault::EndsSessionsAtRestart);
+    conformance::an_outage_longer_than_a_session_loses_nothing(&subject);
+}
+
+#[test]
+fn clock_that_runs_while_it_is_set_forward_passes() {
+    let engine = Arc::new(Engine::new(Fault::Correct, Duration::from_secs(1)));
+    let delay = Duration::from_millis(5);
+    let subject = Subject::new(engine.clone(), engine.clone(), move |time| {
+        sleep(delay);
+        engine.clock.advance(time + delay);
+    });
+    conformance::a_session_lives_while_it_is_renewed_and_never_again(&subject);
 }
 
 #[test]

@@ -11,11 +11,19 @@ use std::sync::{Arc, Barrier};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
+/// The suite gives an engine the benefit of the real time that passes. With this TTL, that is too
+/// little to hide a fault.
+pub(super) const TTL: Duration = Duration::from_secs(86_400);
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Correct,
     /// It is correct, but has no guards, membership records, versions, metadata, ends or `expire`.
     LacksOptionalParts,
+    /// It is correct, and skips a position before each entry.
+    HasGaps,
+    /// It is correct, because takeovers wait for the leases of these sessions.
+    EndsSessionsAtRestart,
     CountsFromZero,
     RestartsPositionsAfterTrim,
     SkipsPositions,
@@ -84,9 +92,31 @@ pub(super) enum Fault {
     OpensLogAtEachConnection,
     LosesEntriesInOutage,
     ClosesTailInOutage,
+    UsesUpPositionForRetry,
+    UsesUpPositionForRefusal,
+    DropsEntryWithLowerCounter,
+    WakesOnlyForOwnAppends,
+    KeepsSnapshotInConnection,
+    CachesSnapshotAtConnect,
+    DeletesBlocksAfterLostCommit,
+    KnowsOnlyOwnTrims,
+    ChecksTrimOnlyAtOpening,
+    NoticesTrimOnlyByLaterRecord,
+    TrimsUpToFirstRecord,
+    NeverExpiresDrainingSession,
+    ExpiresSessionsAtRestart,
+    ForgetsRenewalsAtRestart,
+    ForgetsTimersAtRestart,
+    ForgetsSnapshotAtRestart,
+    ForgetsTrimAtRestart,
+    RestartsPositionsOfEmptyLog,
 }
 
 impl Fault {
+    pub(super) fn has_gaps(self) -> bool {
+        matches!(self, Self::HasGaps | Self::TrimsUpToFirstRecord)
+    }
+
     /// Whether the registry writes its records to another log.
     pub(super) fn has_separate_members(self) -> bool {
         matches!(
@@ -101,6 +131,10 @@ impl Fault {
 pub(super) struct Engine {
     pub(super) fault: Fault,
     pub(super) id: LogId,
+    /// Whether this is the connection of another process than the one that writes.
+    pub(super) is_other: bool,
+    /// The snapshot at the time when this connection was opened.
+    pub(super) first_snapshot: Option<Snapshot>,
     pub(super) ttl: Duration,
     pub(super) clock: ManualClock,
     pub(super) log: MemoryLog,
@@ -111,12 +145,19 @@ pub(super) struct Engine {
     pub(super) race: Arc<Barrier>,
 }
 
+/// A horizon and its blocks.
+type Snapshot = (Position, Vec<Vec<u8>>);
+
 /// What the faults need to remember.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    pub(super) snapshot: Option<(Position, Vec<Vec<u8>>)>,
+    pub(super) snapshot: Option<Snapshot>,
     pub(super) last_trim: Option<Position>,
     pub(super) had_outage: bool,
+    pub(super) restarted_after_trim: bool,
+    /// The sessions that were alive at the last restart.
+    pub(super) restarted: Vec<SessionToken>,
+    pub(super) registered_at: BTreeMap<SessionToken, Tick>,
     /// The highest counter of each session.
     pub(super) counters: BTreeMap<SessionToken, u64>,
     pub(super) brokers: BTreeMap<SessionToken, BrokerId>,
@@ -157,6 +198,8 @@ impl Engine {
         Self {
             fault,
             id,
+            is_other: false,
+            first_snapshot: None,
             ttl,
             clock,
             log,
@@ -164,6 +207,24 @@ impl Engine {
             notes: Arc::default(),
             test_thread: thread::current().id(),
             race: Arc::new(Barrier::new(2)),
+        }
+    }
+
+    pub(super) fn restart(&self, downtime: Duration) {
+        self.clock.advance(downtime);
+        let mut notes = self.notes.lock();
+        notes.had_outage = true;
+        notes.restarted_after_trim = notes.last_trim.is_some();
+        notes.restarted = self.real_members().sessions().keys().copied().collect();
+        if self.fault == Fault::ForgetsSnapshotAtRestart {
+            notes.snapshot = None;
+        }
+        for session in &notes.restarted {
+            match self.fault {
+                Fault::EndsSessionsAtRestart => self.registry.leave(*session).unwrap(),
+                Fault::ExpiresSessionsAtRestart => self.registry.expire(*session).unwrap(),
+                _ => {}
+            }
         }
     }
 
@@ -177,16 +238,11 @@ impl Engine {
 }
 
 pub(super) fn subject(fault: Fault) -> Subject {
-    // The suite gives an engine the benefit of the real time that passes. With this TTL, that is
-    // too little to hide a fault.
-    let engine = Arc::new(Engine::new(fault, Duration::from_secs(86_400)));
+    let engine = Arc::new(Engine::new(fault, TTL));
     let (clock, stopped) = (engine.clock.clone(), engine.clone());
     Subject::new(engine.clone(), engine.clone(), move |time| {
         clock.advance(time)
     })
     .with_connections(move || Arc::new(engine.connect()))
-    .with_outages(move |time| {
-        stopped.notes.lock().had_outage = true;
-        stopped.clock.advance(time);
-    })
+    .with_outages(move |time| stopped.restart(time))
 }

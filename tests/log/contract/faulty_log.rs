@@ -11,21 +11,37 @@ use deedbook::log::{
 };
 use deedbook::pending::{self, Pending};
 use deedbook::state::Entry;
+use deedbook::testing::conformance;
+use std::collections::VecDeque;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
 const PAGE: usize = 1_024;
 
+/// The session of the entries that only take up a position. Tails hide them.
+const FILLER: u64 = 1 << 40;
+
 impl Engine {
     pub(super) fn connect(&self) -> Self {
         let mut connection = self.clone();
+        connection.is_other = true;
+        connection.first_snapshot = self.notes.lock().snapshot.clone();
         match self.fault {
             HasIdPerConnection => connection.id = LogId::new(2),
             OpensLogAtEachConnection => drop(self.log.append_member(Member::Opened)),
             _ => {}
         }
         connection
+    }
+
+    fn skip_position(&self) {
+        let entry = conformance::entry(FILLER, self.log.end().get());
+        drop(self.log.append(Append {
+            entry,
+            guard: Guard::None,
+        }));
     }
 
     fn write(&self, Append { entry, guard }: Append) -> AppendResult {
@@ -53,7 +69,27 @@ impl Engine {
             }
             _ => guard,
         };
+        if self.fault.has_gaps() {
+            self.skip_position();
+        }
+        if self.fault == DropsEntryWithLowerCounter {
+            let mut notes = self.notes.lock();
+            let highest = notes.counters.entry(entry.author.session).or_default();
+            // It remembers the ids of a window below the highest counter.
+            if entry.counter + 1_000 < *highest {
+                return Ok(Appended {
+                    position: self.log.end().previous(),
+                    already: true,
+                });
+            }
+            *highest = entry.counter.max(*highest);
+        }
         let result = write(&entry, guard);
+        if let (UsesUpPositionForRetry, Ok(Appended { already: true, .. }))
+        | (UsesUpPositionForRefusal, Err(_)) = (self.fault, &result)
+        {
+            self.skip_position();
+        }
         if self.fault == WritesRefusedEntry {
             write(&entry, Guard::None)?;
         }
@@ -75,6 +111,9 @@ impl Engine {
         match self.fault {
             CountsFromZero => position = position.previous(),
             RestartsPositionsAfterTrim if notes.last_trim.is_some() => position = Position::new(1),
+            RestartsPositionsOfEmptyLog if notes.restarted_after_trim => {
+                position = Position::new(1)
+            }
             SkipsPositions => position = Position::new(2 * position.get()),
             AppendsRetryAgain if already => return write_again(),
             ForgetsIdsAtTrim if already && notes.last_trim.is_some() => return write_again(),
@@ -96,6 +135,7 @@ impl EventLog for Engine {
 
     fn limits(&self) -> Limits {
         let mut limits = self.log.limits();
+        limits.contiguous = !self.fault.has_gaps();
         limits.guards = !self.fault.has_separate_members();
         limits.members_in_order = limits.guards || self.fault == RecordsMembersElsewhere;
         if self.fault == HasTtlBelowMinimum {
@@ -131,6 +171,20 @@ impl EventLog for Engine {
             {
                 self.log.tail(horizon)
             }
+            (KnowsOnlyOwnTrims, Err(ReadError::Trimmed { horizon })) if self.is_other => {
+                self.log.tail(horizon)
+            }
+            (ForgetsTrimAtRestart, Err(ReadError::Trimmed { horizon })) if had_outage => {
+                self.log.tail(horizon)
+            }
+            (TrimsUpToFirstRecord, Ok(mut tail)) if self.notes.lock().last_trim == Some(from) => {
+                match tail.poll()? {
+                    Some(item) if is_filler(&item) => Err(ReadError::Trimmed {
+                        horizon: item.next(),
+                    }),
+                    _ => self.log.tail(from),
+                }
+            }
             (TrimsRecordAtHorizon, tail) => self.log.tail(from.previous()).and(tail),
             (_, tail) => tail,
         }?;
@@ -138,13 +192,18 @@ impl EventLog for Engine {
             engine: self.clone(),
             inner,
             next: from,
+            page: VecDeque::new(),
             reads: 0,
             predates_outage: !had_outage,
         }))
     }
 
     fn snapshot(&self) -> Result<Option<Box<dyn SnapshotSource>>, SnapshotError> {
-        let snapshot = self.notes.lock().snapshot.clone();
+        let snapshot = match self.fault {
+            KeepsSnapshotInConnection if self.is_other => None,
+            CachesSnapshotAtConnect if self.is_other => self.first_snapshot.clone(),
+            _ => self.notes.lock().snapshot.clone(),
+        };
         Ok(snapshot.map(|(horizon, blocks)| {
             Box::new(Source {
                 engine: self.clone(),
@@ -184,7 +243,9 @@ impl EventLog for Engine {
                 committed,
             });
         }
-        notes.last_trim = Some(horizon);
+        if notes.last_trim.replace(horizon) == Some(horizon) {
+            return Ok(());
+        }
         // The inner log trims only below a snapshot of its own leader. Without one, it keeps all.
         if !self.fault.has_separate_members() {
             self.log
@@ -201,9 +262,34 @@ struct FaultyTail {
     engine: Engine,
     inner: Box<dyn Tail>,
     next: Position,
+    page: VecDeque<TailItem>,
     /// How often `next` was called.
     reads: usize,
     predates_outage: bool,
+}
+
+fn is_filler(item: &TailItem) -> bool {
+    matches!(item, TailItem::Payload { payload: Payload::Entry(entry), .. } if entry.author.session.get() == FILLER)
+}
+
+impl FaultyTail {
+    /// Reads as a range query does, which returns the records that are left.
+    fn next_of_page(&mut self) -> Result<Option<TailItem>, ReadError> {
+        let Engine { log, fault, .. } = &self.engine;
+        if self.page.is_empty() {
+            let mut query = match log.tail(self.next) {
+                Err(ReadError::Trimmed { horizon })
+                    if *fault == ChecksTrimOnlyAtOpening || horizon == log.end() =>
+                {
+                    log.tail(horizon)
+                }
+                query => query,
+            }?;
+            self.page
+                .extend(std::iter::from_fn(|| query.poll().unwrap()).take(PAGE));
+        }
+        Ok(self.page.pop_front())
+    }
 }
 
 impl Tail for FaultyTail {
@@ -219,6 +305,7 @@ impl Tail for FaultyTail {
         let caught_up = TailItem::CaughtUp { next: self.next };
         let item = match self.engine.fault {
             CatchesUpAfterEachPage if self.reads.is_multiple_of(PAGE + 1) => Some(caught_up),
+            ChecksTrimOnlyAtOpening | NoticesTrimOnlyByLaterRecord => self.next_of_page()?,
             RepeatsCaughtUp => self.inner.poll()?.or(Some(caught_up)),
             CatchesUpBeyondEnd => match self.inner.next(limit)? {
                 Some(TailItem::CaughtUp { next }) => Some(TailItem::CaughtUp { next: next.next() }),
@@ -229,12 +316,19 @@ impl Tail for FaultyTail {
             FreezesLiveAt => self.inner.poll()?,
             _ => self.inner.next(limit)?,
         };
+        if item.as_ref().is_some_and(is_filler) {
+            return self.next(limit);
+        }
         self.next = item.as_ref().map_or(self.next, TailItem::next);
         Ok(item)
     }
 
     fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
         match self.engine.fault {
+            HasGaps => Poll::Ready(None),
+            WakesOnlyForOwnAppends if self.engine.is_other && self.reads > 0 => {
+                self.inner.poll_ready(Waker::noop())
+            }
             DropsWaker if self.reads > 0 => self.inner.poll_ready(Waker::noop()),
             _ => self.inner.poll_ready(waker),
         }
@@ -310,6 +404,13 @@ impl SnapshotSink for Sink {
             blocks.sort_by_key(|(index, _)| index.to_string());
         }
         notes.snapshot = Some((wanted, blocks.into_iter().map(|(_, block)| block).collect()));
+        if engine.fault == DeletesBlocksAfterLostCommit {
+            notes.snapshot = Some((wanted, Vec::new()));
+            return Err(SnapshotError::Unavailable {
+                path: "test://store".into(),
+                kind: ErrorKind::TimedOut,
+            });
+        }
         Ok(())
     }
 }

@@ -51,6 +51,7 @@ impl Registry for Engine {
         notes
             .replaced
             .extend(earlier.map(|earlier| (earlier, self.clock.now())));
+        notes.registered_at.insert(session, self.clock.now());
         notes.brokers.insert(session, broker);
         match self.fault {
             ReusesTokens if before.sessions().is_empty() => Ok(SessionToken::new(1)),
@@ -90,6 +91,22 @@ impl Registry for Engine {
                     }
                 }
                 real
+            }
+            NeverExpiresDrainingSession | ForgetsTimersAtRestart => {
+                for (session, info) in real.sessions() {
+                    if info.draining || notes.restarted.contains(session) {
+                        self.registry.renew(*session)?;
+                    }
+                }
+                real
+            }
+            ForgetsRenewalsAtRestart => {
+                for session in &notes.restarted {
+                    if self.clock.now().since(notes.registered_at[session]) >= self.ttl {
+                        self.registry.expire(*session)?;
+                    }
+                }
+                self.real_members()
             }
             OmitsLeader => list(None, real.newest()),
             ListsEndOfLogAsNewest => list(real.leader(), self.log.end().previous()),

@@ -1,12 +1,13 @@
 //! The engine contract, tested for the log in memory and the log in files. Also a guarantee that
 //! only in-process logs give: entries that are submitted together are checked in that order.
-//! The submodules test the conformance suite itself.
+//! The submodules test the conformance suite itself, and what brokers notice of a faulty engine.
 
 mod accepted;
 mod engine;
 mod faulty_log;
 mod faulty_registry;
 mod rejected;
+mod unreliable;
 
 use crate::support::files;
 use crate::support::files::{LOG, broker, entries, entry, open};

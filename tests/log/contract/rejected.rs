@@ -25,6 +25,9 @@ fn mistakes_in_retries_are_named() {
     assert_rejects(test, AppendsRetryAgain, rule);
     let rule = "an entry is a retry only if its whole id is already in the log";
     assert_rejects(test, TakesLowerCounterForRetry, rule);
+    assert_rejects(test, DropsEntryWithLowerCounter, rule);
+    let rule = "a log that declares `contiguous` skips no position";
+    assert_rejects(test, UsesUpPositionForRetry, rule);
 }
 
 #[test]
@@ -55,6 +58,8 @@ fn mistakes_in_guards_are_named() {
     assert_rejects(test, ChecksGuardBeforeId, rule);
     let rule = "a refused entry is not in the log";
     assert_rejects(test, WritesRefusedEntry, rule);
+    let rule = "a log that declares `contiguous` skips no position";
+    assert_rejects(test, UsesUpPositionForRefusal, rule);
 }
 
 #[test]
@@ -91,6 +96,7 @@ fn mistakes_in_wakers_are_named() {
     let test = conformance::a_reader_that_waits_is_woken;
     let rule = "a tail that returns `Pending` wakes its waker for the next record";
     assert_rejects(test, DropsWaker, rule);
+    assert_rejects(test, WakesOnlyForOwnAppends, rule);
 }
 
 #[test]
@@ -99,6 +105,9 @@ fn mistakes_in_snapshots_are_named() {
     let rule = "the newest snapshot has the horizon and the blocks that were written";
     assert_rejects(test, DropsEmptyBlocks, rule);
     assert_rejects(test, SortsBlocksAsText, rule);
+    assert_rejects(test, KeepsSnapshotInConnection, rule);
+    assert_rejects(test, CachesSnapshotAtConnect, rule);
+    assert_rejects(test, DeletesBlocksAfterLostCommit, rule);
     let rule = "a reader of a replaced snapshot gets its remaining blocks, or `Unavailable`";
     assert_rejects(test, ReadsBlocksOfNewestSnapshot, rule);
 }
@@ -132,11 +141,16 @@ fn mistakes_in_trims_are_named() {
     assert_rejects(test, ForgetsIdsAtTrim, rule);
     let rule = "a trim above the committed horizon is refused as `BeyondSnapshot`";
     assert_rejects(test, TrimsWithoutSnapshot, rule);
-    let rule = "a trim keeps all records from its horizon on";
+    let rule =
+        "a trim keeps all records from its horizon on, and a tail can start there, even in a gap";
     assert_rejects(test, TrimsRecordAtHorizon, rule);
+    assert_rejects(test, TrimsUpToFirstRecord, rule);
     let rule = "a reader of trimmed records gets `Trimmed`, and skips nothing";
     assert_rejects(test, SkipsTrimmedRecords, rule);
     assert_rejects(test, RemembersOnlyLastTrim, rule);
+    assert_rejects(test, KnowsOnlyOwnTrims, rule);
+    assert_rejects(test, ChecksTrimOnlyAtOpening, rule);
+    assert_rejects(test, NoticesTrimOnlyByLaterRecord, rule);
 }
 
 #[test]
@@ -164,6 +178,7 @@ fn mistakes_in_leases_are_named() {
     assert_rejects(test, IgnoresRenewals, rule);
     let rule = "a session that is not renewed ends";
     assert_rejects(test, NeverExpires, rule);
+    assert_rejects(test, NeverExpiresDrainingSession, rule);
     assert_rejects(test, AddsRenewalToDeadline, rule);
     let rule = "`renew`, `campaign` and `drain` return `SessionLost` for an ended session";
     assert_rejects(test, RenewsEndedSession, rule);
@@ -242,4 +257,21 @@ fn mistakes_in_outages_are_named() {
     assert_rejects(test, LosesEntriesInOutage, rule);
     let rule = "the registry and the tails of a server work again after an outage";
     assert_rejects(test, ClosesTailInOutage, rule);
+}
+
+#[test]
+fn mistakes_in_restarts_are_named() {
+    let test = conformance::an_outage_longer_than_a_session_loses_nothing;
+    let rule =
+        "after a restart, a session is neither `Expired` nor `Closed` while its lease may run";
+    assert_rejects(test, ExpiresSessionsAtRestart, rule);
+    assert_rejects(test, ForgetsRenewalsAtRestart, rule);
+    let rule = "a session that is not renewed ends";
+    assert_rejects(test, ForgetsTimersAtRestart, rule);
+    let rule = "a committed snapshot survives a restart";
+    assert_rejects(test, ForgetsSnapshotAtRestart, rule);
+    let rule = "a reader of trimmed records gets `Trimmed`, and skips nothing";
+    assert_rejects(test, ForgetsTrimAtRestart, rule);
+    let rule = "each position is greater than all before it, also after a trim";
+    assert_rejects(test, RestartsPositionsOfEmptyLog, rule);
 }
