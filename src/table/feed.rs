@@ -5,6 +5,7 @@
 //! simulations stay deterministic. A broker's compactor does not use it on a machine with two
 //! cores, where it would delay appends.
 
+use super::continuity::Continuity;
 use super::error::Error;
 use super::fold::{OnChange, ReplayState, Table, Tally};
 use super::rows::SlotHints;
@@ -113,6 +114,9 @@ pub enum FeedItem {
 /// Reads a log from a given position and follows it, falling back to snapshots where entries were
 /// trimmed.
 ///
+/// If a [contiguous](crate::log::Limits::contiguous) log skips records, it also continues from a
+/// snapshot. If none covers them, it fails with [`ReadError::Gap`].
+///
 /// It keeps no table. A [`Reader`](super::Reader) does.
 #[derive(Debug)]
 pub struct Feed {
@@ -121,6 +125,7 @@ pub struct Feed {
     next: Position,
     /// None until it is opened, and after it fell behind.
     tail: Option<Box<dyn Tail>>,
+    continuity: Continuity,
     /// Present while the existing entries must still be gathered into one table.
     gathering: Option<Box<Gathering>>,
     /// The gathered items that were not returned yet.
@@ -176,6 +181,7 @@ impl Feed {
             log,
             next,
             tail: None,
+            continuity: Continuity::Unchecked,
             gathering: None,
             gathered: VecDeque::new(),
             hints: SlotHints::default(),
@@ -223,9 +229,13 @@ impl Feed {
     /// As [`Tail::poll_ready`].
     pub(crate) fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
         // Gathered items come before those of the tail.
-        let is_following = self.gathering.is_none() && self.gathered.is_empty();
+        let is_following =
+            self.gathering.is_none() && self.gathered.is_empty() && !self.continuity.is_broken();
         let tail = self.tail.as_mut().filter(|_| is_following);
         let item = tail.map_or(Poll::Ready(None), |tail| tail.poll_ready(waker));
+        if matches!(&item, Poll::Ready(Some(item)) if !self.continuity.admit_item(item)) {
+            return Poll::Ready(None);
+        }
         if let Poll::Ready(Some(TailItem::Payload { position, .. })) = &item {
             self.next = position.next();
         }
@@ -313,12 +323,19 @@ impl Feed {
                 applied = table.replay(&mut replay_state, position, replayed);
             }
         };
-        let read = self.read(|tail| {
-            if read_ahead.replay(tail, end, &mut visit)? {
+        let read = self.read(|tail, continuity| {
+            let mut visit_until_gap = |position, replayed: Replayed<'_>| {
+                if continuity.admit(position, replayed.end(position)) {
+                    visit(position, replayed);
+                }
+            };
+            if read_ahead.replay(tail, end, &mut visit_until_gap)? || continuity.is_broken() {
                 return Ok(TailProgress::Records);
             }
             // No batch is available, so wait for a single item.
             match tail.next(limit)? {
+                // The next call handles the gap.
+                Some(item) if !continuity.admit_item(&item) => Ok(TailProgress::Records),
                 Some(TailItem::Payload { position, payload }) => {
                     visit(position, Replayed::Payload(&payload));
                     Ok(TailProgress::Records)
@@ -419,7 +436,7 @@ impl Feed {
     fn next_item(
         &mut self,
         limit: Duration,
-        read_next: impl FnOnce(&mut dyn Tail) -> Result<Option<TailItem>, ReadError>,
+        read_next: impl Fn(&mut dyn Tail) -> Result<Option<TailItem>, ReadError>,
     ) -> Result<Option<FeedItem>, Error> {
         if let Some(gathering) = self.gathering.take() {
             self.gather(gathering, limit)?;
@@ -430,10 +447,14 @@ impl Feed {
         if let Some(item) = self.gathered.pop_front() {
             return Ok(Some(item));
         }
-        let item = match self.read(read_next)? {
-            ReadOutcome::Jump(table) => return Ok(Some(FeedItem::Jump(table))),
-            ReadOutcome::Tail(item) => item,
-            ReadOutcome::Reopened => None,
+        let item = loop {
+            match self.read(|tail, _| read_next(tail))? {
+                ReadOutcome::Jump(table) => return Ok(Some(FeedItem::Jump(table))),
+                // The next read handles the gap.
+                ReadOutcome::Tail(Some(item)) if !self.continuity.admit_item(&item) => {}
+                ReadOutcome::Tail(item) => break item,
+                ReadOutcome::Reopened => break None,
+            }
         };
         if let Some(TailItem::Payload { position, .. }) = &item {
             self.next = position.next();
@@ -444,8 +465,13 @@ impl Feed {
     /// Reads from the tail with `read_next`, or loads a snapshot if the next entries were trimmed.
     fn read<T>(
         &mut self,
-        read_next: impl FnOnce(&mut dyn Tail) -> Result<T, ReadError>,
+        read_next: impl FnOnce(&mut dyn Tail, &mut Continuity) -> Result<T, ReadError>,
     ) -> Result<ReadOutcome<T>, Error> {
+        if let Continuity::Broken { expected, found } = self.continuity
+            && let Some(table) = self.cross_gap(expected, found)?
+        {
+            return Ok(ReadOutcome::Jump(table));
+        }
         if self.tail.is_none()
             && let Some(table) = self.open_tail()?
         {
@@ -454,7 +480,7 @@ impl Feed {
         let Some(tail) = &mut self.tail else {
             return Ok(ReadOutcome::Reopened);
         };
-        match read_next(tail.as_mut()) {
+        match read_next(tail.as_mut(), &mut self.continuity) {
             Ok(read) => Ok(ReadOutcome::Tail(read)),
             Err(ReadError::Trimmed { .. }) => {
                 self.tail = None;
@@ -463,6 +489,33 @@ impl Feed {
             }
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Replaces a tail that has skipped records, or returns the table of a snapshot from which to
+    /// continue. After an error, the next read opens a new tail, and finds the gap again.
+    #[cold]
+    fn cross_gap(
+        &mut self,
+        expected: Position,
+        found: Position,
+    ) -> Result<Option<Box<Table>>, Error> {
+        self.continuity = Continuity::Unchecked;
+        if self.tail.take().is_none() {
+            // A replay has read ahead, and records before the gap are still to be applied.
+            return Ok(None);
+        }
+        if expected > Position::ZERO.next() {
+            // A snapshot is published before its entries are trimmed. If it covers only some of the
+            // missing ones, the next tail finds the others.
+            let table = self.load_newer_snapshot()?;
+            return Ok(Some(table.ok_or(ReadError::Gap { expected, found })?));
+        }
+        let table = self.open_tail()?;
+        if table.is_none() {
+            // Without a snapshot nothing was trimmed, so the log begins above position 1.
+            self.continuity = Continuity::AnyStart;
+        }
+        Ok(table)
     }
 
     /// Opens the tail, or returns the table of a snapshot from which to continue.
@@ -476,6 +529,9 @@ impl Feed {
         match self.log.tail(self.next) {
             Ok(tail) => {
                 self.tail = Some(tail);
+                if self.log.limits().contiguous {
+                    self.continuity = Continuity::Expects(self.next.max(Position::ZERO.next()));
+                }
                 Ok(None)
             }
             // A snapshot is published before its entries are trimmed, so there must be a newer one.

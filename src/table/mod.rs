@@ -44,6 +44,7 @@
 
 mod attempts;
 pub(crate) mod class;
+mod continuity;
 mod destination;
 mod digest;
 mod error;

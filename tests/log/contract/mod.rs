@@ -6,6 +6,7 @@ mod accepted;
 mod engine;
 mod faulty_log;
 mod faulty_registry;
+mod gaps;
 mod rejected;
 mod unreliable;
 
