@@ -21,11 +21,15 @@ pub struct Reported {
 
 /// Where the brokers of a cluster publish their load.
 ///
-/// An implementation must
+/// For a store on a server, use [`RemoteLoads`](super::remote_loads::RemoteLoads), which follows
+/// these rules. Any other implementation must
 ///
 /// - keep the newest report of each broker, and no other;
 /// - give the arrival time of each report by the clock of the reader, never by that of the writer;
-/// - accept a report without blocking, because the caller may be an async task.
+/// - accept a report without blocking, because the caller may be an async task;
+/// - implement [`publish_report`](Self::publish_report) and [`profiles`](Self::profiles), if reports
+///   have metrics or labels, as those of `balance_by` do. Otherwise these are ignored, and the
+///   leader lists a [problem](crate::Status::problems).
 pub trait LoadStore: Debug + Send + Sync {
     /// Replaces the report of a broker.
     fn publish(&self, broker: &BrokerId, load: BrokerLoad);

@@ -9,6 +9,7 @@
 //!   reports count, and whether to balance at all. An owner may also run a splitter of its own.
 //! - [`ByCount`] balances clusters that report no load.
 //! - [`LoadStore`] is where brokers publish their load reports and the leader reads them.
+//!   [`remote_loads`] builds one on a server.
 //!
 //! Every strategy plans on the cluster as it will be when the moves in flight have ended, and
 //! without the brokers that are [avoided](crate::planner::Avoided).
@@ -32,7 +33,6 @@ mod merger;
 pub(crate) mod placement;
 mod recent_moves;
 mod recent_reports;
-#[doc(hidden)]
 pub mod remote_loads;
 mod round;
 mod served_namespaces;

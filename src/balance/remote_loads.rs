@@ -1,4 +1,8 @@
-//! The load store that the engines for PostgreSQL and etcd share.
+//! A load store on a server, as the engines for PostgreSQL and etcd use it.
+//!
+//! Implement [`Transport`], wrap it in [`RemoteLoads`], and pass that to
+//! [`Cluster::loads_in`](crate::Cluster::loads_in). `examples/own_engine/loads.rs` has a complete
+//! transport.
 
 use super::load_store::{LoadStore, Reported};
 use crate::clock::{Clock, Tick};
@@ -15,12 +19,24 @@ use std::sync::Arc;
 pub type Fetched = (BrokerId, Option<(u64, LoadReport)>);
 
 /// How an engine writes and reads load reports.
+///
+/// The server keeps the newest report under each name. Names need not be members, because brokers
+/// also publish their health here. Reports need not be durable. Remove those that have not been
+/// replaced for ten minutes, so that those of former brokers do not pile up.
 pub trait Transport: Debug + Send + Sync + 'static {
     /// Writes reports in the background. One that fails is not retried: the next one replaces it.
+    ///
+    /// Store both [`LoadReport::load`] and [`LoadReport::profile`], which implement serde's traits.
+    /// Give each write a new stamp, even if the report is unchanged, or it will count as outdated.
+    ///
+    /// This must not block. Complete or abandon the result within a timeout, because nothing more is
+    /// sent until then.
     fn send(&self, reports: BTreeMap<BrokerId, LoadReport>) -> Pending<()>;
 
     /// Reads the reports of all brokers. Those with a `known` stamp need not be decoded. `None` if
-    /// the server is unavailable.
+    /// the server is unavailable. May block, up to a timeout.
+    ///
+    /// List the known brokers too: one that is left out is forgotten.
     fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>>;
 }
 

@@ -117,7 +117,8 @@ impl Cluster {
         }
     }
 
-    /// Sets the store for load reports.
+    /// Sets the store for load reports. To keep them on your own server, use
+    /// [`RemoteLoads`](crate::balance::remote_loads::RemoteLoads).
     #[must_use]
     pub fn loads_in(mut self, store: Arc<dyn LoadStore>) -> Self {
         self.loads = store;

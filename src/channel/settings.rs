@@ -15,6 +15,7 @@ use super::load::meter::Meter;
 use super::load::reporter::{LoadSource, Reporter};
 use super::load::splitting::LocalSplitter;
 use super::load::traffic;
+use super::observe::checked_loads::CheckedLoads;
 use super::observe::failures::Failures;
 use super::observe::health_reporter::HealthReporter;
 use super::observe::problems::Problems;
@@ -121,12 +122,16 @@ impl Settings {
     ) -> Result<(Parts, JoinHandle<()>), StartError> {
         let cluster = self.check()?;
         let failures = Arc::new(Failures::new(Arc::clone(&cluster.clock)));
+        let loads: Arc<dyn LoadStore> = Arc::new(CheckedLoads::new(
+            Arc::clone(&cluster.loads),
+            self.broker.clone(),
+            Arc::clone(&failures),
+        ));
         let (placement, kind) =
             load_reports::placement(self.placement.take(), self.balancer.as_ref(), &failures);
         let hooks = Arc::new(self.hooks(handler, open));
         let core = Arc::new(self.core(placement, Arc::clone(&hooks.jobs), failures, &cluster));
         let log = Arc::clone(&cluster.log);
-        let loads = Arc::clone(&cluster.loads);
         let (reporter, meter) =
             self.start_reporting(&core, Arc::clone(&loads), kind, &*hooks, cluster.log_use)?;
         let config = &self.config;

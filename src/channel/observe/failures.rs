@@ -39,6 +39,8 @@ pub(crate) enum Source {
     Imbalance,
     /// A measurement of this broker's load failed.
     Meter,
+    /// The load store drops a part of this broker's reports.
+    LoadStore,
     /// This broker's splitter could not use its load report.
     Splitter,
     /// The leader ignores this broker's measurements.

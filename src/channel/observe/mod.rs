@@ -1,5 +1,6 @@
 //! What programs and operators can see of a broker.
 
+pub(super) mod checked_loads;
 pub(crate) mod failures;
 pub(super) mod follower;
 pub(crate) mod health;

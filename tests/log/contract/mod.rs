@@ -7,6 +7,7 @@ mod engine;
 mod faulty_log;
 mod faulty_registry;
 mod gaps;
+mod load_stores;
 mod rejected;
 mod unreliable;
 
