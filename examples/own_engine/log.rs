@@ -1,6 +1,6 @@
 //! The log: appends, tails and snapshots.
 
-use super::store::{Connection, Data, Snapshot};
+use super::store::{Connection, Data, Record, Snapshot};
 use deedbook::clock::Tick;
 use deedbook::ids::{Epoch, LogId, Position};
 use deedbook::log::{
@@ -104,7 +104,7 @@ impl Connection {
         if !is_allowed {
             return Err(AppendRefused::Fenced.into());
         }
-        let position = data.push(record);
+        let position = data.push(Record::Entry(record));
         data.positions.insert(id, position);
         Ok(Appended {
             position,
@@ -117,6 +117,16 @@ fn check_retained(data: &Data, position: Position) -> Result<(), ReadError> {
     let horizon = data.trimmed_below;
     if position < horizon {
         return Err(ReadError::Trimmed { horizon });
+    }
+    // The store may have evicted this record, or lost the end of the log in a failover. A broker that
+    // read on would disagree with the others about who owns what.
+    let later = data.records.range(position..).next();
+    let found = later.map_or(data.last.next(), |(found, _)| *found);
+    if found != position {
+        return Err(ReadError::Gap {
+            expected: position,
+            found,
+        });
     }
     Ok(())
 }
@@ -146,8 +156,11 @@ impl Tail for Reader {
         check_retained(&data, self.next)?;
         match data.records.range(self.next..).next() {
             Some((&position, record)) => {
-                let payload = codec::decode(record)
-                    .map_err(|source| ReadError::Codec { position, source })?;
+                let payload = match record {
+                    Record::Entry(bytes) => codec::decode(bytes)
+                        .map_err(|source| ReadError::Codec { position, source })?,
+                    Record::Member(member) => Payload::Member(member.clone()),
+                };
                 self.next = position.next();
                 self.is_caught_up = false;
                 Ok(Some(TailItem::Payload { position, payload }))
@@ -203,6 +216,8 @@ impl SnapshotSink for Upload {
         if wanted > end {
             return Err(SnapshotError::BeyondEnd { wanted, end });
         }
+        // The store owns the blocks from here on. The writer must not delete them after an error,
+        // because only the answer may have been lost.
         data.snapshot = Some(self.snapshot);
         Ok(())
     }

@@ -3,10 +3,12 @@
 //! `cargo run --example own_engine` takes its brokers through a transfer, a compaction and a
 //! takeover. `cargo test --example own_engine` runs the conformance suite on it.
 
+mod loads;
 mod log;
 mod registry;
 mod store;
 
+use deedbook::balance::remote_loads::RemoteLoads;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::compactor::Policy;
 use deedbook::log::{EventLog, ReadError};
@@ -62,9 +64,16 @@ pub(crate) fn run(out: &mut impl Write) -> Result<()> {
             blue.served().len()
         )
     };
+    // The `deedbook` command cannot reach this store, so an operator's tool joins as a guest.
+    let operator = Channel::guest(cluster(store.connect()), "operator".parse()?)
+        .witness_dir(None)
+        .start()?;
+    operator.ready().wait()?;
     let bundle = red.owned().pop().ok_or("the broker has no bundle")?;
-    blue.transfer(&bundle, &BrokerId::new("blue")?)
+    operator
+        .transfer(&bundle, &BrokerId::new("blue")?)
         .wait_result()?;
+    wait_until(&blue, || !blue.served().is_empty())?;
     writeln!(out, "transfer  {}", describe())?;
 
     // The leader loses its network. When its lease has expired, the other broker takes over.
@@ -74,15 +83,18 @@ pub(crate) fn run(out: &mut impl Write) -> Result<()> {
     Ok(())
 }
 
-fn start_broker(connection: Arc<Connection>, name: &str) -> Result<Channel> {
-    let cluster = Cluster::on(connection.clone(), connection, Arc::new(BootClock));
+fn cluster(connection: Arc<Connection>) -> Cluster {
+    let loads = RemoteLoads::new(Connection::clone(&connection), Arc::new(BootClock));
+    Cluster::on(connection.clone(), connection, Arc::new(BootClock)).loads_in(Arc::new(loads))
+}
 
+fn start_broker(connection: Arc<Connection>, name: &str) -> Result<Channel> {
     // By default, a log as short as this one would not be compacted.
     let mut policy = Policy::default();
     policy.entries_max = 10;
     policy.interval_min = POLL_INTERVAL;
 
-    let broker = Channel::join(cluster, name.parse()?)
+    let broker = Channel::join(cluster(connection), name.parse()?)
         .compaction(policy)
         // These brokers share a process, so none can witness the exit of another.
         .witness_dir(None)
@@ -105,3 +117,5 @@ fn wait_until(broker: &Channel, condition: impl Fn() -> bool) -> Result<()> {
 
 #[cfg(test)]
 mod conformance;
+#[cfg(test)]
+mod tests;

@@ -1,9 +1,9 @@
 //! The registry. Each change appends its membership record in the same transaction.
 
-use super::store::{Connection, Data, Lease};
+use super::store::{Connection, Data, Lease, Record};
 use deedbook::clock::Tick;
 use deedbook::ids::{BrokerId, Epoch, Position, SessionToken};
-use deedbook::log::{Member, Members, Payload, SessionEnd, codec};
+use deedbook::log::{Member, Members, SessionEnd};
 use deedbook::registry::{Error, Registration, Registry};
 use parking_lot::MutexGuard;
 use std::time::Duration;
@@ -135,8 +135,7 @@ impl Connection {
 impl Data {
     /// Appends a membership record, and applies it to the member list.
     fn record(&mut self, member: Member) -> Position {
-        let record = codec::encode(&Payload::Member(member.clone()));
-        let position = self.push(record.expect("a membership record is within all limits"));
+        let position = self.push(Record::Member(member.clone()));
         self.members.apply(position, &member);
         position
     }

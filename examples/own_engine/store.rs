@@ -1,11 +1,11 @@
 //! The store, which stands in for your database or replicated state machine.
 //!
 //! It lives in memory, and holding its lock is a transaction. A real store must make each
-//! transaction durable before it answers.
+//! transaction durable before it answers, and must have its own retention and eviction turned off.
 
 use deedbook::clock::{Clock, Tick};
-use deedbook::ids::{EntryId, Epoch, LogId, Position, SessionToken};
-use deedbook::log::{AppendError, AppendRefused, Members, SessionEnd};
+use deedbook::ids::{BrokerId, EntryId, Epoch, LogId, Position, SessionToken};
+use deedbook::log::{AppendError, AppendRefused, Member, Members, SessionEnd};
 use deedbook::log::{ReadError, SnapshotError, TrimError};
 use deedbook::registry;
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -18,6 +18,9 @@ use std::time::Duration;
 /// Errors name the store in their `path`.
 const ADDRESS: &str = "example://store";
 
+/// How long a call waits for the store. A broker cannot recover from a call that never returns.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
 #[derive(Debug)]
 pub(super) struct Store {
     pub(super) id: LogId,
@@ -29,8 +32,8 @@ pub(super) struct Store {
 /// What a transaction reads and writes.
 #[derive(Debug, Default)]
 pub(super) struct Data {
-    /// The encoded entries and membership records.
-    pub(super) records: BTreeMap<Position, Vec<u8>>,
+    /// The log. Only a trim removes records.
+    pub(super) records: BTreeMap<Position, Record>,
     /// The last position that was issued. It outlasts a trim of all records.
     pub(super) last: Position,
     pub(super) trimmed_below: Position,
@@ -43,8 +46,27 @@ pub(super) struct Data {
     pub(super) leases: BTreeMap<SessionToken, Lease>,
     /// The sessions that have certainly stopped serving: how they ended, and when.
     pub(super) ends: BTreeMap<SessionToken, (SessionEnd, Tick)>,
+    pub(super) loads: BTreeMap<BrokerId, StoredLoad>,
+    /// How many load reports were written.
+    load_writes: u64,
     /// Wakes the readers after each record.
     pub(super) grew: Arc<Condvar>,
+}
+
+#[derive(Debug)]
+pub(super) enum Record {
+    /// The bytes of `codec::encode`.
+    Entry(Vec<u8>),
+    /// This may have any form, such as fields that a script on the server writes.
+    Member(Member),
+}
+
+#[derive(Debug)]
+pub(super) struct StoredLoad {
+    pub(super) bytes: Vec<u8>,
+    /// It differs for each write.
+    pub(super) stamp: u64,
+    pub(super) written_at: Tick,
 }
 
 #[derive(Clone, Debug)]
@@ -92,15 +114,28 @@ impl Data {
     }
 
     /// Stores a record at the next position. The first one is 1.
-    pub(super) fn push(&mut self, record: Vec<u8>) -> Position {
+    pub(super) fn push(&mut self, record: Record) -> Position {
         self.last = self.last.next();
         self.records.insert(self.last, record);
         self.grew.notify_all();
         self.last
     }
+
+    pub(super) fn put_load(&mut self, broker: BrokerId, bytes: Vec<u8>, written_at: Tick) {
+        self.load_writes += 1;
+        let stamp = self.load_writes;
+        self.loads.insert(
+            broker,
+            StoredLoad {
+                bytes,
+                stamp,
+                written_at,
+            },
+        );
+    }
 }
 
-/// One process's connection to the store. It is both its log and its registry.
+/// One process's connection to the store. It is its log, its registry and its transport for load.
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub(super) store: Arc<Store>,
@@ -112,7 +147,10 @@ impl Connection {
         if self.is_cut.load(Ordering::Relaxed) {
             return Err(Unreachable);
         }
-        Ok(self.store.data.lock())
+        self.store
+            .data
+            .try_lock_for(CALL_TIMEOUT)
+            .ok_or(Unreachable)
     }
 
     /// Simulates the loss of the network.
@@ -122,6 +160,7 @@ impl Connection {
 }
 
 /// A request could not be sent.
+#[derive(Debug)]
 pub(super) struct Unreachable;
 
 impl From<Unreachable> for AppendError {

@@ -121,7 +121,7 @@ pub enum ReadError {
     /// The requested position was trimmed. Load the snapshot and continue at its horizon.
     #[error("everything below {horizon} was trimmed; load the snapshot and continue from there")]
     Trimmed {
-        /// The first retained position.
+        /// The first position from which a tail can read. It need not be that of a record.
         horizon: Position,
     },
     /// A position that should exist is missing.

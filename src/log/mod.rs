@@ -146,7 +146,10 @@ pub struct Limits {
     pub entry_bytes_max: usize,
     /// The minimum session TTL.
     pub session_ttl_min: Duration,
-    /// Whether positions follow each other without gaps.
+    /// Whether positions follow each other without gaps. The first one may be above 1.
+    ///
+    /// If a tail of such a log skips a position, a broker loads a snapshot that covers it, or stops
+    /// with [`ReadError::Gap`]. So a restore may skip positions only below the horizon of a snapshot.
     pub contiguous: bool,
     /// Whether the engine itself refuses an append if its guard does not hold.
     pub guards: bool,
@@ -202,6 +205,9 @@ impl TailItem {
 ///
 /// Each method states the rules that brokers rely on, and `testing::conformance` checks them. The
 /// manual's page `docs/engines.md` explains how to write an engine.
+///
+/// Only [`trim`](Self::trim) may remove records, so turn off the store's own retention and eviction.
+/// Give each call to a server a timeout.
 pub trait EventLog: Send + Sync + Debug {
     /// The id of the log's history. Choose it [at random](LogId::random) when the log is created,
     /// and store it: it must be the same on all connections, and differ between clusters.
@@ -262,7 +268,9 @@ pub trait EventLog: Send + Sync + Debug {
     /// # Errors
     ///
     /// [`ReadError::Trimmed`] if `from` is below the retained part: load the snapshot, apply the
-    /// difference, and continue at its horizon. After any other error, stop and report it.
+    /// difference, and continue at its horizon. That depends on the position that was passed to
+    /// [`trim`](Self::trim), and not on the first retained record, because a horizon may lie in a gap.
+    /// After [`ReadError::Unavailable`], try again. After any other error, stop and report it.
     fn tail(&self, from: Position) -> Result<Box<dyn Tail>, ReadError>;
 
     /// The newest committed snapshot, if there is one.
@@ -326,7 +334,8 @@ pub trait Tail: Send + Debug {
     ///
     /// [`ReadError`]. Nothing is skipped: a later call fails in the same way, unless a
     /// [server](EventLog::is_on_server) has become available again. If the next record was trimmed
-    /// meanwhile, the error is [`ReadError::Trimmed`].
+    /// meanwhile, the error is [`ReadError::Trimmed`]. If it is missing for another reason, or the
+    /// store has lost records that the tail has returned, it is [`ReadError::Gap`].
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError>;
 
     /// Waits for the next item, with the timeout `limit`.
@@ -393,6 +402,9 @@ pub trait SnapshotSink: Send + Debug {
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError>;
 
     /// Publishes it as the newest snapshot, atomically and durably.
+    ///
+    /// A commit that gets no answer may have taken effect. Keep its blocks, also when the sink is
+    /// dropped, because they may now be the only snapshot.
     ///
     /// # Errors
     ///

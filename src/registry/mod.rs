@@ -112,6 +112,8 @@ impl Registration {
 /// manual's page `docs/engines.md` explains how to write an engine. These rules apply to all methods:
 ///
 /// - Each change is atomic, also among several processes.
+/// - Each call ends within a timeout. A broker waits for it, and cannot rejoin while it hangs.
+/// - After a restart of the store, no lease runs out early, and each one still runs out.
 /// - An ended session is never revived, and its leadership ends with it, however it has ended.
 /// - Each change appends its [`Member`](crate::log::Member) record to the log in the same atomic
 ///   step, unless the log [declares](crate::log::Limits::members_in_order) that it has none. The
@@ -204,7 +206,7 @@ pub trait Registry: Send + Sync + Debug {
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error>;
 
     /// Announces that the session is about to leave, so that it is no longer a destination. It is
-    /// listed as draining until it ends, and can still be renewed.
+    /// listed as draining until it ends, can still be renewed, and expires like any other.
     ///
     /// # Errors
     ///
