@@ -214,6 +214,21 @@ fn follower_of_a_large_cluster_reads_in_turns_and_still_spreads_new_tenants() {
     }
 }
 
+#[test]
+fn gateways_take_no_turns() {
+    let idle = Idle::start();
+    let join = |number| Channel::guest(idle.cluster.clone(), name(&format!("gateway-{number}")));
+    let _gateways = Vec::from_iter((0..3).map(|number| start(join(number))));
+    until(|| idle.follower.members().sessions().len() == 6);
+    for tenant in 0..2 {
+        let namespace = format!("tenant-{tenant}/data").parse().unwrap();
+        let created = idle.follower.ensure_namespace(&namespace, None);
+        created.wait_result().unwrap();
+        idle.follower.report(LoadReport::new());
+        idle.reads.recv_timeout(LIMIT).unwrap();
+    }
+}
+
 /// Among eight brokers, each has every second turn.
 #[test]
 fn follower_keeps_its_turns_while_older_brokers_are_replaced() {

@@ -61,7 +61,9 @@ impl ReadSchedule {
 /// Whether a broker that does not lead may read with its next report, after it has published this
 /// many. It always reads with its first.
 fn has_turn(members: &Members, broker: &BrokerId, published: u64) -> bool {
-    let turns = members.sessions().len().div_ceil(READERS).max(1) as u64;
+    // Gateways are listed as draining, and read no reports.
+    let readers = members.sessions().values().filter(|it| !it.draining);
+    let turns = readers.count().div_ceil(READERS).max(1) as u64;
     // A rank among the members would change during a deploy, and could keep missing its turn.
     let offset = u64::from(key_of(broker.as_str()));
     published == 0 || (published + offset).is_multiple_of(turns)
