@@ -17,6 +17,7 @@ mod hello_example;
 mod hook_timeouts;
 mod hung_split;
 mod idle_reads;
+mod imbalance;
 mod jobs;
 mod lagging;
 mod last_resort;

@@ -17,8 +17,8 @@ use crate::protocol::signals::is_balancing_off;
 pub(crate) struct PreparedRound {
     began: Tick,
     epoch: Epoch,
-    view: LoadView,
-    constraints: Constraints,
+    pub(crate) view: LoadView,
+    pub(crate) constraints: Constraints,
     planner: Planner,
 }
 

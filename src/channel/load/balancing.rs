@@ -2,6 +2,7 @@
 
 use super::balancing_state::{Balancing, PublishedState};
 use super::imbalance::ImbalanceCheck;
+use super::peers::Peers;
 use super::report_check::ReportCheck;
 use crate::balance::{
     BalanceCommand, LeaderBalancer, LoadStore, MergeStep, RecentMoves, Reported, Round, RoundInput,
@@ -222,6 +223,10 @@ impl BalancerHandle {
         let prepared = input.and_then(|input| balancer.prepare(now, &input));
         let mut planned = None;
         if let Some(prepared) = prepared {
+            if is_cluster {
+                imbalance.peers =
+                    Peers::find(&balancer, &prepared.view.load, &prepared.constraints);
+            }
             drop(balancer);
             let Some(round) = self.plan_with_timeout(move || prepared.plan(), timeouts)? else {
                 return Ok(Vec::new());

@@ -1,5 +1,6 @@
 //! Notices an imbalance that the leader's strategy does not reduce.
 
+use super::peers::Peers;
 use crate::balance::{LeaderBalancer, Reported, Round};
 use crate::channel::observe::health::Health;
 use crate::ids::{BrokerId, BundleId, Epoch};
@@ -29,6 +30,7 @@ pub(super) struct ImbalanceCheck {
     listed: Option<Imbalance>,
     /// From the reports of the current round.
     workloads: BTreeMap<BrokerId, Workload>,
+    pub(super) peers: Peers,
 }
 
 /// What a broker's score does not tell about its report.
@@ -127,7 +129,7 @@ impl ImbalanceCheck {
     /// Records the round that has just been planned, and returns the problem to list.
     pub(super) fn problem(&mut self, balancer: &LeaderBalancer) -> Option<String> {
         let Round { epoch, plan, .. } = balancer.last()?;
-        let found = Imbalance::find(plan, balancer.shedder().spread_tolerated(), &self.workloads);
+        let found = self.find(plan, balancer.shedder().spread_tolerated());
         let is_moving = plan.departures().next().is_some();
         if found.is_none() || is_moving || self.epoch != Some(*epoch) {
             *self = Self {
@@ -148,29 +150,43 @@ impl ImbalanceCheck {
         }
         Some(self.listed.as_ref()?.description.clone())
     }
+
+    /// Compares the hottest broker with its peers, then the hottest of the others with its own, and
+    /// so on.
+    fn find(&self, plan: &Plan, spread_tolerated: Option<f64>) -> Option<Imbalance> {
+        let verdicts = plan.brokers.iter();
+        let mut scored =
+            Vec::from_iter(verdicts.filter_map(|(broker, it)| Scored::new(broker, it)));
+        scored.sort_by(|a, b| a.points.total_cmp(&b.points));
+        let mut unchecked = Vec::from_iter(scored.iter().filter(|one| {
+            let workload = self.workloads.get(one.broker);
+            !workload.is_some_and(|workload| workload.has_only_jobs)
+        }));
+        while let Some(hot) = unchecked.pop() {
+            let is_peer = |broker| self.peers.contains(hot.broker, broker);
+            let peers = Vec::from_iter(scored.iter().filter(|one| is_peer(one.broker)));
+            let workloads = self.workloads.iter().filter(|(broker, _)| is_peer(broker));
+            let found = Imbalance::among(hot, &peers, spread_tolerated, &workloads.collect());
+            if found.is_some() {
+                return found;
+            }
+            unchecked.retain(|one| !is_peer(one.broker));
+        }
+        None
+    }
 }
 
 impl Imbalance {
-    /// Without a tolerated spread, there is an imbalance if the hottest broker should shed.
-    fn find(
-        plan: &Plan,
+    /// The `peers` include `hot`, and begin with the coldest. Without a tolerated spread, there is
+    /// an imbalance if the hot broker should shed.
+    fn among(
+        hot: &Scored<'_>,
+        peers: &[&Scored<'_>],
         spread_tolerated: Option<f64>,
-        workloads: &BTreeMap<BrokerId, Workload>,
+        workloads: &BTreeMap<&BrokerId, &Workload>,
     ) -> Option<Self> {
-        let scored = || {
-            plan.brokers
-                .iter()
-                .filter_map(|(broker, verdict)| Scored::new(broker, verdict))
-        };
-        let could_shed = |one: &Scored<'_>| {
-            let workload = workloads.get(one.broker);
-            !workload.is_some_and(|workload| workload.has_only_jobs)
-        };
-        let hot = scored()
-            .filter(could_shed)
-            .max_by(|a, b| a.points.total_cmp(&b.points))?;
-        let cold = scored().min_by(|a, b| a.points.total_cmp(&b.points))?;
-        if is_too_small_to_balance(&hot, &cold, workloads) {
+        let cold = peers.first()?;
+        if is_too_small_to_balance(hot, cold, workloads) {
             return None;
         }
         let difference = hot.points - cold.points;
@@ -185,7 +201,7 @@ impl Imbalance {
             StopReason::BelowThreshold { .. } => return None,
             reason => reason.clone(),
         };
-        let mean = scored().map(|one| one.points).sum::<f64>() / scored().count() as f64;
+        let mean = peers.iter().map(|one| one.points).sum::<f64>() / peers.len() as f64;
         let busiest = workloads
             .get(hot.broker)
             .and_then(|workload| workload.busiest.as_ref());
@@ -252,9 +268,15 @@ impl<'a> Scored<'a> {
 fn is_too_small_to_balance(
     hot: &Scored<'_>,
     cold: &Scored<'_>,
-    workloads: &BTreeMap<BrokerId, Workload>,
+    workloads: &BTreeMap<&BrokerId, &Workload>,
 ) -> bool {
-    let workload = |one: &Scored<'_>| workloads.get(one.broker).cloned().unwrap_or_default();
+    let workload = |one: &Scored<'_>| {
+        workloads
+            .get(one.broker)
+            .copied()
+            .cloned()
+            .unwrap_or_default()
+    };
     let busy_bundles: usize = workloads.values().map(|one| one.busy_bundles).sum();
     let has_few = busy_bundles < BUSY_BUNDLES_MIN * workloads.len();
     let are_spread = workload(hot).busy_bundles <= workload(cold).busy_bundles + 1;

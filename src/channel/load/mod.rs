@@ -11,6 +11,7 @@ pub(super) mod guarded_placement;
 mod imbalance;
 pub(super) mod load_reports;
 pub(super) mod meter;
+mod peers;
 mod read_schedule;
 mod report_check;
 pub(super) mod reporter;
