@@ -51,6 +51,7 @@ mod version_1 {
     mod transfer;
 }
 
+mod arrivals;
 mod assign;
 mod avoidance;
 mod avoidance_limits;

@@ -1,5 +1,6 @@
 //! The leader's loop: starts rounds, plans them, and returns their commands.
 
+mod arrivals;
 mod conversions;
 mod jobs;
 #[cfg(feature = "sim")]
@@ -22,7 +23,7 @@ use super::round::{LoadView, Round};
 use super::splitter::{SplitReport, Splitter};
 use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Epoch};
+use crate::ids::{BrokerId, BundleId, Epoch, Position};
 use crate::planner::split::Topics;
 use crate::planner::{Constraints, Findings, Plan, Profiles, Shedder};
 use crate::protocol::signals::is_balancing_off;
@@ -96,6 +97,8 @@ pub struct LeaderBalancer {
     epoch: Option<Epoch>,
     next: Tick,
     last: Option<Round>,
+    /// The table's next position at the last round of this term.
+    last_position: Option<Position>,
     pub(crate) reports: RecentReports<MoveReport>,
     /// The number of ended moves, by outcome.
     moves: BTreeMap<&'static str, u64>,
@@ -126,6 +129,7 @@ impl LeaderBalancer {
             epoch: None,
             next: Tick::ZERO,
             last: None,
+            last_position: None,
             reports: RecentReports::default(),
             moves: BTreeMap::new(),
             split_reports: RecentReports::default(),
@@ -254,6 +258,7 @@ impl LeaderBalancer {
             }
             self.balancer.rollout.paused_since = None;
             self.tracked = None;
+            self.last_position = None;
             self.epoch = epoch;
             self.next = now;
         }
@@ -353,6 +358,7 @@ impl LeaderBalancer {
         {
             self.next = self.next.min(end);
         }
+        self.last_position = Some(table.next());
         self.last = Some(Round {
             began: now,
             epoch,

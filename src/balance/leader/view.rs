@@ -1,13 +1,14 @@
 //! Selects the reports that a round uses.
 
 use super::LeaderBalancer;
+use super::arrivals::exclude_outdated_reports;
 use super::jobs::BalancedBundles;
 use crate::balance::cluster_view::ClusterView;
 use crate::balance::counted_load::{count, has_numbers, list};
 use crate::balance::{LoadView, Reported, Splitter, served_namespaces};
 use crate::clock::Tick;
 use crate::ids::BrokerId;
-use crate::planner::{ClusterLoad, Constraints, Context, Profiles};
+use crate::planner::{Constraints, Context, Profiles};
 use crate::protocol::MemberHistory;
 use crate::table::Table;
 use std::collections::BTreeSet;
@@ -42,7 +43,7 @@ impl LeaderBalancer {
             }
             _ => self.select_members(now, table, brokers, reports, profiles),
         };
-        view.load = self.correct(now, table, history, view.load);
+        self.correct(now, table, history, &mut view);
         (view, self.constraints(cluster))
     }
 
@@ -147,25 +148,25 @@ impl LeaderBalancer {
     /// Corrects a view for a caller that has no protocol, and so no history of members.
     fn correct_by_table(&mut self, now: Tick, table: &Table, mut view: LoadView) -> LoadView {
         self.balancer.follow_table(now, table);
-        view.load = self.correct(now, table, &MemberHistory::default(), view.load);
+        self.correct(now, table, &MemberHistory::default(), &mut view);
         view
     }
 
-    /// Corrects the reports for the moves and splits in flight.
-    fn correct(
-        &mut self,
-        now: Tick,
-        table: &Table,
-        history: &MemberHistory,
-        load: ClusterLoad,
-    ) -> ClusterLoad {
-        let mut load = self.balancer.correct(now, table, history, load);
+    /// Corrects the reports for the moves and splits in flight, and for bundles that have just arrived.
+    fn correct(&mut self, now: Tick, table: &Table, history: &MemberHistory, view: &mut LoadView) {
+        let reported = std::mem::take(&mut view.load);
+        view.load = self.balancer.correct(now, table, history, reported);
+        if let (BalancedBundles::Cluster, Some(position)) = (&self.scope, self.last_position)
+            && !self.shedder().is_reference()
+            && !self.shedder().ignores_load()
+        {
+            exclude_outdated_reports(view, table, position);
+        }
         let splits = self.splitter.iter().flat_map(Splitter::under_way);
         for bundle in splits.map(|order| &order.split.bundle) {
-            for broker_load in load.brokers.values_mut() {
+            for broker_load in view.load.brokers.values_mut() {
                 broker_load.bundles.remove(bundle);
             }
         }
-        load
     }
 }
