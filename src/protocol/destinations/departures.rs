@@ -43,6 +43,26 @@ impl Departures {
         }
     }
 
+    /// Whether the member list shows another broker leaving, and the log is yet to show which of
+    /// the two was first. If both guessed, they could choose the same successor. Waiting costs
+    /// little, because a broker has to read that far before any of its offers takes effect.
+    pub(crate) fn awaits_order(&self, view: &BrokerView) -> bool {
+        let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
+            return false;
+        };
+        let is_unordered = |holder: &Holder| {
+            let member = list.sessions().get(&holder.session);
+            holder.session != own
+                && member.is_some_and(|it| it.draining)
+                && !self.marks.contains_key(&holder.session)
+        };
+        self.earlier.is_none()
+            && view.session.is_in_log
+            && view.table.next() <= list.newest()
+            && !self.marks.contains_key(&own)
+            && view.table.holders().any(is_unordered)
+    }
+
     /// Returns the bundles to anticipate, in the order in which their brokers hand them over.
     pub(super) fn take_pending(&mut self, view: &BrokerView) -> Vec<BundleId> {
         if self.earlier.is_none() {
@@ -57,7 +77,7 @@ impl Departures {
         std::mem::take(&mut self.pending)
     }
 
-    /// The member list can be ahead of the log. If that leaves the order unknown, this broker takes
+    /// If the order is unknown, as on an engine without membership records, this broker takes
     /// itself for the last: an empty broker then gets too little, which is the smaller harm.
     fn find_earlier(&self, view: &BrokerView) -> Vec<Holder> {
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {

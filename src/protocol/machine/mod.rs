@@ -255,7 +255,10 @@ impl Machine {
             .or_else(|| self.preparations.pace.next_waiting())
             .or_else(|| {
                 let offers = &mut self.bundles.awaiting_log;
-                if offers.is_empty() || self.appends.is_backlogged() {
+                if offers.is_empty()
+                    || self.appends.is_backlogged()
+                    || self.destinations.departures.awaits_order(&self.view)
+                {
                     return None;
                 }
                 offers.pop()

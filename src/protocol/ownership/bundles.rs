@@ -30,7 +30,7 @@ pub(crate) struct Bundles {
     pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last attempt to hand each bundle over.
     pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
-    /// The bundles whose offer waits until the log has taken earlier ones.
+    /// The bundles whose offer waits until the log has taken earlier ones, or shows who left first.
     pub(crate) awaiting_log: WaitList,
     pub(crate) losses: Losses,
     /// When a `release` last started or ended.

@@ -43,7 +43,8 @@ impl Ownership<'_> {
         }
         // A destination is chosen only when the log can take the offer. If all were chosen at once,
         // all offers would have to be written and withdrawn when the other brokers close too.
-        if prepares && self.appends.is_backlogged() {
+        let departures = &self.destinations.departures;
+        if prepares && (self.appends.is_backlogged() || departures.awaits_order(view)) {
             return self.bundles.awaiting_log.push(bundle);
         }
         // Without an offer, the pause begins here.
