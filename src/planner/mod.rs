@@ -45,6 +45,26 @@
 // output/      plans, findings and the reasons in them
 // placement/   where a bundle without a destination goes
 // split/       which bundles to split, and where
+//
+// Three questions have several answers, because each of their users has released decisions. Use one
+// of these answers, and add no further one.
+//
+// | answer                       | used by                                                         |
+// | ---------------------------- | --------------------------------------------------------------- |
+// | **What does a moved bundle add to a broker?**                                                  |
+// | engine/projection.rs         | the safe modes of Pulsar's shedders, `global`, a plan's effect  |
+// | engine/model/node.rs         | `payback`, and the check whether a move is worthwhile           |
+// | engine/model/footprint.rs    | the balancer, to correct reports for the moves in flight        |
+// | placement/by_load/account.rs | the default placement, and `Forecast`                           |
+// | placement/expected_loads.rs  | `LeastLoaded` and `ByPlan`                                      |
+// | **What usage do the bundles not explain?**                                                     |
+// | engine/model/background.rs   | the estimate of lasting load, from a series of reports          |
+// | placement/by_load/account.rs | the default placement, from single reports                      |
+// | **When does a broker lack work?**                                                              |
+// | engine/model/shortfall.rs    | the estimator: at a tenth of the median score                   |
+// | placement/by_load/account.rs | the default placement: at a quarter of the usual load           |
+// | strategies/avg/pair.rs       | `avg`: at half of the mean traffic                              |
+// | strategies/payback/config.rs | `payback`: at three quarters of the hottest broker's work       |
 
 mod dry_run;
 mod engine;

@@ -92,8 +92,10 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
     }
 
     /// Returns the placement that measures load as this strategy does. A safe strategy uses it if
-    /// [`placement`](Self::placement) returns none.
-    #[doc(hidden)]
+    /// [`placement`](Self::placement) returns none, so a broker needs no call of this method.
+    ///
+    /// A program without brokers passes it the reports with [`Placement::observe`]. It then places
+    /// a busy bundle where the score is lowest afterwards, and spreads idle ones by count.
     fn default_placement(&self) -> Box<dyn Placement> {
         Box::new(ByLoad::new(Scoring::by_resources(Weights::default())))
     }

@@ -1,4 +1,11 @@
 //! The moves in flight: starts them while slots are free, and withdraws those that have stalled.
+//!
+//! While storage is down, more than `moves_at_once_max` bundles can be unserved in three cases:
+//!
+//! - The leader's process started after the failed moves began, so it does not count them.
+//! - A strategy unloads bundles without a destination. They count only once a client asks for them.
+//! - The log was compacted while the destination started, so it missed its own registration. Until
+//!   it restarts, it confirms each move before `acquire`, even if that hook then fails.
 
 use super::routes::Routes;
 use super::slots::Slots;

@@ -1,4 +1,8 @@
 //! Holds balancing back during deploys and crash loops, which would move the same bundles again.
+//!
+//! `ByCount` pauses only from the second restart on, or if the broker closed within a pause after
+//! another had joined. New brokers are no surge if they add more than half to the cluster, or
+//! replace one that left in the last 10 min.
 
 use crate::clock::Tick;
 use crate::ids::BrokerId;

@@ -16,6 +16,10 @@ const PLANS_KEPT_IN_FLIGHT: u32 = 60;
 /// [overloaded](Self::OVERLOADED_POINTS). Otherwise returns the least loaded candidate, by its last
 /// score and the bundles placed on it since; ties are broken by name.
 ///
+/// It takes scores only from the plans that it [adopts](Placement::adopt). A broker's placement gets
+/// no plans, so there it would deal bundles in turn, whatever the load. Brokers should keep the
+/// [default placement](crate::planner::Shedder::default_placement).
+///
 /// - A planned destination holds until that broker reports the bundle or leaves, however often it
 ///   is asked for and however often the load data changes. If the source keeps the bundle, or no
 ///   report [shows](Placement::observe) its owner, the destination holds for two more plans.

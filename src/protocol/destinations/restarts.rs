@@ -3,6 +3,12 @@
 //! The first broker may not have the memory for all bundles, and nothing shows reliably how many
 //! will follow. Handing bundles out gradually during the wait would only favour the early brokers,
 //! and take bundles away from those that are about to reclaim them.
+//!
+//! A broker that returns while the leases of the others still run sees them as alive, and takes
+//! over from those that stay away as after any other crash.
+//!
+//! A leader that has just started or reconnected can mistake a takeover for a restart. Other members
+//! do not know of that wait, so it can delay their lookups too.
 
 use super::Destinations;
 use crate::clock::Tick;

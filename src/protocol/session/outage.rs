@@ -6,6 +6,11 @@
 //!
 //! A recovery of PostgreSQL ends all sessions and refuses new ones, but may list the members
 //! throughout. It has fenced all flushes, so the leader waits only as long as in a restart.
+//! It waits only for those that were members together with it when the database failed: not for an
+//! exit that was proved before, nor for anybody if its own process started during the recovery.
+//!
+//! A broker infers an outage from two missed member lists in a row, or from a refused session. So it
+//! can miss one that is shorter than a lease, and may also wait after it was cut off alone.
 
 use crate::clock::Tick;
 use crate::ids::{Holder, SessionToken};

@@ -3,6 +3,19 @@
 //! If all load doubles, the cluster is as even as before. So such a change scales all estimates at
 //! once, and counts neither as noise nor as a step. Without this, a broker that misses a report
 //! seems hot or cold (`broker_that_misses_a_report_during_a_jump_stays_level_with_the_others`).
+//!
+//! Under `payback`, a sudden jump counts only once it has outlasted a burst. With a configured
+//! `history_ratio`, it is a step of each broker.
+//!
+//! # Limits
+//!
+//! - Brokers measure at different moments, so the newest report shows a change first. If all traffic
+//!   multiplies in two rounds in a row, that broker can have two high hits of `avg`.
+//! - If most load rises a hundredfold at once, a bundle that had no part in the rise can be scaled
+//!   with it. With a high `history_ratio`, a faulty counter has the same effect.
+//! - Frequent jumps are hardest when brokers report them in different rounds. With heavy noise,
+//!   `payback` can then move half as much again as the tests of restraint allow.
+//! - If rounds are much shorter than the interval of reports, a jump counts as a step of each broker.
 
 use super::level::{MEMORY, Smoothing, is_jump};
 use crate::planner::input::score;

@@ -1,4 +1,8 @@
 //! One round of safe mode. [`Round::plan`] lists its steps.
+//!
+//! A pair meets in the middle, unless that is more than half of the low threshold from the even
+//! level. It then stops when the cold broker reaches the level, or the hot one is a third of that
+//! threshold below it. The other broker takes the next partner, until it is that close too.
 
 use super::config::EVEN_RATIO;
 use super::pair::{
