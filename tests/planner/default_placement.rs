@@ -62,27 +62,31 @@ fn base_load_does_not_make_a_successor_seem_full() {
 
 #[test]
 fn successor_that_is_busy_starting_is_filled_up_to_its_limit() {
-    for (usage, load) in [(600.0, 300.0), (895.0, 100.0)] {
-        let mut cluster = uniform(Strategy::Avg, 10.0);
-        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
-        cluster.capacities.insert(node(3), 1_000.0);
-        cluster.report();
-        cluster.remove(0);
-        assert_eq!(cluster.loads()[2], load);
+    for strategy in BY_LOAD {
+        for (usage, load) in [(600.0, 300.0), (895.0, 100.0)] {
+            let mut cluster = uniform(strategy, 10.0);
+            cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
+            cluster.capacities.insert(node(3), 1_000.0);
+            cluster.report();
+            cluster.remove(0);
+            assert_eq!(cluster.loads()[2], load, "{strategy}");
+        }
     }
 }
 
-/// The successor has 89.5 points of other work, so the 100 messages of the first takeover fill it.
+/// The successor has 89.5 points of background load, so the 100 messages of the first takeover fill it.
 #[test]
-fn limit_still_counts_the_other_work_of_a_broker_whose_bundles_have_just_arrived() {
-    let mut cluster = uniform(Strategy::Avg, 10.0);
-    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 895.0]).collect();
-    cluster.capacities.insert(node(3), 1_000.0);
-    cluster.report();
-    cluster.remove(0);
-    cluster.report();
-    cluster.remove(1);
-    assert_eq!(cluster.loads(), [800.0, 100.0]);
+fn limit_still_counts_the_background_load_of_a_broker_whose_bundles_have_just_arrived() {
+    for strategy in BY_LOAD {
+        let mut cluster = uniform(strategy, 10.0);
+        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 895.0]).collect();
+        cluster.capacities.insert(node(3), 1_000.0);
+        cluster.report();
+        cluster.remove(0);
+        cluster.report();
+        cluster.remove(1);
+        assert_eq!(cluster.loads(), [800.0, 100.0], "{strategy}");
+    }
 }
 
 #[test]
@@ -99,63 +103,100 @@ fn successors_in_different_phases_of_their_start_get_equal_shares() {
     assert_eq!(cluster.loads(), [300.0; 3]);
 }
 
-/// If its bundles arrive late in its first measurement, it reports several times the CPU of its start.
+/// Two new brokers get half of the bundles of an old one each. The first then reports 150 points
+/// too many, as the meter does if it extrapolates a start. Returns its load after the next handover.
+fn load_after_extrapolation(mut cluster: Cluster, reports: usize) -> f64 {
+    cluster.base_loads = (0..5)
+        .map(node)
+        .zip([0.0, 0.0, 0.0, 1_500.0, 0.0])
+        .collect();
+    cluster.capacities = (1..5).map(|it| (node(it), 1_000.0)).collect();
+    for ((bundle, rate), new) in cluster
+        .owned_by(&node(0))
+        .into_iter()
+        .zip([3, 4].repeat(15))
+    {
+        cluster.placement.follow(&bundle, Some(&node(new)));
+        cluster.bundles.insert(bundle, (rate, node(new)));
+    }
+    (0..reports).for_each(|_| cluster.report());
+    cluster.remove(1);
+    cluster.loads()[1]
+}
+
 #[test]
 fn usage_of_a_broker_counts_only_once_it_has_had_its_bundles_for_a_while() {
     for strategy in BY_LOAD {
         for (reports, load) in [(1, 300.0), (2, 300.0), (3, 150.0)] {
             let mut cluster = uniform(strategy, 10.0);
-            cluster.base_loads = (0..5).map(|number| (node(number), 0.0)).collect();
-            cluster
-                .capacities
-                .extend([3, 4].map(|it| (node(it), 1_000.0)));
             cluster.report();
-            cluster.remove(0);
-            cluster.base_loads.insert(node(3), 1_500.0);
-            (0..reports).for_each(|_| cluster.report());
-            cluster.remove(1);
-            assert_eq!(cluster.loads()[1], load, "{strategy}, {reports}");
+            assert_eq!(
+                load_after_extrapolation(cluster, reports),
+                load,
+                "{strategy}, {reports}"
+            );
         }
     }
 }
 
+/// While the log is quiet, a broker keeps the first reports that it read, which list no bundles.
+#[test]
+fn extrapolated_usage_is_ignored_after_a_quiet_log() {
+    for strategy in BY_LOAD {
+        let mut cluster = uniform(strategy, 10.0);
+        let bundles = std::mem::take(&mut cluster.bundles);
+        cluster.report();
+        cluster.bundles = bundles;
+        assert_eq!(load_after_extrapolation(cluster, 1), 300.0, "{strategy}");
+    }
+}
+
+/// An empty broker that is past its startup has this background load, when another one leaves.
+fn beside_background_load(strategy: Strategy, usage: f64) -> Cluster {
+    let mut cluster = uniform(strategy, 10.0);
+    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
+    cluster.capacities.insert(node(3), 1_000.0);
+    cluster.placement.observe_established(&[node(3)]);
+    cluster.report();
+    cluster.remove(0);
+    cluster
+}
+
 /// The others end at 45 points, and only 10 of its 60 can be a base load.
 #[test]
-fn payback_avoids_an_empty_broker_that_has_other_work() {
-    let mut cluster = uniform(Strategy::Payback, 10.0);
-    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 600.0]).collect();
-    cluster.capacities.insert(node(3), 1_000.0);
-    cluster.report();
-    cluster.remove(0);
-    assert_eq!(cluster.loads(), [450.0, 450.0, 0.0]);
+fn established_broker_that_has_background_load_is_avoided() {
+    for strategy in BY_LOAD {
+        let cluster = beside_background_load(strategy, 600.0);
+        assert_eq!(cluster.loads(), [450.0, 450.0, 0.0], "{strategy}");
+    }
 }
 
-/// It gets a few bundles of the first broker. With 500 messages of other work, an even score leaves it 200 of the 900.
+/// It gets a few bundles of the first broker. With 500 messages of background load, an even score leaves it 200 of the 900.
 #[test]
-fn payback_still_sees_other_work_after_a_few_bundles_have_arrived() {
-    let mut cluster = uniform(Strategy::Payback, 10.0);
-    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 500.0]).collect();
-    cluster.capacities.insert(node(3), 1_000.0);
-    cluster.report();
-    cluster.remove(0);
-    assert!(cluster.loads()[2] > 0.0);
-    cluster.report();
-    cluster.remove(1);
-    assert!(cluster.loads()[1] <= 300.0, "{:?}", cluster.loads());
+fn background_load_still_counts_after_a_few_bundles_have_arrived() {
+    for strategy in BY_LOAD {
+        let mut cluster = beside_background_load(strategy, 500.0);
+        assert!(cluster.loads()[2] > 0.0);
+        cluster.report();
+        cluster.remove(1);
+        assert!(cluster.loads()[1] <= 300.0, "{:?}", cluster.loads());
+    }
 }
 
 #[test]
-fn payback_sees_other_work_in_a_first_report_that_has_a_new_bundle() {
-    let mut cluster = uniform(Strategy::Payback, 10.0);
-    cluster.report();
-    cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 900.0]).collect();
-    cluster.capacities.insert(node(3), 1_000.0);
-    let (moved, rate) = cluster.owned_by(&node(1)).remove(0);
-    cluster.placement.follow(&moved, Some(&node(3)));
-    cluster.bundles.insert(moved, (rate, node(3)));
-    cluster.report();
-    cluster.remove(0);
-    assert_eq!(cluster.loads()[2], 10.0);
+fn background_load_counts_in_a_first_report_that_has_a_new_bundle() {
+    for strategy in BY_LOAD {
+        let mut cluster = uniform(strategy, 10.0);
+        cluster.report();
+        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 900.0]).collect();
+        cluster.capacities.insert(node(3), 1_000.0);
+        let (moved, rate) = cluster.owned_by(&node(1)).remove(0);
+        cluster.placement.follow(&moved, Some(&node(3)));
+        cluster.bundles.insert(moved, (rate, node(3)));
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads()[2], 10.0, "{strategy}");
+    }
 }
 
 /// As the emptiest broker, a successor gets any bundle that is created before its predecessor stops.
@@ -177,7 +218,6 @@ fn first_bundle_does_not_make_a_starting_successor_seem_slow() {
 fn takeover_of_all_traffic_is_spread() {
     let bundles = (0..120).map(|n| if n < 30 { (10.0, 0) } else { (0.0, 1 + n % 3) });
     let mut cluster = Cluster::with_bundles(placement_of(Strategy::Avg), 4, 1, bundles);
-    cluster.base_loads = (0..4).map(|number| (node(number), 2.0)).collect();
     cluster.report();
     cluster.capacities.remove(&node(0));
     cluster.report();

@@ -25,6 +25,7 @@ mod safe_modes;
 mod safe_shedders;
 mod smoothed_loads;
 mod splits;
+mod successors;
 
 use deedbook::planner::Strategy;
 use deedbook_test_support::fixtures as support;

@@ -79,6 +79,7 @@ pub(crate) struct Cluster {
     pub(crate) capacities: BTreeMap<BrokerId, f64>,
     /// The CPU usage of a broker without bundles. By default, it is small and differs between them.
     pub(crate) base_loads: BTreeMap<BrokerId, f64>,
+    pub(crate) zones: BTreeMap<BrokerId, &'static str>,
     /// The rate and the owner of each bundle.
     pub(crate) bundles: BTreeMap<BundleId, (f64, BrokerId)>,
 }
@@ -110,6 +111,7 @@ impl Cluster {
         Self {
             placement,
             base_loads: BTreeMap::new(),
+            zones: BTreeMap::new(),
             source: Source::TrafficAndCpu,
             constraints: Constraints::default(),
             capacities: (0..brokers).map(|number| (node(number), 1_000.0)).collect(),
@@ -160,6 +162,9 @@ impl Cluster {
         for (base, (broker, capacity)) in (1..).zip(&self.capacities) {
             let owned = self.owned_by(broker);
             let mut report = LoadReport::new().label("name", broker.as_str());
+            if let Some(zone) = self.zones.get(broker) {
+                report = report.label("zone", zone);
+            }
             if !matches!(self.source, Source::Gauge | Source::GaugeWithLimit) {
                 for (bundle, rate) in &owned {
                     let mut each = BundleLoad::default();

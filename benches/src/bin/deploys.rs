@@ -11,7 +11,8 @@ usage: deploys FIRST_SEED LAST_SEED EVENTS MACHINES STRATEGIES [OPTION...]
 Takes 3 to 20 brokers through each event in virtual time, and prints a line for each run.
 benches/deploys/summary compares files of such lines. Lists are separated by commas.
 
-  EVENTS       surge1, surge25 (also 25 % unavailable), inplace, crash, scalein, scaleout (by a quarter)
+  EVENTS       surge1, surge25 (also 25 % unavailable), bluegreen, inplace, crash,
+               scalein and scaleout (by a quarter)
   MACHINES     equal, or a third of them are slow (1.5 times), run other programs (25 points) or have
                twice the size: slow, other, sizes. With the suffix -moved, a new pod gets another
                machine than the one that it replaces
@@ -22,6 +23,7 @@ benches/deploys/summary compares files of such lines. Lists are separated by com
   --new-bundles N   place this many new bundles whenever a pod has started
   --minutes N       keep balancing for 3, 10 or 30 minutes after the event
   --busy-log        keep changing the log before the event
+  --lagging-log     pods close in the same instant without a drain, and member lists are ahead of the log
   --cold            balance from the first second
   --verbose         print each pod's true and [reported] points/bundles at each step
 
@@ -83,6 +85,7 @@ fn options(arguments: &[String]) -> Result<(Options, Traces), String> {
             "--new-bundles" => options.new_bundles = number(value()?)?,
             "--minutes" => options.minutes = number(value()?)?,
             "--busy-log" => options.has_busy_log = true,
+            "--lagging-log" => options.has_lagging_log = true,
             "--cold" => options.starts_cold = true,
             "--verbose" => options.is_verbose = true,
             _ => return Err(format!("unknown option {name}")),

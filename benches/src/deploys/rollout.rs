@@ -31,6 +31,7 @@ pub(super) fn play(scene: &Scene, world: &mut World<'_>) -> f64 {
     let (stops, starts, surge, unavailable) = match scene.event {
         Event::Surge1 => (count, count, 1, 0),
         Event::Surge25 => (count, count, quarter, count / 4),
+        Event::BlueGreen => (count, count, count, 0),
         Event::InPlace => (count, count, 0, 1),
         Event::ScaleIn => (quarter, 0, 0, quarter),
         Event::ScaleOut => (0, quarter, quarter, 0),
@@ -41,10 +42,17 @@ pub(super) fn play(scene: &Scene, world: &mut World<'_>) -> f64 {
     loop {
         let now = world.now();
         let available = new.iter().filter(|it| it.available_at <= now).count();
-        let stopping = &order[stopped..stops.min(available + unavailable)];
+        let stopping = match scene.event {
+            Event::BlueGreen if available < count => &[],
+            _ => &order[stopped..stops.min(available + unavailable)],
+        };
         for (rank, pod) in stopping.iter().enumerate() {
             world.pods[*pod].is_running = scene.event != Event::Crash;
-            world.later(SHUTDOWN_DELAY + SIGNAL_GAP * rank as f64, *pod, Due::Drain);
+            if scene.options.has_lagging_log {
+                world.later(SHUTDOWN_DELAY, *pod, Due::Close);
+            } else {
+                world.later(SHUTDOWN_DELAY + SIGNAL_GAP * rank as f64, *pod, Due::Drain);
+            }
         }
         stopped += stopping.len();
 

@@ -18,6 +18,8 @@ pub enum Event {
     Surge1,
     /// A deploy with a surge of 25 %, and 25 % unavailable.
     Surge25,
+    /// All old pods stop once all new ones are available.
+    BlueGreen,
     /// Each pod restarts under its name.
     InPlace,
     ScaleIn,
@@ -26,9 +28,10 @@ pub enum Event {
 }
 
 impl Event {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::Surge1,
         Self::Surge25,
+        Self::BlueGreen,
         Self::InPlace,
         Self::ScaleIn,
         Self::ScaleOut,
@@ -47,6 +50,7 @@ pub struct Options {
     pub new_bundles: usize,
     pub minutes: usize,
     pub has_busy_log: bool,
+    pub has_lagging_log: bool,
     pub starts_cold: bool,
     pub is_verbose: bool,
 }

@@ -43,6 +43,10 @@ impl Placement for GuardedPlacement {
         catch_panic(&self.failures, || self.inner.adopt(plan));
     }
 
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        catch_panic(&self.failures, || self.inner.observe_established(brokers));
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         catch_panic(&self.failures, || self.inner.follow(bundle, broker));
     }

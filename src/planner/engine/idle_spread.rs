@@ -52,7 +52,7 @@ impl<'a> IdleSpread<'a> {
     ) -> Self {
         let mut spread = Self::default();
         let activities = amounts.activities(dimensions);
-        if !activities.contains(&Activity::Idle) {
+        if !activities.contains(&Activity::Light) {
             return spread;
         }
         let averages = (0..).map(|index| amounts.total(index) / reports.len() as f64);
@@ -67,7 +67,7 @@ impl<'a> IdleSpread<'a> {
                 size,
             };
             for (bundle, (activity, row)) in report.load.bundles.keys().zip(&mut rows) {
-                if activity == Activity::Idle {
+                if activity == Activity::Light {
                     let weight = Weight::of_amounts(row, &units);
                     share.reported.push((bundle, weight));
                     share.add(weight, 1.0);
@@ -132,7 +132,7 @@ impl Share<'_> {
 }
 
 impl Weight {
-    /// `average` is the load of the bundles of the average broker, without its other work.
+    /// `average` is the load of the bundles of the average broker, without its background load.
     fn of_unit(dimension: &Dimension, average: f64) -> Self {
         let mut unit = Self::default();
         if dimension.has_limit {

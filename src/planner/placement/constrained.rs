@@ -276,6 +276,10 @@ impl Placement for Constrained {
         self.inner.adopt(plan);
     }
 
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        self.inner.observe_established(brokers);
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.inner.follow(bundle, broker);
         self.follows_table = true;

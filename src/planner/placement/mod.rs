@@ -60,6 +60,12 @@ pub trait Placement: Debug + Send + Sync {
         let _ = plan;
     }
 
+    /// Records which brokers have run for so long that their next reports show no startup.
+    #[doc(hidden)]
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        let _ = brokers;
+    }
+
     /// Records which broker has a bundle or is about to get it, according to the table.
     #[doc(hidden)]
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {

@@ -43,6 +43,10 @@ impl Placement for Shared {
         self.0.lock().adopt(plan);
     }
 
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        self.0.lock().observe_established(brokers);
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.0.lock().follow(bundle, broker);
     }

@@ -58,6 +58,10 @@ impl Placement for SpreadJobs {
         self.inner.adopt(plan);
     }
 
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        self.inner.observe_established(brokers);
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.inner.follow(bundle, broker);
         self.jobs.locate(bundle, broker);

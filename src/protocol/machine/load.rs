@@ -16,7 +16,7 @@ impl Machine {
     }
 
     pub(super) fn on_load(&mut self, load: &ClusterLoad) {
-        self.destinations.observe(load);
+        self.destinations.observe(self.view.now, load);
         self.end_load_wait();
         self.view.leaving.load = LoadState::Current;
     }

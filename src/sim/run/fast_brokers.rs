@@ -5,7 +5,7 @@ use super::fast_table::FastTable;
 use super::loads::Loads;
 use crate::balance::{SplitOrder, Transfer};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace, Position};
-use crate::planner::{self, AtRandom, Constrained, Placement, Shedder};
+use crate::planner::{self, AtRandom, ClusterLoad, Constrained, Placement, Shedder};
 use crate::protocol::{Answer, Config};
 use crate::sim::rng::{Rng, Span};
 use crate::sim::scenario::{Error, Scenario};
@@ -19,6 +19,9 @@ pub(super) struct FastBrokers {
     table: FastTable,
     /// Chooses a broker for bundles without a destination.
     placement: Constrained,
+    /// Whether that is the default placement of a safe strategy, which needs the report of a
+    /// closing broker to find its successor.
+    finds_successors: bool,
     /// The brokers that placement uses last.
     unstable: BTreeSet<BrokerId>,
     rng: Rng,
@@ -46,6 +49,7 @@ impl FastBrokers {
         Ok(Self {
             table,
             placement: Constrained::new(placement, scenario.constraints.clone()),
+            finds_successors: scenario.placement.is_none() && !shedder.is_reference(),
             unstable: BTreeSet::new(),
             rng: Rng::new(seed),
             now: Duration::ZERO,
@@ -67,12 +71,16 @@ impl FastBrokers {
 
     /// Passes the table and the delivered reports to the placement.
     fn observe(&mut self, loads: &mut Loads) {
+        let known = loads.known(self);
+        self.show(&known, loads);
+    }
+
+    fn show(&mut self, known: &ClusterLoad, loads: &Loads) {
         for (bundle, row) in self.table.table().rows() {
             let holder = row.record.holder().map(|holder| &holder.broker);
             self.placement.follow(bundle, holder);
         }
-        let known = loads.known(self);
-        loads.show(&known, &mut self.placement);
+        loads.show(known, &mut self.placement);
     }
 
     fn choose(&mut self, bundle: &BundleId) -> Option<BrokerId> {
@@ -92,7 +100,6 @@ impl FastBrokers {
         loads: &mut Loads,
         pause: fn(&mut Self, Duration) -> Duration,
     ) -> Result<(), Error> {
-        self.observe(loads);
         let at_once = Config::default().overrides_max.max(1);
         for (index, bundle) in bundles.iter().enumerate() {
             let takes = self.draw_handover_time();
@@ -207,11 +214,15 @@ impl Brokers for FastBrokers {
     }
 
     fn close(&mut self, broker: &BrokerId, loads: &mut Loads) -> Result<(), Error> {
+        let earlier = self.finds_successors.then(|| loads.known(self));
         let bundles = self.table.leave(broker);
+        let known = earlier.unwrap_or_else(|| loads.known(self));
+        self.show(&known, loads);
         self.place_all(bundles, loads, Self::prepare)
     }
 
     fn place(&mut self, bundles: BTreeSet<BundleId>, loads: &mut Loads) -> Result<(), Error> {
+        self.observe(loads);
         self.place_all(bundles, loads, |_, takes| takes)
     }
 

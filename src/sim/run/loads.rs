@@ -29,6 +29,8 @@ impl Loads {
     /// Passes these reports and their profiles to a placement.
     pub(super) fn show(&self, known: &ClusterLoad, placement: &mut dyn Placement) {
         placement.observe_profiles(&self.model.profiles(known));
+        // Scenarios have no cost of startup.
+        placement.observe_established(&Vec::from_iter(known.brokers.keys().cloned()));
         placement.observe(known);
     }
 }

@@ -277,11 +277,13 @@ impl<B: Brokers> RoundLoop<B> {
     }
 
     fn close_broker(&mut self, broker: &BrokerId) -> Result<(), B::Error> {
-        self.loads.reporter.leave(broker);
         self.record_exit(broker, Exit::Graceful);
         // A deploy waits until the new brokers are ready.
         self.brokers.settle()?;
-        self.brokers.close(broker, &mut self.loads)
+        self.brokers.close(broker, &mut self.loads)?;
+        // Until then, placement needs its report.
+        self.loads.reporter.leave(broker);
+        Ok(())
     }
 
     /// Makes the planned splits and moves, as many at a time as the leader allows. If the scenario

@@ -144,6 +144,8 @@ fn placement(input: Input<'_>, settings: &Settings) -> Constrained {
         }
     }
     placement.observe_profiles(&input.context.profiles);
+    // Reports do not show the age of a broker, and few plans are made within minutes of a start.
+    placement.observe_established(&Vec::from_iter(input.load.brokers.keys().cloned()));
     placement.observe(input.load);
     placement
 }

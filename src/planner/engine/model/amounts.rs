@@ -6,6 +6,7 @@
 
 use super::dimension::{Dimension, Report};
 use super::node::Node;
+use std::ops::Range;
 use std::slice::ChunksExact;
 
 /// All idle bundles together have at most this share of the load.
@@ -22,7 +23,8 @@ const IDLE_COUNT_MIN: usize = 10;
 pub(in crate::planner) enum Activity {
     #[default]
     Unknown,
-    Idle,
+    /// What the manual calls idle. Unlike `KeepReason::Idle`, it may have some traffic.
+    Light,
     Busy,
 }
 
@@ -80,6 +82,13 @@ impl Amounts {
         column.filter(|amount| !amount.is_nan()).sum()
     }
 
+    /// Returns the sum of some rows in each dimension.
+    pub(in crate::planner) fn sums(&self, rows: Range<usize>) -> Vec<f64> {
+        let rows = self.rows().skip(rows.start).take(rows.len());
+        let sum = |index: usize| rows.clone().filter_map(|row| row.get(index)).sum();
+        (0..self.width).map(sum).collect()
+    }
+
     /// Returns the activity of each row.
     pub(in crate::planner) fn activities(&self, dimensions: &[Dimension]) -> Vec<Activity> {
         let mut activities = vec![Activity::Unknown; self.rows().len()];
@@ -93,7 +102,7 @@ impl Amounts {
                 if amount >= threshold {
                     *activity = Activity::Busy;
                 } else if amount < threshold {
-                    *activity = Activity::Idle.max(*activity);
+                    *activity = Activity::Light.max(*activity);
                 }
             }
         }

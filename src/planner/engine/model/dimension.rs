@@ -225,7 +225,7 @@ impl Dimension {
     }
 
     /// Whether the amounts of bundles are inferred, not reported.
-    pub(super) const fn is_inferred(&self) -> bool {
+    pub(in crate::planner) const fn is_inferred(&self) -> bool {
         self.rates.is_some()
     }
 

@@ -26,8 +26,6 @@ pub(in crate::planner) struct Scoring {
     metric_weights: Option<BTreeMap<String, f64>>,
     /// The score that no broker should exceed.
     pub(in crate::planner) limit_points: f64,
-    /// Whether the usage of a broker without traffic is taken for other work, and not for its start.
-    pub(in crate::planner) expects_other_work: bool,
 }
 
 impl Scoring {
@@ -37,7 +35,6 @@ impl Scoring {
             weights,
             metric_weights: None,
             limit_points: FULL_POINTS,
-            expects_other_work: false,
         }
     }
 
@@ -49,11 +46,6 @@ impl Scoring {
 
     pub(in crate::planner) const fn with_limit(mut self, points: f64) -> Self {
         self.limit_points = points;
-        self
-    }
-
-    pub(in crate::planner) const fn with_other_work(mut self) -> Self {
-        self.expects_other_work = true;
         self
     }
 

@@ -1,25 +1,24 @@
 //! The expected load of one broker.
 
 use crate::ids::{IdMap, Namespace};
-use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report, Scoring};
+use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report};
 
-/// The most points that are taken for the base load of a process. More may be the load of other
-/// programs, which placement must respect. It is below the 15 points at which strategies act, so a
-/// wrong guess causes no move by itself.
+/// The most points that are taken for the base load of a process. It is below the 15 points at which
+/// strategies act, so a wrong guess causes no move by itself.
 const BASE_POINTS_MAX: f64 = 10.0;
 
 /// A broker whose bundles have less than this share of the usual load counts as empty.
-const EMPTY_SHARE: f64 = 0.25;
+pub(super) const EMPTY_SHARE: f64 = 0.25;
 
 /// A broker, with the bundles that it has or is about to get.
 #[derive(Clone, Debug)]
 pub(in crate::planner) struct Account {
     /// One for each dimension.
     gauges: Vec<Gauge>,
-    /// For each dimension, from the last report whose usage was taken as reported.
-    other_work: Vec<OtherWork>,
+    /// For each dimension, the usage that its bundles did not explain while it was nearly empty.
+    background: Vec<f64>,
     /// Its capacity, relative to the average broker.
-    size: f64,
+    pub(super) size: f64,
     /// Whether its usage comes from a valid report.
     pub(in crate::planner) is_reported: bool,
     pub(super) bundles: usize,
@@ -46,11 +45,21 @@ struct Gauge {
     has_limit: bool,
 }
 
-/// The usage of a broker that its bundles do not explain.
-#[derive(Clone, Copy, Debug, Default)]
-struct OtherWork {
-    usage: f64,
-    discount: f64,
+/// How far a broker's reported usage of a resource shows the cost of its bundles.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Phase {
+    /// It is new and nearly empty, and no bundles have been moved to it. The usage that its bundles
+    /// do not explain is probably its startup, so it does not count in comparisons. It may also be
+    /// background load, so it does count against the limit.
+    Starting,
+    /// Any other nearly empty broker, which may be so because of its background load. Only a base
+    /// load is discounted, because the amounts of bundles already include that.
+    NearlyEmpty,
+    /// Most of its bundles have just arrived. The meter then extrapolates, which also multiplies
+    /// the cost of its startup. So its background load is at most what it was before.
+    JustFilled,
+    /// Its usage counts as reported, and shows whether its machine is slow.
+    Settled,
 }
 
 impl Account {
@@ -66,7 +75,7 @@ impl Account {
         };
         Self {
             gauges: dimensions.iter().map(gauge).collect(),
-            other_work: Vec::new(),
+            background: Vec::new(),
             size: 1.0,
             is_reported: false,
             bundles: 0,
@@ -84,6 +93,12 @@ impl Account {
     pub(in crate::planner) fn points(&self) -> f64 {
         let points = self.gauges.iter().map(|gauge| gauge.usage * gauge.slope);
         points.fold(0.0, f64::max)
+    }
+
+    /// Returns its score without the usage that is taken for its startup or base load.
+    pub(super) fn own_points(&self) -> f64 {
+        let points = |gauge: &Gauge| (gauge.usage - gauge.discount) * gauge.slope;
+        self.gauges.iter().map(points).fold(0.0, f64::max)
     }
 
     /// Returns the points that these amounts add, in the dimension where they add the most.
@@ -127,7 +142,7 @@ impl Account {
     /// Forgets the last report.
     pub(super) fn reset(&mut self, unreported: &Self) {
         *self = Self {
-            other_work: std::mem::take(&mut self.other_work),
+            background: std::mem::take(&mut self.background),
             bundles: self.bundles,
             namespaces: std::mem::take(&mut self.namespaces),
             ..unreported.clone()
@@ -137,8 +152,7 @@ impl Account {
     pub(super) fn read(&mut self, report: &Report<'_>, dimensions: &[Dimension], size: f64) {
         self.is_reported = true;
         self.size = size;
-        self.other_work
-            .resize(dimensions.len(), OtherWork::default());
+        self.background.resize(dimensions.len(), 0.0);
         for (gauge, dimension) in self.gauges.iter_mut().zip(dimensions) {
             gauge.usage = dimension.usage(report).unwrap_or(0.0);
             gauge.reported = gauge.usage;
@@ -146,57 +160,35 @@ impl Account {
         }
     }
 
-    /// Explains why its usage differs from `listed`, the sum of the amounts that were inferred for
-    /// the bundles in its report. `typical` is that sum for the average broker with bundles.
-    ///
-    /// Amounts that are inferred from the CPU usage of whole brokers include their base load. So a
-    /// broker with few bundles seems to have other work, and under light load it would seem full.
-    /// What a base load can explain is discounted, and the rest is taken for a slower or faster
-    /// machine. A nearly empty broker has usually just started, so its usage does not show its speed.
-    ///
-    /// Until its bundles have settled, its usage may be extrapolated, which also multiplies the cost
-    /// of its start. Its other work is then taken to be no more than it was before. A nearly empty
-    /// broker is exempt if the strategy expects other work.
+    /// Interprets its usage of a resource. `listed` is the sum of the amounts of the bundles in its report.
     pub(super) fn calibrate(
         &mut self,
         index: usize,
-        (listed, typical): (f64, f64),
-        is_settled: bool,
-        scoring: &Scoring,
+        dimension: &Dimension,
+        listed: f64,
+        phase: Phase,
     ) {
-        let gauge = self.gauges.get_mut(index).filter(|_| typical > 0.0);
-        let Some((gauge, other_work)) = gauge.zip(self.other_work.get_mut(index)) else {
+        let gauge = self.gauges.get_mut(index);
+        let Some((gauge, background)) = gauge.zip(self.background.get_mut(index)) else {
             return;
         };
-        let excess = gauge.usage - listed;
-        let is_nearly_empty = listed < EMPTY_SHARE * typical * self.size;
-        let may_have_other_work = is_nearly_empty && scoring.expects_other_work;
-        if !is_settled && listed > 0.0 && !may_have_other_work {
-            let excess = excess.min(other_work.usage).max(0.0);
-            (gauge.usage, gauge.reported) = (listed + excess, listed + excess);
-            gauge.discount = other_work.discount.min(excess).max(0.0);
-            return;
-        }
-        let base = typical.min(BASE_POINTS_MAX / gauge.slope);
-        if is_nearly_empty {
-            let most = if scoring.expects_other_work {
-                base
-            } else {
-                f64::INFINITY
-            };
-            gauge.discount = excess.clamp(0.0, most);
-        } else {
-            let most = base * (1.0 - listed / typical).max(-1.0);
-            gauge.discount = excess.clamp(most.min(0.0), most.max(0.0));
-            if listed > 0.0 {
-                let cost = (gauge.usage - gauge.discount) / listed;
-                gauge.cost = cost.clamp(INFERENCE_FACTOR_MAX.recip(), INFERENCE_FACTOR_MAX);
+        let excess = (gauge.usage - listed).max(0.0);
+        let base = BASE_POINTS_MAX / gauge.slope;
+        match phase {
+            Phase::Starting => (*background, gauge.discount) = (excess, excess),
+            Phase::NearlyEmpty => (*background, gauge.discount) = (excess, excess.min(base)),
+            Phase::JustFilled => {
+                gauge.discount = background.min(excess);
+                gauge.usage = listed + gauge.discount;
+            }
+            Phase::Settled => {
+                *background = 0.0;
+                // Measured amounts already include the speed.
+                if dimension.is_inferred() && excess > base {
+                    gauge.cost = ((gauge.usage - base) / listed).min(INFERENCE_FACTOR_MAX);
+                }
             }
         }
-        *other_work = OtherWork {
-            usage: excess,
-            discount: gauge.discount,
-        };
     }
 
     /// Adds amounts with 1, or removes them with -1.

@@ -1,4 +1,8 @@
-//! Chooses the broker for one bundle: by load if the bundle is busy, and by count if it is idle.
+//! Chooses the broker for one bundle: its owner's successor, or else by load if the bundle is busy,
+//! and by count if it is idle.
+//!
+//! New tenants that arrive one per report all go by load, even if they then stay idle. If no broker
+//! reports any traffic or metric, they go by count, except with `payback`.
 
 use super::account::Account;
 use super::ledger::{Expected, Ledger};
@@ -55,19 +59,41 @@ impl<'a> Choice<'a> {
             }
         }));
         let mut best = self.coldest(all.clone())?;
+        if let Some(successor) = self.successor(&all, best) {
+            return Some(successor);
+        }
         if self.expected.is_new {
             best = self.coldest(self.spread_namespace(all.clone(), best))?;
         }
         let goes_by_count = match self.expected.activity {
             // It is probably like most.
             Activity::Unknown => self.ledger.is_mostly_idle,
-            Activity::Idle => true,
+            Activity::Light => true,
             Activity::Busy => false,
         };
         if goes_by_count {
             best = self.coldest(self.fewest_idle(all, best)).unwrap_or(best);
         }
         Some(best.broker)
+    }
+
+    /// Returns the candidate that takes the place of the bundle's broker, unless that one can stay.
+    fn successor(&self, all: &[Candidate<'a>], coldest: Candidate<'a>) -> Option<&'a BrokerId> {
+        let cohort = self.expected.cohort?;
+        if all.iter().any(|it| *it.broker == cohort.broker) {
+            return None;
+        }
+        let mut able = Vec::from_iter(all.iter().filter(|it| {
+            cohort.fits(it.broker, it.account)
+                && it.preference >= coldest.preference
+                && it.account.limited_points_with(self.expected.amounts) <= self.limit_points
+        }));
+        keep_least(&mut able, |it| -(cohort.bundles_on(it.broker) as f64));
+        keep_least(&mut able, |it| it.account.bundles as f64);
+        // Neither load nor the order of names decides. Brokers that leave together must predict
+        // each other's choices, from reports and member lists that may differ slightly.
+        let brokers = able.into_iter().map(|it| it.broker);
+        brokers.max_by_key(|broker| cohort.affinity(broker))
     }
 
     /// Among equally loaded brokers, the number of bundles decides, then that of the namespace's

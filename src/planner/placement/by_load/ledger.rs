@@ -2,12 +2,17 @@
 //!
 //! A report is outdated as soon as a bundle moves, but the loads of its bundles are not. So each
 //! bundle takes its last known load along, however many brokers leave between two reports.
+//!
+//! For one report after a broker has lost its session and taken its bundles back, they can count
+//! twice. A takeover in that time gives it less than its share.
 
-use super::account::Account;
+use super::account::{Account, EMPTY_SHARE, Phase};
+use super::cohorts::{Cohort, Cohorts};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::Traffic;
 use crate::planner::engine::model::{Activity, Amounts, Dimension, Report, Scoring};
 use crate::planner::input::score;
+use std::collections::BTreeSet;
 
 /// For how many rounds of reports the load of a bundle without a broker is remembered.
 const REPORTS_KEPT: u8 = 3;
@@ -24,6 +29,7 @@ pub(in crate::planner) struct Ledger {
     bundles: IdMap<BundleId, Entry>,
     accounts: Accounts,
     loads: Loads,
+    cohorts: Cohorts,
     /// The names of the dimensions.
     dimensions: Vec<String>,
     /// Whether the reports give no bundle a load, so that unknown ones count as idle.
@@ -32,6 +38,8 @@ pub(in crate::planner) struct Ledger {
     pub(super) is_mostly_idle: bool,
     /// Whether it follows the table, which is more current than any report.
     pub(super) follows_table: bool,
+    /// The brokers that are known to be past their startup.
+    pub(super) established: BTreeSet<BrokerId>,
 }
 
 #[derive(Debug)]
@@ -70,6 +78,7 @@ pub(in crate::planner) struct Expected<'a> {
     pub(super) activity: Activity,
     /// Whether it has no broker, and is in no recent report.
     pub(super) is_new: bool,
+    pub(super) cohort: Option<&'a Cohort>,
 }
 
 impl Ledger {
@@ -81,16 +90,17 @@ impl Ledger {
                 unreported: Account::unreported(&[]),
             },
             loads: Loads::default(),
+            cohorts: Cohorts::default(),
             dimensions: Vec::new(),
             lacks_traffic: false,
             is_mostly_idle: false,
             follows_table: false,
+            established: BTreeSet::new(),
         }
     }
 
     pub(in crate::planner) fn account(&self, broker: &BrokerId) -> &Account {
-        let known = self.accounts.known.get(broker);
-        known.unwrap_or(&self.accounts.unreported)
+        self.accounts.get(broker)
     }
 
     pub(in crate::planner) fn expected(&self, bundle: &BundleId) -> Expected<'_> {
@@ -99,10 +109,11 @@ impl Ledger {
         Expected {
             amounts: self.loads.expected(entry),
             activity: match entry.activity {
-                Activity::Unknown if self.lacks_traffic => Activity::Idle,
+                Activity::Unknown if self.lacks_traffic => Activity::Light,
                 activity => activity,
             },
             is_new: known.is_none(),
+            cohort: self.cohorts.of(entry.row),
         }
     }
 
@@ -125,13 +136,20 @@ impl Ledger {
         };
         let before = std::mem::replace(&mut entry.broker, broker.cloned());
         if before != entry.broker {
-            // Without a row, the bundle is new, or is only being read from the table.
-            if self.follows_table && entry.row != NO_ROW {
+            // Before the first reports, it may only be replaying old moves.
+            let has_moved = before.is_some() && !self.dimensions.is_empty();
+            if self.follows_table && (has_moved || entry.row != NO_ROW) {
                 entry.unsettled_for = REPORTS_TO_SETTLE;
             }
             let amounts = self.loads.expected(entry);
             self.accounts
                 .shift(bundle, entry.activity, amounts, before.as_ref(), broker);
+            for (broker, sign) in [(before.as_ref(), -1), (broker, 1)] {
+                if let Some(broker) = broker {
+                    let points = || self.accounts.get(broker).points_of(amounts);
+                    self.cohorts.count(entry.row, broker, points, sign);
+                }
+            }
         }
         before
     }
@@ -162,7 +180,10 @@ impl Ledger {
         let usable = reports.iter().filter(|it| it.is_usable(dimensions));
         let usable = Vec::from_iter(usable.copied());
         self.read_brokers(&usable, dimensions);
-        self.calibrate(reports, dimensions, scoring);
+        self.calibrate(reports, dimensions);
+        if self.follows_table {
+            self.cohorts = Cohorts::read(reports, &self.loads.amounts, |it| self.accounts.get(it));
+        }
         self.remove_departed(reports);
         self.add_arrived();
     }
@@ -203,7 +224,7 @@ impl Ledger {
                 }
                 let is_silent = load.is_some_and(|load| load.short_term == Traffic::default());
                 entry.activity = match activity {
-                    Activity::Unknown if is_silent => Activity::Idle,
+                    Activity::Unknown if is_silent => Activity::Light,
                     activity => activity,
                 };
                 (entry.row, entry.reports_left) = (row, REPORTS_KEPT);
@@ -225,7 +246,7 @@ impl Ledger {
 
         let activities = || self.bundles.values().map(|entry| entry.activity);
         let count = |activity| activities().filter(|it| *it == activity).count();
-        self.is_mostly_idle = count(Activity::Idle) > count(Activity::Busy);
+        self.is_mostly_idle = count(Activity::Light) > count(Activity::Busy);
     }
 
     /// Starts each account with the usage in its report.
@@ -248,18 +269,30 @@ impl Ledger {
         self.loads.average = dimensions.iter().map(average).collect();
     }
 
-    fn calibrate(&mut self, reports: &[Report<'_>], dimensions: &[Dimension], scoring: &Scoring) {
+    fn calibrate(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
         let settled = Vec::from_iter(reports.iter().map(|report| self.is_settled(report)));
         let dimensions = dimensions.iter().enumerate();
-        for (index, _) in dimensions.filter(|(_, dimension)| dimension.resource().is_some()) {
+        for (index, dimension) in dimensions.filter(|(_, dimension)| dimension.resource().is_some())
+        {
             let mut column = self.loads.amounts.rows().filter_map(|row| row.get(index));
             let sum = |report: &Report<'_>| column.by_ref().take(report.load.bundles.len()).sum();
             let sums: Vec<f64> = reports.iter().map(sum).collect();
             let typical = score::average(sums.iter().copied().filter(|sum| *sum > 0.0));
             for ((report, sum), is_settled) in reports.iter().zip(sums).zip(&settled) {
-                if let Some(account) = self.accounts.reported(report.id) {
-                    account.calibrate(index, (sum, typical), *is_settled, scoring);
-                }
+                let Some(account) = self.accounts.reported(report.id).filter(|_| typical > 0.0)
+                else {
+                    continue;
+                };
+                let is_nearly_empty = sum < EMPTY_SHARE * typical * account.size;
+                // Without a table, there are no deploys to follow, as in a forecast.
+                let may_be_starting = self.follows_table && !self.established.contains(report.id);
+                let phase = match (is_nearly_empty, is_settled) {
+                    (true, true) if may_be_starting => Phase::Starting,
+                    (true, _) => Phase::NearlyEmpty,
+                    (false, false) => Phase::JustFilled,
+                    (false, true) => Phase::Settled,
+                };
+                account.calibrate(index, dimension, sum, phase);
             }
         }
     }
@@ -297,20 +330,19 @@ impl Ledger {
     /// Adds the bundles that the report of their broker does not show yet.
     fn add_arrived(&mut self) {
         let arrived = self.bundles.values().filter(|entry| !entry.is_included);
-        let mut arrived = Vec::from_iter(arrived.filter_map(|entry| {
-            Some((
-                self.loads.expected(entry),
-                entry.broker.as_ref()?,
-                entry.activity,
-            ))
-        }));
+        let mut arrived =
+            Vec::from_iter(arrived.filter_map(|entry| {
+                Some((self.loads.expected(entry), entry.broker.as_ref()?, entry))
+            }));
         // Sums depend on the order of their terms, and that of the map differs between processes.
         let bits = |amount: &f64| amount.to_bits();
         arrived.sort_unstable_by(|a, b| a.0.iter().map(bits).cmp(b.0.iter().map(bits)));
-        for (amounts, broker, activity) in arrived {
+        for (amounts, broker, entry) in arrived {
             let account = self.accounts.open(broker);
             account.add_load(amounts, 1);
-            account.count_activity(activity, 1);
+            account.count_activity(entry.activity, 1);
+            self.cohorts
+                .count(entry.row, broker, || account.points_of(amounts), 1);
         }
     }
 }
@@ -329,6 +361,10 @@ impl Entry {
 }
 
 impl Accounts {
+    fn get(&self, broker: &BrokerId) -> &Account {
+        self.known.get(broker).unwrap_or(&self.unreported)
+    }
+
     fn open(&mut self, broker: &BrokerId) -> &mut Account {
         let account = self.known.entry(broker.clone());
         account.or_insert_with(|| self.unreported.clone())

@@ -2,9 +2,12 @@
 //!
 //! It measures brokers and bundles in the dimensions of the strategy beside it. If the two disagreed,
 //! every deploy would leave an imbalance for the strategy to repair.
+//!
+//! Judge a change with the benchmark `deploys`, and add no rule that it cannot tell from noise.
 
 mod account;
 mod choice;
+mod cohorts;
 mod ledger;
 
 pub(in crate::planner) use account::Account;
@@ -16,8 +19,9 @@ use crate::planner::{ClusterLoad, Profiles};
 use choice::Choice;
 use ledger::Ledger;
 
-/// Places a busy bundle on the broker whose score is then the lowest, and an idle one on the broker
-/// with the fewest idle ones for its size. Without reports, it counts bundles.
+/// Hands the bundles of a leaving broker to its [successor](cohorts). Without one, it places a busy
+/// bundle on the broker whose score is then the lowest, and an idle one on the broker with
+/// the fewest idle ones for its size. Without reports, it counts bundles.
 #[derive(Debug)]
 pub(in crate::planner) struct ByLoad {
     scoring: Scoring,
@@ -65,6 +69,10 @@ impl Placement for ByLoad {
 
     fn observe_profiles(&mut self, profiles: &Profiles) {
         self.profiles.clone_from(profiles);
+    }
+
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        self.ledger.established = brokers.iter().cloned().collect();
     }
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {

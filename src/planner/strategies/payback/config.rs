@@ -124,7 +124,6 @@ impl Config {
         Scoring::by_resources(self.weights)
             .with_metrics(self.metric_weights.clone())
             .with_limit(self.limit_points)
-            .with_other_work()
     }
 
     /// Returns how to smooth a round that comes so long after the one before.

@@ -114,6 +114,13 @@ impl Placement for ByPlaces {
         }
     }
 
+    fn observe_established(&mut self, brokers: &[BrokerId]) {
+        self.by_load.observe_established(brokers);
+        if let Some(inner) = &mut self.inner {
+            inner.observe_established(brokers);
+        }
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.by_load.follow(bundle, broker);
         if let Some(inner) = &mut self.inner {

@@ -2,6 +2,10 @@
 //!
 //! Placement and the balancer read it. Every broker keeps it, because any may lead next. The leader
 //! copies the crash loops into the table, for brokers that start later.
+//!
+//! A session that is lost to an outage of the engine is not a crash, but the broker's uptime starts
+//! again. The others recognise an outage only if they miss two member lists in a row. So repeated
+//! outages of about half a lease can occasionally put a healthy broker into a crash loop.
 
 mod sessions;
 mod turnover;
@@ -17,6 +21,10 @@ use sessions::{Sessions, Start};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use turnover::Turnover;
+
+/// For this long after a broker has joined, its load report may show its startup. By default, a
+/// report covers a minute, and is up to 30 s old.
+const STARTUP_TIME: Duration = Duration::from_secs(120);
 
 /// How a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,6 +87,15 @@ impl MemberHistory {
             .filter(|(_, sessions)| matches!(sessions.start, Some(Start::New | Start::Returned)))
             .filter(|(_, sessions)| sessions.crash_loop().is_none())
             .map(|(broker, sessions)| (broker.clone(), sessions.since))
+            .collect()
+    }
+
+    /// The members that this broker has known for longer than a startup.
+    pub(crate) fn established(&self, now: Tick) -> Vec<BrokerId> {
+        self.brokers
+            .iter()
+            .filter(|(_, it)| it.start.is_some() && now.since(it.since) >= STARTUP_TIME)
+            .map(|(broker, _)| broker.clone())
             .collect()
     }
 

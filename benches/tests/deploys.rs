@@ -1,0 +1,82 @@
+//! A seeded sample of the benchmark `deploys`, with generated traffic.
+//!
+//! The speed of a machine deviates by up to 9 %, which placement cannot know. So a cluster counts as
+//! even up to 1.1 times the mean.
+
+use deedbook::planner::Strategy;
+use deedbook_bench::deploys::{Event, Options, Scene, Traces, run};
+
+const EVEN: f64 = 1.1;
+
+/// In this run, a round gives the heaviest bundles to new brokers before any old one has left. They
+/// are then no successors.
+const ROUND_BEFORE_DEPLOY: (u64, Strategy) = (2, Strategy::Payback);
+
+fn brokers(count: usize) -> Options {
+    Options {
+        brokers: Some(count),
+        ..Options::default()
+    }
+}
+
+/// Returns the runs in which a figure exceeds a bound.
+fn runs_above(
+    bound: f64,
+    figure: &str,
+    event: Event,
+    machines: &'static str,
+    options: Options,
+) -> Vec<(u64, Strategy)> {
+    let mut above = Vec::new();
+    for seed in 0..4 {
+        let scene = Scene::draw(seed, event, machines, options, &Traces::default());
+        for strategy in [Strategy::Avg, Strategy::Payback] {
+            let figures = run(&scene, strategy);
+            println!("{scene} strategy={strategy} {figures:.2?}");
+            if figures.get(figure).is_none_or(|value| *value > bound) {
+                above.push((seed, strategy));
+            }
+        }
+    }
+    above
+}
+
+#[test]
+fn deploy_keeps_the_balance_that_it_found() {
+    let mut uneven = runs_above(EVEN, "after", Event::Surge1, "equal", brokers(4));
+    uneven.retain(|it| *it != ROUND_BEFORE_DEPLOY);
+    assert_eq!(uneven, []);
+}
+
+#[test]
+fn balancer_does_not_unbalance_a_cluster_that_has_just_started() {
+    let options = Options {
+        starts_cold: true,
+        ..brokers(4)
+    };
+    assert_eq!(
+        runs_above(EVEN, "before", Event::Crash, "equal", options),
+        []
+    );
+}
+
+#[test]
+fn brokers_that_close_in_the_same_instant_choose_different_successors() {
+    let options = Options {
+        has_lagging_log: true,
+        ..brokers(4)
+    };
+    let mut uneven = runs_above(EVEN, "peak", Event::BlueGreen, "equal", options);
+    uneven.retain(|it| *it != ROUND_BEFORE_DEPLOY);
+    assert_eq!(uneven, []);
+}
+
+/// In a light cluster, a broker beside other programs is at the mean without any bundle. As a
+/// successor, it would end at over 1.5 times the mean.
+#[test]
+fn takeover_does_not_mistake_background_load_for_a_startup() {
+    assert_eq!(
+        runs_above(1.5, "after", Event::Crash, "other", brokers(6)),
+        []
+    );
+}

@@ -1,0 +1,136 @@
+//! Keeps the bundles of a leaving broker together.
+//!
+//! The bundles in one report are a *cohort*. Their total was measured and balanced, but the load of
+//! each is a guess from a minute of traffic, so dealing them anew would unbalance the cluster. They
+//! go to a *successor* instead: a broker of the same size that has hardly any other bundles or load.
+//!
+//! Nothing records who succeeds whom. That follows from the reports and the table, so any broker can
+//! continue or predict a handover that another one has begun.
+//!
+//! # Limits
+//!
+//! - A deploy keeps a moderate imbalance, and surplus new brokers wait for the balancer.
+//! - A round just before the first departure can give a new broker too much load to be a successor.
+//! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.
+//! - If new reports show a handover that is only partly offered, the rest is a cohort of its own.
+
+use super::account::{Account, EMPTY_SHARE};
+use crate::ids::{BrokerId, IdMap};
+use crate::planner::engine::model::{Amounts, Report};
+use siphasher::sip::SipHasher13;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+
+/// Sizes that differ by less than this share are equal.
+const SIZE_TOLERANCE: f64 = 0.01;
+
+/// A cohort with this many times the points of every other one was not balanced.
+const OUTLIER_RATIO: f64 = 2.0;
+
+/// The cohorts of the last reports, in the order of their rows of [`Amounts`].
+#[derive(Debug, Default)]
+pub(super) struct Cohorts(Vec<Cohort>);
+
+#[derive(Debug)]
+pub(super) struct Cohort {
+    /// The broker that has reported it.
+    pub(super) broker: BrokerId,
+    size: f64,
+    rows: Range<usize>,
+    points: f64,
+    /// The parts that other brokers have, or are about to get.
+    moved: IdMap<BrokerId, Part>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Part {
+    bundles: usize,
+    points: f64,
+}
+
+impl Cohorts {
+    pub(super) fn read<'a>(
+        reports: &[Report<'_>],
+        amounts: &Amounts,
+        account: impl Fn(&BrokerId) -> &'a Account,
+    ) -> Self {
+        let mut cohorts = Vec::new();
+        let mut end = 0;
+        for report in reports {
+            let rows = end..end + report.load.bundles.len();
+            end = rows.end;
+            let account = account(report.id);
+            if account.is_reported && !rows.is_empty() {
+                let amounts = amounts.sums(rows.clone());
+                cohorts.push(Cohort {
+                    broker: report.id.clone(),
+                    size: account.size,
+                    rows,
+                    points: account.points_of(&amounts),
+                    moved: IdMap::default(),
+                });
+            }
+        }
+        let mut points = Vec::from_iter(cohorts.iter().map(|it| it.points));
+        points.sort_by(|a, b| b.total_cmp(a));
+        let second = points.get(1).copied().unwrap_or(0.0);
+        cohorts.retain(|it| it.points < OUTLIER_RATIO * second);
+        Self(cohorts)
+    }
+
+    pub(super) fn of(&self, row: u32) -> Option<&Cohort> {
+        self.0.get(self.index_of(row)?)
+    }
+
+    /// Counts the bundle of a row for a broker with 1, or removes it with -1.
+    pub(super) fn count(
+        &mut self,
+        row: u32,
+        broker: &BrokerId,
+        points: impl Fn() -> f64,
+        sign: i8,
+    ) {
+        let cohort = self.index_of(row).and_then(|index| self.0.get_mut(index));
+        if let Some(cohort) = cohort.filter(|it| it.broker != *broker) {
+            let part = cohort.moved.entry(broker.clone()).or_default();
+            part.bundles = part.bundles.saturating_add_signed(sign.into());
+            part.points += f64::from(sign) * points();
+            if part.bundles == 0 {
+                cohort.moved.remove(broker);
+            }
+        }
+    }
+
+    fn index_of(&self, row: u32) -> Option<usize> {
+        let row = row as usize;
+        let index = self.0.partition_point(|it| it.rows.end <= row);
+        self.0.get(index)?.rows.contains(&row).then_some(index)
+    }
+}
+
+impl Cohort {
+    /// How many of its bundles a broker has received.
+    pub(super) fn bundles_on(&self, broker: &BrokerId) -> usize {
+        self.part_on(broker).bundles
+    }
+
+    /// Whether a broker can be its successor.
+    pub(super) fn fits(&self, broker: &BrokerId, account: &Account) -> bool {
+        let part = self.part_on(broker);
+        let other_bundles = account.bundles.saturating_sub(part.bundles) as f64;
+        (account.size - self.size).abs() < SIZE_TOLERANCE * self.size
+            && other_bundles < EMPTY_SHARE * self.rows.len() as f64
+            && account.own_points() - part.points < EMPTY_SHARE * self.points
+    }
+
+    /// A rendezvous hash, which orders equally good successors.
+    pub(super) fn affinity(&self, broker: &BrokerId) -> u64 {
+        let mut hasher = SipHasher13::new();
+        (self.broker.as_str(), broker.as_str()).hash(&mut hasher);
+        hasher.finish()
+    }
+
+    fn part_on(&self, broker: &BrokerId) -> Part {
+        self.moved.get(broker).copied().unwrap_or_default()
+    }
+}

@@ -1,0 +1,183 @@
+//! A leaving broker hands its bundles to one new broker of its size.
+
+use crate::placed_cluster::{BY_LOAD, Cluster, Shape, Source, node, placement_of};
+use crate::support::bundle_of;
+use deedbook::BundleId;
+use deedbook::internal::placement_for;
+use deedbook::planner::payback::{self, Places};
+use deedbook::planner::{Constrained, Constraints, Placement, Settings, Strategy};
+
+/// Three brokers with 30 bundles and 15 points each, and some new ones. All have reported.
+fn with_new_brokers(placement: Box<dyn Placement>, count: u32) -> Cluster {
+    let mut cluster = Cluster::new(placement, Shape::Even, 3, 1);
+    cluster
+        .capacities
+        .extend((3..3 + count).map(|it| (node(it), 1_000.0)));
+    cluster.report();
+    cluster
+}
+
+fn with_places(places: Places) -> Box<dyn Placement> {
+    let mut config = payback::Config::default();
+    config.places.insert("t/n0".parse().unwrap(), places);
+    placement_for(&*Settings::Payback(config).build().unwrap(), None).unwrap()
+}
+
+/// Which bundles share a broker.
+fn groups(cluster: &Cluster) -> Vec<Vec<BundleId>> {
+    let bundles = |broker| Vec::from_iter(cluster.owned_by(broker).into_iter().map(|it| it.0));
+    let mut groups = Vec::from_iter(cluster.capacities.keys().map(bundles));
+    groups.retain(|it| !it.is_empty());
+    groups.sort();
+    groups
+}
+
+#[test]
+fn deploy_keeps_the_bundles_of_each_broker_together() {
+    for strategy in Strategy::all() {
+        for source in [
+            Source::TrafficAndCpu,
+            Source::All,
+            Source::Gauge,
+            Source::GaugeWithLimit,
+        ] {
+            let mut cluster = with_new_brokers(placement_of(strategy), 3);
+            cluster.source = source;
+            cluster.report();
+            let before = groups(&cluster);
+            (0..3).for_each(|old| cluster.remove(old));
+            assert_eq!(groups(&cluster), before, "{strategy}, {source:?}");
+        }
+    }
+}
+
+/// The second broker has read none, some or all offers of the first, and then new reports.
+#[test]
+fn brokers_that_leave_together_choose_different_successors() {
+    for strategy in BY_LOAD {
+        for offers_read in [0, 1, 20, 30] {
+            let [mut first, mut second] =
+                [(); 2].map(|()| with_new_brokers(placement_of(strategy), 2));
+            first.remove(0);
+            let offered = second.owned_by(&node(0));
+            let (read, unread) = offered.split_at(offers_read);
+            for (bundle, _) in read {
+                second
+                    .placement
+                    .follow(bundle, Some(&first.bundles[bundle].1));
+            }
+            second.report();
+            for (bundle, _) in unread {
+                let predicted = second.placement.anticipate(bundle, &[2, 3, 4].map(node));
+                assert_eq!(predicted.as_ref(), Some(&first.bundles[bundle].1));
+            }
+            second.capacities.remove(&node(0));
+            second.remove(1);
+            let received = |new| [&first, &second].map(|it| it.owned_by(&node(new)).len());
+            let mut received = [3, 4].map(received);
+            received.sort_unstable();
+            assert_eq!(received, [[0, 30], [30, 0]], "{strategy}, {offers_read}");
+        }
+    }
+}
+
+/// Each new broker has 12 messages of the tenant.
+#[test]
+fn successor_may_already_have_a_new_tenant() {
+    for strategy in BY_LOAD {
+        let mut cluster = with_new_brokers(placement_of(strategy), 2);
+        for key in 0..4 {
+            cluster.place(bundle_of("t/new", key, key + 1), 6.0);
+        }
+        cluster.report();
+        cluster.remove(0);
+        let mut loads = cluster.loads();
+        loads.sort_by(f64::total_cmp);
+        assert_eq!(loads, [12.0, 150.0, 150.0, 162.0], "{strategy}");
+    }
+}
+
+#[test]
+fn broker_with_one_busy_bundle_is_no_successor() {
+    let bundles = (0..60).map(|n| (10.0, n % 2)).chain([(200.0, 2)]);
+    let mut cluster = Cluster::with_bundles(placement_of(Strategy::Avg), 3, 1, bundles);
+    cluster.source = Source::GaugeWithLimit;
+    cluster.report();
+    cluster.remove(0);
+    assert_eq!(cluster.loads(), [400.0; 2]);
+}
+
+#[test]
+fn new_broker_of_another_size_is_filled_by_load() {
+    for (capacity, loads) in [(500.0, [180.0, 180.0, 90.0]), (250.0, [200.0, 200.0, 50.0])] {
+        let mut cluster = with_new_brokers(placement_of(Strategy::Avg), 0);
+        cluster.source = Source::GaugeWithLimit;
+        cluster.capacities.insert(node(3), capacity);
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads(), loads);
+    }
+}
+
+/// While a release crashes in `acquire`, the bundles gather on the last broker of the old one.
+#[test]
+fn broker_that_has_most_of_the_load_has_no_successor() {
+    for strategy in BY_LOAD {
+        for elsewhere in [0, 10] {
+            let bundles = (0..90).map(|n| (10.0, u32::from(n < elsewhere)));
+            let mut cluster = Cluster::with_bundles(placement_of(strategy), 4, 1, bundles);
+            cluster.report();
+            cluster.remove(0);
+            assert_eq!(cluster.loads(), [300.0; 3], "{strategy}, {elsewhere}");
+        }
+    }
+}
+
+#[test]
+fn rollback_separates_the_bundles_that_crashed_together() {
+    for strategy in BY_LOAD {
+        let mut cluster = with_new_brokers(placement_of(strategy), 0);
+        let before = groups(&cluster);
+        cluster.capacities.insert(node(3), 1_000.0);
+        (0..3).for_each(|old| cluster.remove(old));
+        cluster
+            .capacities
+            .extend((4..7).map(|it| (node(it), 1_000.0)));
+        cluster.remove(3);
+        assert_eq!(groups(&cluster), before, "{strategy}");
+    }
+}
+
+#[test]
+fn successor_satisfies_constraints_and_placement_rules() {
+    for excluded in 3..6 {
+        let mut constraints = Constraints::default();
+        constraints.drained.insert(node(excluded));
+        let others = Vec::from_iter((0..6).filter(|it| *it != excluded).map(node));
+        let names = || others.iter().map(|it| it.as_str());
+        for placement in [
+            with_places(Places::default().require("name", names())),
+            with_places(Places::default().prefer("name", names())),
+            Box::new(Constrained::new(placement_of(Strategy::Avg), constraints)),
+        ] {
+            let mut cluster = with_new_brokers(placement, 3);
+            let before = groups(&cluster);
+            cluster.remove(0);
+            assert_eq!(groups(&cluster), before);
+            assert_eq!(cluster.owned_by(&node(excluded)), []);
+        }
+    }
+}
+
+#[test]
+fn successor_is_in_the_zone_of_its_predecessor() {
+    let mut cluster = with_new_brokers(with_places(Places::default().spread("zone")), 6);
+    cluster.zones = (0..9).map(node).zip(["a", "b", "c"].repeat(3)).collect();
+    cluster.report();
+    for old in 0..3 {
+        let bundles = cluster.owned_by(&node(old));
+        cluster.remove(old);
+        let in_zone = [old + 3, old + 6].map(|it| cluster.owned_by(&node(it)));
+        assert!(in_zone.contains(&bundles), "{old}: {:?}", cluster.loads());
+    }
+}
