@@ -241,8 +241,9 @@ impl<T> Builder<T> {
     ///   `Box<dyn Shedder>`;
     /// - a [`LeaderBalancer`], to change the schedule or the limits on moves too.
     ///
-    /// This measures no load. For that, also call [`balance_by_traffic`](Self::balance_by_traffic)
-    /// or [`balance_by`](Self::balance_by), in either order, or [report](Channel::report) it yourself.
+    /// This measures no load. For that, also call [`balance_by_cpu`](Self::balance_by_cpu),
+    /// [`balance_by_traffic`](Self::balance_by_traffic) or [`balance_by`](Self::balance_by), in either
+    /// order, or [report](Channel::report) it yourself.
     ///
     /// # Examples
     ///
@@ -297,8 +298,47 @@ impl<T> Builder<T> {
         self
     }
 
+    /// Balances the cluster by the CPU time that each bundle needs. Call this on every broker. The
+    /// layer of `deedbook-tower` measures the requests that it runs. Wrap any other work in
+    /// [`Served::measure_cpu`] or [`Served::measure_cpu_sync`]. If a broker routes requests and
+    /// measures nothing, that is a [problem](crate::Status::problems).
+    ///
+    /// A bundle's load is the time of its own work, and its share by requests of the rest of the
+    /// process. Requests that do not finish count with the cost of those that do, so a broker whose
+    /// storage is slow does not attract bundles. The load is reported in cores, as the
+    /// [metric](crate::planner::Metric) `load`. Outside Linux, requests are only counted.
+    ///
+    /// The times of the reports, the strategy and the capacity are those of
+    /// [`balance_by_traffic`](Self::balance_by_traffic), and a cluster can change from one to the
+    /// other in a rolling deploy. Report `limit("cpu", cores)` if the process cannot use its whole
+    /// quota. If you report a CPU usage or anything about the metric `load`, that replaces the
+    /// measured time, and requests only count as messages.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::{Channel, Cluster, Route, Topic};
+    /// use std::time::Duration;
+    ///
+    /// let broker = Channel::join(Cluster::memory(), "broker-1:8080".parse()?)
+    ///     .balance_by_cpu()
+    ///     .start()?;
+    ///
+    /// async fn query(broker: &Channel, topic: &Topic) {
+    ///     if let Route::Here(bundle) = broker.route_within(topic, Duration::from_secs(2)).await {
+    ///         bundle.measure_cpu(async { /* answer it */ }).await;
+    ///     }
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub const fn balance_by_cpu(mut self) -> Self {
+        self.settings.measures_cpu = true;
+        self
+    }
+
     /// Balances the cluster by CPU usage and traffic, which each broker measures itself. Call this
-    /// on every broker, and [`Served::record_traffic`] for each message.
+    /// on every broker, and [`Served::record_traffic`] for each message. It assumes that all
+    /// messages cost the same; [`balance_by_cpu`](Self::balance_by_cpu) does not.
     ///
     /// The broker reports 5 s after it is ready, and then twice in each round (every 30 s). Each
     /// report covers the length of a whole round.
@@ -354,8 +394,9 @@ impl<T> Builder<T> {
     }
 
     /// Splits this broker's own bundles when they stay oversized. Each [report](Channel::report)
-    /// starts a round; with [`balance_by_traffic`](Self::balance_by_traffic), every second
-    /// measurement does. If reports include the load of individual topics, it can cut between them,
+    /// starts a round; with [`balance_by_cpu`](Self::balance_by_cpu) or
+    /// [`balance_by_traffic`](Self::balance_by_traffic), every second measurement does.
+    /// If reports include the load of individual topics, it can cut between them,
     /// which a [splitting leader](LeaderBalancer::splitting) cannot. Default: off.
     ///
     /// It does not measure the load. Without reports, nothing is split.

@@ -103,6 +103,7 @@ pub(crate) use hooks::{claim_first, scope};
 #[cfg(feature = "sim")]
 pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing_state::Balancing;
+pub(crate) use load::cpu_meter;
 #[cfg(feature = "sim")]
 pub(crate) use load::simulated;
 pub use load::splitting::Splitting;

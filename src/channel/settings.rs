@@ -78,6 +78,7 @@ pub(super) struct Settings {
     /// Whether the handler was replaced after `balance_by`, which would then measure nothing.
     pub(super) measures_old_handler: bool,
     pub(super) measures_traffic: bool,
+    pub(super) measures_cpu: bool,
     pub(super) splitter: Option<Splitter>,
     pub(super) startup: Startup,
     pub(super) health_check: Option<Check>,
@@ -102,6 +103,7 @@ impl Settings {
             measure: None,
             measures_old_handler: false,
             measures_traffic: false,
+            measures_cpu: false,
             splitter: None,
             startup: Startup::default(),
             health_check: None,
@@ -199,7 +201,7 @@ impl Settings {
         let splitter = self.splitter.take().map(LocalSplitter::new);
         let source = match self.measure {
             Some(_) => LoadSource::Gauge,
-            None if self.measures_traffic => LoadSource::Traffic,
+            None if self.measures_traffic || self.measures_cpu => LoadSource::Traffic,
             None => LoadSource::Application,
         };
         let reporter = Arc::new(Reporter::new(reports, splitter, source));
@@ -207,6 +209,8 @@ impl Settings {
             Meter::for_gauge(core, &reporter, &schedule, measure)
         } else if self.measures_traffic {
             Meter::for_traffic(core, &reporter, &schedule, open, log_use)
+        } else if self.measures_cpu {
+            Meter::for_cpu(core, &reporter, &schedule, open, log_use)
         } else {
             return Ok((reporter, None));
         };
@@ -225,8 +229,9 @@ impl Settings {
             cluster.registry = Arc::new(GuestRegistry::new(cluster.registry));
             self.measure = None;
             self.measures_traffic = false;
+            self.measures_cpu = false;
         }
-        if self.measures_traffic {
+        if self.measures_traffic || self.measures_cpu {
             self.balancer.get_or_insert_with(traffic::default_balancer);
         }
         if self.measure.is_some() {
@@ -283,6 +288,11 @@ impl Settings {
             Some(("balance_by", "called after the handler is set"))
         } else if self.measures_traffic && self.measure.is_some() {
             Some(("balance_by_traffic", "used without `balance_by`"))
+        } else if self.measures_cpu && (self.measures_traffic || self.measure.is_some()) {
+            Some((
+                "balance_by_cpu",
+                "used without `balance_by` and `balance_by_traffic`",
+            ))
         } else if metadata.to_string().len() > Metadata::BYTES_MAX {
             Some(("serves", "given at most 64 KiB of names"))
         } else {

@@ -3,8 +3,10 @@
 //! Higher layers never read the time themselves; it is passed to them. No decision uses wall-clock
 //! time: [`UnixTime`] is only for display.
 
+mod thread_cpu;
 mod unix_time;
 
+pub(crate) use thread_cpu::{FastCpuClock, ThreadCpuClock};
 pub use unix_time::UnixTime;
 
 use std::fmt;

@@ -69,7 +69,7 @@
 mod dry_run;
 mod engine;
 mod error;
-mod input;
+pub(crate) mod input;
 mod output;
 mod placement;
 mod repair;
@@ -90,6 +90,7 @@ pub use input::constraints::{Allowed, Constraints, Version};
 pub use input::context::{Budget, Context};
 pub use input::load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};
 pub(crate) use input::newcomers::Newcomers;
+pub(crate) use input::profile::CPU_METER_LABEL;
 pub use input::profile::{Labels, LoadReport, Metric, Profile, Profiles};
 pub use input::score::Weights;
 pub(crate) use input::score::score;

@@ -15,16 +15,16 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 /// The default time between two measurements.
-const INTERVAL: Duration = Duration::from_secs(30);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(30);
 
 /// Brokers in one process, with a clock that the test advances.
-struct TestCluster {
-    cluster: Cluster,
+pub(crate) struct TestCluster {
+    pub(crate) cluster: Cluster,
     clock: Arc<ManualClock>,
 }
 
 impl TestCluster {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let clock = Arc::new(ManualClock::default());
         let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
         let year = Duration::from_secs(365 * 24 * 3600);
@@ -32,7 +32,7 @@ impl TestCluster {
         Self { cluster, clock }
     }
 
-    fn join(&self, broker: &str) -> Builder {
+    pub(crate) fn join(&self, broker: &str) -> Builder {
         Channel::join(self.cluster.clone(), name(broker))
     }
 
@@ -41,7 +41,7 @@ impl TestCluster {
         self.start_configured(builder.balance_by_traffic())
     }
 
-    fn start_configured(&self, builder: Builder) -> Channel {
+    pub(crate) fn start_configured(&self, builder: Builder) -> Channel {
         let broker = start(builder);
         advance_until(&self.clock, &[&broker], || {
             self.last_report(&broker).is_some()
@@ -56,7 +56,7 @@ impl TestCluster {
     }
 
     /// Advances the clock to the next measurement, and returns the reports.
-    fn measure_after<const N: usize>(
+    pub(crate) fn measure_after<const N: usize>(
         &self,
         time: Duration,
         brokers: [&Channel; N],
@@ -75,7 +75,7 @@ impl TestCluster {
 }
 
 /// Gives the broker 24 bundles.
-fn fill(broker: &Channel) {
+pub(crate) fn fill(broker: &Channel) {
     let namespace = "acme/events".parse().unwrap();
     let created = broker.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 24));
     created.wait_result().unwrap();
@@ -406,7 +406,7 @@ fn run_round_after(time: Duration, cluster: &TestCluster, leader: &Channel) {
     });
 }
 
-fn has_problem(broker: &Channel, text: &str) -> bool {
+pub(crate) fn has_problem(broker: &Channel, text: &str) -> bool {
     let problems = broker.status().problems;
     problems.iter().any(|problem| problem.contains(text))
 }

@@ -3,6 +3,8 @@
 
 mod async_handler;
 mod balance_by;
+#[cfg(target_os = "linux")]
+mod balance_by_cpu;
 mod balance_by_traffic;
 mod balancing;
 mod broker_example;

@@ -157,6 +157,21 @@ fn closing_worker_spreads_each_job_without_a_round() {
 
 #[test]
 fn busy_partition_gets_a_worker_of_its_own() {
+    assert_busy_partition_is_isolated(Builder::balance_by_traffic, |served, work| {
+        served.record_traffic(work, 0);
+    });
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn costly_partition_gets_a_worker_of_its_own() {
+    assert_busy_partition_is_isolated(Builder::balance_by_cpu, |served, work| {
+        let time = Duration::from_micros(20 * work as u64);
+        served.measure_cpu_sync(|| deedbook_test_support::use_cpu(time));
+    });
+}
+
+fn assert_busy_partition_is_isolated(meter: fn(Builder) -> Builder, work: fn(&Served, usize)) {
     let mut shop = Shop::new();
     // The test keeps the handles of tasks that have ended.
     shop.config.request_grace = Duration::ZERO;
@@ -171,11 +186,11 @@ fn busy_partition_gets_a_worker_of_its_own() {
         let balancer = balancer_with_cool_down(Strategy::Avg, Duration::from_secs(5));
         let builder = shop.join(broker).balance(balancer);
         let runtime = shop.runtime.handle().clone();
-        start(builder.run(EMAILS, 8, runtime, task).balance_by_traffic())
+        start(meter(builder.run(EMAILS, 8, runtime, task)))
     });
     advance_until(&shop.clock, &workers.each_ref(), || {
         for (index, served) in &*handles.lock() {
-            served.record_traffic(if *index == 5 { 200 } else { 10 }, 0);
+            work(served, if *index == 5 { 200 } else { 10 });
         }
         let mut owned = workers.each_ref().map(|worker| partitions(worker, EMAILS));
         owned.sort_by_key(Vec::len);

@@ -12,6 +12,7 @@ mod explanations;
 mod global_planner;
 mod idle_bundles;
 mod known_faults;
+mod measured_cpu;
 mod new_tenants;
 mod noisy_load;
 mod payback;

@@ -1,5 +1,6 @@
 //! Compares the layer with bare axum, HAProxy and a minimal proxy, and forwards a large body. It also
-//! measures the latency of responses that are written in several pieces.
+//! measures the latency of responses that are written in several pieces, and the cost of
+//! `balance_by_cpu`.
 //!
 //! Run it on Linux with `cargo bench -p deedbook-tower`. It needs wrk and haproxy. Every server
 //! and wrk get one thread each. The handler does nothing, which is the worst case for the layer.
@@ -51,12 +52,14 @@ fn main() -> Result<(), BoxError> {
     let is_full = env::args().any(|argument| argument == "--bench");
     let (rounds, seconds, mib) = if is_full { (9, 3, 1024) } else { (1, 1, 32) };
 
-    let [bare, owner, proxy, minimal, other] = [(); 5].map(|()| free_address());
+    let [bare, owner, proxy, minimal, other, measuring] = [(); 6].map(|()| free_address());
     let cluster = Cluster::memory();
     serve(&bare, app())?;
     serve(&minimal, minimal_proxy(bare.parse()?))?;
-    serve(&owner, app().layer(join(&cluster, &owner)?))?;
-    serve(&other, app().layer(join(&cluster, &other)?))?;
+    serve(&owner, app().layer(join(&cluster, &owner, false)?))?;
+    serve(&other, app().layer(join(&cluster, &other, false)?))?;
+    let layer = join(&Cluster::memory(), &measuring, true)?;
+    serve(&measuring, app().layer(layer))?;
     let config = tempfile::NamedTempFile::new()?;
     fs::write(&config, HAPROXY)?;
     let mut haproxy = Command::new("haproxy");
@@ -86,6 +89,9 @@ fn main() -> Result<(), BoxError> {
     );
     let own = ("at the owner", &*owner);
     compare(own, &[("bare axum", &bare)], rounds, seconds)?;
+    // The difference is smaller than the noise of a few rounds, so this has many short ones.
+    let many_rounds = if is_full { 41 } else { 1 };
+    compare(("balance_by_cpu", &measuring), &[own], many_rounds, 1)?;
     let proxies = [("HAProxy", &*proxy), ("minimal proxy", &minimal)];
     compare(("forwarded", &other), &proxies, rounds, seconds)?;
     Ok(())
@@ -167,8 +173,12 @@ fn url(address: &str) -> String {
 }
 
 /// The first broker to join becomes the owner.
-fn join(cluster: &Cluster, address: &str) -> Result<RoutingLayer, BoxError> {
-    let channel = Channel::join(cluster.clone(), address.parse()?).start()?;
+fn join(cluster: &Cluster, address: &str, measures_cpu: bool) -> Result<RoutingLayer, BoxError> {
+    let builder = Channel::join(cluster.clone(), address.parse()?);
+    let channel = match measures_cpu {
+        true => builder.balance_by_cpu().start()?,
+        false => builder.start()?,
+    };
     channel.ready().wait()?;
     let carts = Namespace::new("shop/carts")?;
     let cuts = Cuts::even(KeyRange::FULL, 64);

@@ -24,7 +24,6 @@ impl AsyncHandler for Hooks {
 
 /// Runs only on the broker that owns the cart.
 async fn add(carts: Extension<Served<Carts>>, user: Extension<Topic>, item: String) -> String {
-    carts.record_traffic(1, item.len());
     let mut carts = carts.lock().await;
     let cart = carts.entry(user.0).or_default();
     cart.push(item);
@@ -43,7 +42,7 @@ pub(crate) async fn main() -> Result<(), HookError> {
     let channel = Channel::join(Cluster::memory(), address.parse()?)
         .config(config)
         .async_handler(Hooks, Handle::current())
-        .balance_by_traffic()
+        .balance_by_cpu()
         .start()?;
     channel.ready().await?;
     let namespace = Namespace::new("shop/carts")?;

@@ -43,7 +43,7 @@ async fn enter(
     let upgrade = upgrade.max_message_size(MESSAGE_BYTES_MAX);
     upgrade.on_upgrade(async move |mut socket| {
         let code = tokio::select! {
-            _ = chat(&mut socket, &rooms, &name) => close_code::NORMAL,
+            _ = rooms.measure_cpu(chat(&mut socket, &rooms, &name)) => close_code::NORMAL,
             _ = rooms.lost() => close_code::RESTART,
         };
         leave(rooms, &name).await;
@@ -71,7 +71,6 @@ async fn chat(
             message = messages.recv() => socket.send(message?).await?,
             message = socket.recv() => match message.transpose()? {
                 Some(Message::Text(text)) => {
-                    rooms.record_traffic(1, text.len());
                     room.send(Message::Text(text))?;
                 }
                 Some(_) => {}
@@ -100,7 +99,7 @@ pub(crate) async fn run(
     let listener = TcpListener::bind(address).await?;
     let channel = Channel::join(cluster, address.parse()?)
         .async_handler(Hooks, Handle::current())
-        .balance_by_traffic()
+        .balance_by_cpu()
         .start()?;
     channel.ready().await?;
     let namespace = Namespace::new("chat/rooms")?;

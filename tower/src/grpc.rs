@@ -4,7 +4,7 @@ use crate::body::Body;
 use crate::responses::Reason;
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, TRAILER};
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use http_body::{Body as _, Frame};
 use http_body_util::BodyExt;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -14,6 +14,10 @@ const STATUS_TRAILERS: &str = "grpc-status, grpc-message, grpc-status-details-bi
 
 const INVALID_ARGUMENT: u16 = 3;
 const UNAVAILABLE: u16 = 14;
+
+/// The statuses that correspond to HTTP's 5xx: `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`,
+/// `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
+const SERVER_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
 
 const ESCAPED_IN_MESSAGE: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -67,6 +71,13 @@ fn set_status(headers: &mut HeaderMap, code: u16, reason: &str) {
     if let Ok(message) = message.try_into() {
         headers.insert("grpc-message", message);
     }
+}
+
+/// Whether a call has failed at the server before any message. Its HTTP status is 200 all the same.
+pub(crate) fn is_server_error(headers: &HeaderMap) -> bool {
+    const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+    let status = headers.get(STATUS);
+    status.is_some_and(|status| SERVER_ERRORS.iter().any(|error| status == error))
 }
 
 /// It excludes gRPC-Web, which has its status in the body.

@@ -31,6 +31,7 @@ mod grpc;
 mod grpc_stream;
 mod headers;
 mod layer;
+mod measure;
 mod peers;
 mod probes;
 mod read_ahead;

@@ -5,6 +5,7 @@ use crate::failure::{Failure, Retrying};
 use crate::forward::Attempt;
 use crate::headers::FORWARDED;
 use crate::layer::RoutingLayer;
+use crate::measure::MeasuredRequest;
 use crate::read_ahead::read_ahead;
 use crate::{grpc, responses, upgrade};
 use bytes::Bytes;
@@ -16,12 +17,12 @@ use http::request::Parts;
 use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body::Body as HttpBody;
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
-use tower::{BoxError, Layer, Service};
+use tower::{BoxError, Layer, Service, ServiceExt};
 
 /// How long a forwarded request waits for a bundle in flight. The sender may have learned first that
 /// this broker is the new owner. Any longer wait is up to the sender, which has the deadline.
@@ -94,11 +95,13 @@ where
                     response
                 }
                 // Holding the bundle delays a handover, even if the handler drops the extension.
-                Decision::Run(_served, body) => {
-                    poll_fn(|context| inner.poll_ready(context)).await?;
-                    let mut response = inner.call(Request::from_parts(head, body)).await?;
+                Decision::Run(served, body) => {
+                    let mut measured = MeasuredRequest::new(served.as_ref());
+                    let mut call = pin!((&mut inner).oneshot(Request::from_parts(head, body)));
+                    let answer = poll_fn(|context| measured.run(|| call.as_mut().poll(context)));
+                    let mut response = answer.await?;
                     responses::remove_false_refusal(&mut response);
-                    response.map(Body::new)
+                    measured.respond(response)
                 }
             };
             // Both peers and load balancers send gRPC calls over HTTP/1.1.

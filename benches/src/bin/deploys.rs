@@ -25,6 +25,7 @@ benches/deploys/summary compares files of such lines. Lists are separated by com
   --busy-log        keep changing the log before the event
   --lagging-log     pods close in the same instant without a drain, and member lists are ahead of the log
   --cold            balance from the first second
+  --meter NAME      traffic (the default) or cpu; with to-cpu and to-traffic, new pods have the other one
   --verbose         print each pod's true and [reported] points/bundles at each step
 
 These figures are the busiest broker's true load over the mean, for the next five minutes:
@@ -87,6 +88,7 @@ fn options(arguments: &[String]) -> Result<(Options, Traces), String> {
             "--busy-log" => options.has_busy_log = true,
             "--lagging-log" => options.has_lagging_log = true,
             "--cold" => options.starts_cold = true,
+            "--meter" => options.measures_cpu = meters(value()?)?,
             "--verbose" => options.is_verbose = true,
             _ => return Err(format!("unknown option {name}")),
         }
@@ -95,6 +97,16 @@ fn options(arguments: &[String]) -> Result<(Options, Traces), String> {
         return Err("--brokers must be at least 2".to_owned());
     }
     Ok((options, traces))
+}
+
+fn meters(name: &str) -> Result<[bool; 2], String> {
+    match name {
+        "traffic" => Ok([false, false]),
+        "cpu" => Ok([true, true]),
+        "to-cpu" => Ok([false, true]),
+        "to-traffic" => Ok([true, false]),
+        _ => Err(format!("unknown meter {name}")),
+    }
 }
 
 fn list<T>(names: &str, find: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, String> {

@@ -11,6 +11,9 @@ use std::time::Duration;
 
 const MESSAGE_BYTES: usize = 100;
 
+/// The share of a message's CPU time that is spent in its handler, where `balance_by_cpu` sees it.
+const HANDLER_SHARE: f64 = 0.7;
+
 pub(super) struct Process<'a> {
     scene: &'a Scene,
     pub(super) machine: Machine,
@@ -81,9 +84,11 @@ impl<'a> Process<'a> {
         if let Some((bundle, served)) = self.open.get_mut(&index) {
             let messages = (self.scene.messages_until(index, now) as usize).saturating_sub(*served);
             *served += messages;
-            self.work += messages as f64 * self.scene.costs[index];
+            let work = messages as f64 * self.scene.costs[index];
+            self.work += work;
+            let in_handlers = Duration::from_secs_f64(HANDLER_SHARE * work * self.machine.slowness);
             self.meter
-                .record(bundle, messages, MESSAGE_BYTES * messages);
+                .record(bundle, messages, MESSAGE_BYTES * messages, in_handlers);
         }
     }
 }

@@ -53,6 +53,8 @@ pub struct Options {
     pub has_lagging_log: bool,
     pub starts_cold: bool,
     pub is_verbose: bool,
+    /// Whether the first pods use `balance_by_cpu`, and whether the later ones do.
+    pub measures_cpu: [bool; 2],
 }
 
 #[derive(Clone, Copy, Debug)]

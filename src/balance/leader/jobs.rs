@@ -10,7 +10,7 @@ use crate::balance::{Balancer, Reported, counted_load};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Epoch, SessionToken};
 use crate::planner::count::CountShedder;
-use crate::planner::{AverageTraffic, Constraints, Plan, Traffic};
+use crate::planner::{AverageTraffic, Constraints, Plan, Profiles, Traffic};
 use crate::protocol::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,9 +31,16 @@ pub(super) enum BalancedBundles {
 /// The moving average of each partition's traffic.
 #[derive(Debug)]
 pub(super) struct PartitionTraffic {
-    averages: BTreeMap<BundleId, AverageTraffic>,
+    averages: BTreeMap<BundleId, (Unit, AverageTraffic)>,
     /// How many times faster than real time the averages forget.
     speedup: u32,
+}
+
+/// What the message rate of an average counts. While workers change their meter, a job has both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Unit {
+    Messages,
+    CpuMilliseconds,
 }
 
 /// Keeps a partition that has moved for its traffic in place, so that a wandering hot spot does not
@@ -123,6 +130,7 @@ impl PartitionTraffic {
         protocol: &Protocol,
         brokers: &[BrokerId],
         measured: &[Reported],
+        profiles: &Profiles,
     ) -> Vec<Reported> {
         let coordinators = Coordinators::of(protocol);
         let (Some(own), Some(members)) = (own_session(protocol), protocol.members()) else {
@@ -144,9 +152,18 @@ impl PartitionTraffic {
         self.averages
             .retain(|bundle, _| counts(bundle) && protocol.table().get(bundle).is_some());
         for report in measured {
-            for (bundle, load) in &report.load.bundles {
-                if let Some(load) = load.filter(|_| counts(bundle)) {
-                    self.record(bundle, report.at, load.short_term);
+            let cpu = profiles
+                .get(&report.broker)
+                .and_then(|it| it.cpu_by_bundle());
+            for (bundle, load) in report.load.bundles.iter().filter(|it| counts(it.0)) {
+                if let Some(cores) = cpu.and_then(|cpu| cpu.bundles.get(bundle)) {
+                    let time = Traffic {
+                        message_rate_in: cores * 1e3,
+                        ..Traffic::default()
+                    };
+                    self.record(bundle, report.at, Unit::CpuMilliseconds, time);
+                } else if let Some(load) = load {
+                    self.record(bundle, report.at, Unit::Messages, load.short_term);
                 }
             }
         }
@@ -167,22 +184,24 @@ impl PartitionTraffic {
         reports
     }
 
-    fn record(&mut self, bundle: &BundleId, measured_at: Tick, traffic: Traffic) {
+    fn record(&mut self, bundle: &BundleId, measured_at: Tick, unit: Unit, traffic: Traffic) {
         // Averages have single precision.
         let is_valid = |amount: f64| (0.0..f64::from(f32::MAX)).contains(&amount);
         if is_valid(traffic.messages()) && is_valid(traffic.bytes()) {
-            self.averages
-                .entry(bundle.clone())
-                .and_modify(|average| average.record(measured_at, traffic, self.speedup))
-                .or_insert_with(|| AverageTraffic::new(measured_at, traffic));
+            if let Some((_, average)) = self.averages.get_mut(bundle).filter(|it| it.0 == unit) {
+                average.record(measured_at, traffic, self.speedup);
+            } else {
+                let average = AverageTraffic::new(measured_at, traffic);
+                self.averages.insert(bundle.clone(), (unit, average));
+            }
         }
     }
 
     /// The weight of each measured partition. The average of each job is 1.
     fn weights(&self) -> BTreeMap<&BundleId, f64> {
         let mut jobs: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for (bundle, traffic) in &self.averages {
-            jobs.entry(job_of(bundle))
+        for (bundle, (unit, traffic)) in &self.averages {
+            jobs.entry((job_of(bundle), unit))
                 .or_default()
                 .push((bundle, traffic.get()));
         }
@@ -234,7 +253,7 @@ impl CoolDowns {
         let busy = traffic
             .averages
             .iter()
-            .filter(|(_, average)| average.get() != Traffic::default());
+            .filter(|(_, (_, average))| average.get() != Traffic::default());
         let weighed_jobs = BTreeSet::from_iter(busy.map(|(bundle, _)| job_of(bundle)));
         for report in reports {
             let bundles = report.load.bundles.keys();

@@ -35,7 +35,7 @@ impl LeaderBalancer {
                     now.since(report.at) <= self.schedule.report_ttl
                         && protocol.is_destination(&report.broker)
                 });
-                let weighed = traffic.weigh(now, protocol, brokers, &reports);
+                let weighed = traffic.weigh(now, protocol, brokers, &reports, &profiles);
                 let cooling_down = cool_downs.update(now, traffic, &weighed);
                 let mut view = self.select(now, weighed, |_| true);
                 view.load.recently_moved.extend(cooling_down);

@@ -11,7 +11,7 @@ use crate::protocol::Event;
 /// # Load and balancing
 impl<T> Channel<T> {
     /// Publishes this broker's load in place of its last report. Call it about once a minute; it
-    /// never waits for the network. With
+    /// never waits for the network. With [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu),
     /// [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic) or
     /// [`balance_by`](crate::channel::Builder::balance_by) the broker reports by itself, and this
     /// only adds to its measurements.

@@ -37,7 +37,8 @@ impl<T> Builder<T> {
     /// its strategy and whichever broker leads. Without one, partitions move to a new worker only
     /// if the leader balances by count.
     /// With [`balance_by_traffic`](Self::balance_by_traffic), a partition counts by the traffic
-    /// that its task [records](Served::record_traffic).
+    /// that its task [records](Served::record_traffic), and with
+    /// [`balance_by_cpu`](Self::balance_by_cpu) by the time that it [measures](Served::measure_cpu).
     ///
     /// # Examples
     ///

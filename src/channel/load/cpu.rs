@@ -41,13 +41,19 @@ impl Drop for ProcessCpu {
     }
 }
 
+/// How many cores the process may use. It is read each time, because a running container can be
+/// resized.
+pub(super) fn quota() -> Option<f64> {
+    #[cfg(target_os = "linux")]
+    if let Some(cores) = super::cgroup::cpu_limit(&crate::storage::read_kernel_file) {
+        return Some(cores);
+    }
+    Some(std::thread::available_parallelism().ok()?.get() as f64)
+}
+
 #[cfg(target_os = "linux")]
 fn read_sample() -> Option<CpuSample> {
-    // The quota is read each time, because a running container can be resized.
-    let cores = match super::cgroup::cpu_limit(&crate::storage::read_kernel_file) {
-        Some(cores) => cores,
-        None => std::thread::available_parallelism().ok()?.get() as f64,
-    };
+    let cores = quota()?;
     let time = crate::clock::process_cpu_time();
     Some(CpuSample { time, cores })
 }

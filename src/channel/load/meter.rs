@@ -1,6 +1,7 @@
 //! The thread that measures this broker's load at regular intervals, and publishes it.
 
 use super::cpu::ProcessCpu;
+use super::cpu_meter::{Costs, CpuMeter};
 use super::gauge::{Measure, describe_failure};
 use super::reporter::Reporter;
 use super::traffic::TrafficSampler;
@@ -12,7 +13,7 @@ use crate::channel::routing::counters::TrafficCounters;
 use crate::channel::routing::open_bundles::Ownerships;
 use crate::channel::runtime::core::Core;
 use crate::channel::runtime::spawn::spawn;
-use crate::clock::Tick;
+use crate::clock::{ThreadCpuClock, Tick};
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::Settings;
 use crate::protocol::Mine;
@@ -20,6 +21,7 @@ use crate::sync::atomic::{AtomicBool, Ordering};
 use crate::sync::mpsc::{self, Sender};
 use std::collections::BTreeSet;
 use std::io;
+use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,6 +34,9 @@ const MISSED_LEADER_REPORTS_MAX: u32 = 6;
 /// How soon the first report of traffic follows the baseline. A broker takes no part in balancing
 /// until it has reported.
 pub(super) const FIRST_TRAFFIC_INTERVAL: Duration = Duration::from_secs(5);
+
+const NOTHING_MEASURED: &str = "this broker routes requests, but `balance_by_cpu` has measured \
+    none; wrap them in `Served::measure_cpu`, or use the layer of deedbook-tower";
 
 /// The timer of the measuring thread, which ends when this is dropped. A measurement reads files or
 /// calls the application, so the driver never takes one itself.
@@ -83,20 +88,53 @@ impl Meter {
         let counters = Arc::new(TrafficCounters::new(Arc::clone(&core.clock)));
         open.count_traffic(&counters);
         let mut sampler = TrafficSampler::new(counters);
-        // If only this process can write the log, all brokers of the cluster share its CPU clock.
-        let cpu = (log_use == LogUse::Shared).then(ProcessCpu::new);
+        let cpu = process_cpu(log_use);
         let report = move |core: &Arc<Core>, reporter: &Reporter| {
-            let cpu = cpu.as_ref().and_then(ProcessCpu::sample);
-            let is_served = |bundle: &BundleId, fence| core.is_mine(bundle) == Mine::Yes { fence };
-            if let Some(measurement) = sampler.measure(core.clock.now(), cpu, is_served) {
-                reporter.report_traffic(core, measurement);
-            }
+            sample(&mut sampler, cpu.as_ref(), core, reporter);
             core.failures.set(Source::Meter, None);
         };
         let subject = "the measurement of traffic";
-        let mut meter = Self::start(core, reporter, schedule, subject, report)?;
-        meter.first_interval = meter.interval.min(FIRST_TRAFFIC_INTERVAL);
-        Ok(meter)
+        Self::start(core, reporter, schedule, subject, report).map(Self::reporting_early)
+    }
+
+    /// Starts the thread for [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu).
+    pub(in crate::channel) fn for_cpu(
+        core: &Arc<Core>,
+        reporter: &Arc<Reporter>,
+        schedule: &Schedule,
+        open: &dyn Ownerships,
+        log_use: LogUse,
+    ) -> io::Result<Self> {
+        let counters = Arc::new(TrafficCounters::with_work(Arc::clone(&core.clock)));
+        open.count_traffic(&counters);
+        let mut sampler = TrafficSampler::new(counters);
+        // Without that meter, the sampler reports the requests as traffic.
+        sampler.cpu_meter = ThreadCpuClock::current().map(|_| CpuMeter::default());
+        let cpu = process_cpu(log_use);
+        let mut has_baseline = false;
+        let mut has_missed = false;
+        let report = move |core: &Arc<Core>, reporter: &Reporter| {
+            if let Some(meter) = &mut sampler.cpu_meter {
+                meter.peers = costs_of_peers(core, reporter);
+                meter.limit = reporter.cpu_limit();
+            }
+            sample(&mut sampler, cpu.as_ref(), core, reporter);
+            if !mem::replace(&mut has_baseline, true) {
+                // The first report needs the costs of the others most. Later, placement reads them.
+                reporter.load_reports.store.collect_uncached();
+            }
+            // The first request may have been routed just now, so one miss is no problem.
+            let had_missed = mem::replace(&mut has_missed, sampler.misses_requests());
+            let problem = (had_missed && has_missed).then(|| NOTHING_MEASURED.to_owned());
+            core.failures.set(Source::Meter, problem);
+        };
+        let subject = "the measurement of CPU time";
+        Self::start(core, reporter, schedule, subject, report).map(Self::reporting_early)
+    }
+
+    fn reporting_early(mut self) -> Self {
+        self.first_interval = self.interval.min(FIRST_TRAFFIC_INTERVAL);
+        self
     }
 
     fn start(
@@ -169,6 +207,31 @@ impl Meter {
 /// Measuring twice in each round ensures that no two rounds see the same report.
 pub(super) fn measuring_interval(schedule: &Schedule) -> Duration {
     (schedule.interval.min(schedule.report_ttl) / 2).max(INTERVAL_MIN)
+}
+
+/// If only this process can write the log, all brokers of the cluster share its CPU clock.
+fn process_cpu(log_use: LogUse) -> Option<ProcessCpu> {
+    (log_use == LogUse::Shared).then(ProcessCpu::new)
+}
+
+/// Ends an interval, and publishes its report.
+fn sample(
+    sampler: &mut TrafficSampler,
+    cpu: Option<&ProcessCpu>,
+    core: &Arc<Core>,
+    reporter: &Reporter,
+) {
+    let cpu = cpu.and_then(ProcessCpu::sample);
+    let is_served = |bundle: &BundleId, fence| core.is_mine(bundle) == Mine::Yes { fence };
+    if let Some(measurement) = sampler.measure(core.clock.now(), cpu, is_served) {
+        reporter.report_traffic(core, measurement);
+    }
+}
+
+fn costs_of_peers(core: &Core, reporter: &Reporter) -> Costs {
+    let profiles = reporter.load_reports.store.profiles();
+    let members = core.protocol.read().members().cloned().unwrap_or_default();
+    Costs::of_peers(&core.broker, &members, &profiles)
 }
 
 /// Only the leader's balancer runs, and it may belong to another service.

@@ -60,7 +60,8 @@ impl ReportCheck {
                 .insert(earlier.unwrap_or((round.epoch, round.began)));
             return (round.began.since(since) >= balancer.schedule().report_ttl).then(|| {
                 "no broker reports its load, so nothing is balanced; use \
-                 `Builder::balance_by_traffic`, `Builder::balance_by`, `Channel::report` or `ByCount`"
+                 `Builder::balance_by_cpu`, `Builder::balance_by_traffic`, `Builder::balance_by`, \
+                 `Channel::report` or `ByCount`"
                     .to_owned()
             });
         }

@@ -2,7 +2,7 @@
 
 use super::load_reports::LoadReports;
 use super::splitting::LocalSplitter;
-use super::traffic::Measurement;
+use super::traffic::{Measurement, take_cpu_limit};
 use crate::channel::runtime::core::Core;
 use crate::ids::BundleId;
 use crate::planner::LoadReport;
@@ -21,7 +21,7 @@ pub(crate) enum LoadSource {
     Application,
     /// From `Builder::balance_by`.
     Gauge,
-    /// From `Builder::balance_by_traffic`.
+    /// From `Builder::balance_by_traffic` or `Builder::balance_by_cpu`.
     Traffic,
 }
 
@@ -60,6 +60,11 @@ impl Reporter {
             source,
             latest: Mutex::default(),
         }
+    }
+
+    /// The cores that the application has stated as its capacity.
+    pub(super) fn cpu_limit(&self) -> Option<f64> {
+        take_cpu_limit(&mut self.latest.lock().given.clone())
     }
 
     /// Accepts a report of the application.

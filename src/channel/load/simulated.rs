@@ -1,6 +1,7 @@
 //! A channel's meter and its reading of reports, without their threads, for runs in virtual time.
 
 use super::cpu::CpuSample;
+use super::cpu_meter::{Costs, CpuMeter};
 use super::load_reports::{self, LoadUse};
 use super::meter::{FIRST_TRAFFIC_INTERVAL, measuring_interval};
 use super::read_schedule::ReadSchedule;
@@ -16,7 +17,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The meter of `balance_by_traffic`. The caller supplies the traffic and the CPU time.
+/// The meter of `balance_by_traffic` or `balance_by_cpu`. The caller supplies the traffic and the
+/// CPU time.
 #[derive(Debug)]
 pub struct SimulatedMeter {
     clock: Arc<dyn Clock>,
@@ -24,6 +26,8 @@ pub struct SimulatedMeter {
     counters: Arc<TrafficCounters>,
     open: BTreeMap<BundleId, Arc<TrafficCounter>>,
     sampler: TrafficSampler,
+    /// For `balance_by_cpu`: the broker, and where it finds the reports of the others.
+    peers: Option<(BrokerId, Arc<dyn LoadStore>)>,
 }
 
 impl SimulatedMeter {
@@ -37,7 +41,19 @@ impl SimulatedMeter {
             sampler: TrafficSampler::new(Arc::clone(&counters)),
             counters,
             open: BTreeMap::new(),
+            peers: None,
         }
+    }
+
+    /// Turns a new meter into that of `balance_by_cpu`.
+    #[must_use]
+    pub fn by_cpu(mut self, broker: BrokerId, store: Arc<dyn LoadStore>) -> Self {
+        self.counters = Arc::new(TrafficCounters::with_work(Arc::clone(&self.clock)));
+        self.sampler = TrafficSampler::new(Arc::clone(&self.counters));
+        self.sampler.cpu_meter = Some(CpuMeter::default());
+        store.collect_uncached();
+        self.peers = Some((broker, store));
+        self
     }
 
     /// Returns the balancer that goes with this meter if the application chooses none.
@@ -57,10 +73,13 @@ impl SimulatedMeter {
         self.open.remove(bundle);
     }
 
-    /// Records traffic of an open bundle.
-    pub fn record(&self, bundle: &BundleId, messages: usize, bytes: usize) {
+    /// Records requests of an open bundle, with the CPU time of their handlers.
+    pub fn record(&self, bundle: &BundleId, messages: usize, bytes: usize, time: Duration) {
         if let Some(counter) = self.open.get(bundle) {
-            counter.record(messages, bytes);
+            match &counter.work {
+                Some(work) => work.record(messages as u64, time),
+                None => counter.record(messages, bytes),
+            }
         }
     }
 
@@ -73,6 +92,11 @@ impl SimulatedMeter {
         cores: f64,
     ) -> (Option<LoadReport>, Duration) {
         let now = self.clock.now();
+        if let (Some(meter), Some((broker, store))) = (&mut self.sampler.cpu_meter, &self.peers)
+            && let Some(members) = protocol.members()
+        {
+            meter.peers = Costs::of_peers(broker, members, &store.profiles());
+        }
         let cpu = Some(CpuSample { time, cores });
         let is_served =
             |bundle: &BundleId, fence| protocol.is_mine(now, bundle) == Mine::Yes { fence };

@@ -1,7 +1,9 @@
 //! Turns counters and CPU time into the load reports of
-//! [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
+//! [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic). With
+//! `balance_by_cpu`, it passes each window on to the [CPU meter](super::cpu_meter).
 
-use super::cpu::CpuSample;
+use super::cpu::{CpuSample, quota};
+use super::cpu_meter::{CpuLoad, CpuMeter, Demand, Presence, Sample, Window, Work, WorkCounter};
 use crate::balance::LeaderBalancer;
 use crate::channel::routing::counters::{Counts, TrafficCounter, TrafficCounters};
 use crate::clock::Tick;
@@ -9,6 +11,7 @@ use crate::ids::{BundleId, Fence, KeyRange};
 use crate::planner::avg::{self, AvgShedder, MEASURED_METRIC};
 use crate::planner::{BundleLoad, LoadReport, Resource, Traffic};
 use std::collections::BTreeMap;
+use std::mem;
 use std::sync::Arc;
 
 /// The application reports the limit of this metric to replace the CPU quota.
@@ -16,7 +19,7 @@ const CPU_METRIC: &str = "cpu";
 
 /// The largest factor by which a measurement is scaled. So a bundle is reported once it has been
 /// open for a quarter of the window.
-const SCALE_MAX: u32 = 4;
+pub(super) const SCALE_MAX: u32 = 4;
 
 /// `avg` without Apache Pulsar's minimum traffic for a move. That minimum suits cheap messages, and
 /// would leave a broker overloaded by a few hundred costly requests per second.
@@ -37,12 +40,24 @@ pub(crate) fn default_balancer() -> LeaderBalancer {
 #[derive(Debug)]
 pub(super) struct TrafficSampler {
     source: Arc<TrafficCounters>,
-    /// Each counter, with its counts of the previous interval.
-    counters: Vec<(Arc<TrafficCounter>, Counts)>,
+    counters: Vec<Tracked>,
     /// The start of the current interval.
     baseline: Option<Baseline>,
     /// The start of the previous one.
     previous_baseline: Option<Baseline>,
+    /// Set if the CPU time of bundles is measured.
+    pub(super) cpu_meter: Option<CpuMeter>,
+    /// Whether the application or the tower layer has ever measured any work.
+    has_work: bool,
+}
+
+/// A counter, with what it counted in the previous interval.
+#[derive(Debug)]
+struct Tracked {
+    counter: Arc<TrafficCounter>,
+    previous: Counts,
+    /// Set if the counter counts work.
+    cpu: Option<Box<(Work, Demand)>>,
 }
 
 /// The clocks at the start of an interval.
@@ -61,6 +76,8 @@ pub(super) struct Measurement {
     unattributed: Traffic,
     /// In cores.
     cpu: Option<Resource>,
+    /// The result of the CPU meter, which replaces `cpu`.
+    cpu_by_bundle: Option<CpuLoad>,
 }
 
 /// The traffic of a bundle that the report omits, averaged over the whole window.
@@ -76,7 +93,15 @@ impl TrafficSampler {
             counters: Vec::new(),
             baseline: None,
             previous_baseline: None,
+            cpu_meter: None,
+            has_work: false,
         }
+    }
+
+    /// Whether bundles get requests, although no work has ever been measured.
+    pub(super) fn misses_requests(&self) -> bool {
+        let is_used = |it: &Tracked| it.counter.topics_min() > 0 || !it.previous.is_zero();
+        !self.has_work && self.counters.iter().any(is_used)
     }
 
     /// Ends an interval and begins the next. The first call returns `None`: the CPU time until
@@ -88,12 +113,24 @@ impl TrafficSampler {
         is_served: impl Fn(&BundleId, Fence) -> bool,
     ) -> Option<Measurement> {
         for counter in self.source.take_added() {
-            self.counters.push((counter, Counts::default()));
+            self.counters.push(Tracked {
+                previous: Counts::default(),
+                cpu: counter.work.is_some().then(Box::default),
+                counter,
+            });
+        }
+        let works = self.counters.iter();
+        let works = works.filter_map(|tracked| tracked.counter.work.as_deref());
+        if self.cpu_meter.is_some() {
+            WorkCounter::collect_running(works.clone());
         }
         let ended = self.baseline.replace(Baseline { at: now, cpu });
         let Some(ended) = ended.filter(|baseline| baseline.at < now) else {
-            for (counter, _) in &self.counters {
-                counter.take();
+            for tracked in &self.counters {
+                tracked.counter.take();
+            }
+            for work in works {
+                self.has_work |= !work.take().is_zero();
             }
             return None;
         };
@@ -104,15 +141,17 @@ impl TrafficSampler {
         let mut handled = Traffic::default();
         let mut departed = Vec::new();
         let mut arrived = Vec::new();
-        for (counter, previous) in &mut self.counters {
+        let mut samples = Vec::new();
+        for tracked in &mut self.counters {
+            let (counts, work) = tracked.take_window();
+            let counter = &tracked.counter;
             let bundle = &counter.bundle;
-            let latest = counter.take();
-            let counts = previous.plus(latest);
-            *previous = latest;
             let traffic = counts.rate_over(window);
             handled = handled + traffic;
             let open_for = now.since(counter.opened_at()).min(window);
-            if !is_served(bundle, counter.fence) {
+            let is_served = is_served(bundle, counter.fence);
+            let mut presence = Presence::Omitted;
+            if !is_served {
                 departed.push(Omitted { bundle, traffic });
             } else if open_for * SCALE_MAX < window {
                 // Its rate would be a guess. It must not be listed as unknown either: the leader
@@ -125,6 +164,18 @@ impl TrafficSampler {
                     ..BundleLoad::default()
                 };
                 measurement.bundles.insert(bundle.clone(), load);
+                presence = Presence::Listed { open_for };
+            }
+            if let Some((_, demand)) = tracked.cpu.as_deref_mut() {
+                self.has_work |= !work.is_zero();
+                let sample = Sample {
+                    bundle,
+                    presence,
+                    work,
+                    messages: counts.messages,
+                    demand,
+                };
+                samples.push((sample, is_served));
             }
         }
         measurement.unattributed =
@@ -132,22 +183,72 @@ impl TrafficSampler {
 
         let listed = measurement.bundles.values().map(|load| load.short_term);
         let reported = listed.sum::<Traffic>() + measurement.unattributed;
-        measurement.cpu = baseline.cpu.zip(cpu).map(|(before, after)| {
+        let process = baseline.cpu.zip(cpu).map(|(before, after)| {
             let time = after.time.saturating_sub(before.time);
-            let cores_used = time.div_duration_f64(window);
-            Resource::new(cores_used * cpu_scale(reported, handled), after.cores)
+            Resource::new(time.div_duration_f64(window), after.cores)
         });
+        let scale = cpu_scale(reported, handled);
+        measurement.cpu = process.map(|cpu| Resource::new(cpu.usage * scale, cpu.limit));
+        if let Some(meter) = &mut self.cpu_meter
+            && let Some(quota) = process.map(|cpu| cpu.limit).or_else(quota)
+        {
+            let window = Window {
+                length: window,
+                used: process.map(|cpu| cpu.usage),
+                quota,
+            };
+            let samples = mark_unattributed(samples, &departed, &arrived);
+            measurement.cpu_by_bundle = Some(meter.measure(window, samples));
+        }
 
-        // Once a bundle is closed, only this list holds its counter. Its last traffic is still
-        // part of the next window.
-        self.counters
-            .retain(|(counter, latest)| Arc::strong_count(counter) > 1 || !latest.is_zero());
+        self.counters.retain(Tracked::is_needed);
         Some(measurement)
     }
 }
 
-/// Sums the traffic of the `bundles` that share keys with one of the `others`.
-fn overlapping_traffic(bundles: &[Omitted<'_>], others: &[Omitted<'_>]) -> Traffic {
+impl Tracked {
+    /// Once a bundle is closed, only the sampler holds its counter. Its last interval is still part
+    /// of the next window.
+    fn is_needed(&self) -> bool {
+        Arc::strong_count(&self.counter) > 1
+            || !self.previous.is_zero()
+            || self.cpu.as_deref().is_some_and(|(work, _)| !work.is_zero())
+    }
+
+    /// Ends an interval, and returns the totals of the last two.
+    fn take_window(&mut self) -> (Counts, Work) {
+        let mut counts = self.counter.take();
+        let mut work = Work::default();
+        if let (Some(counter), Some((previous, _))) = (&self.counter.work, self.cpu.as_deref_mut())
+        {
+            let latest = counter.take();
+            // A request is at least one message, so splits need no `record_traffic`.
+            counts.messages = counts.messages.max(latest.requests());
+            work = mem::replace(previous, latest) + latest;
+        }
+        (mem::replace(&mut self.previous, counts).plus(counts), work)
+    }
+}
+
+/// Marks the omitted bundles that were split or merged. Each sample comes with whether it is served.
+fn mark_unattributed<'a>(
+    samples: Vec<(Sample<'a>, bool)>,
+    departed: &[Omitted<'_>],
+    arrived: &[Omitted<'_>],
+) -> Vec<Sample<'a>> {
+    let (has_parent, has_child) = (overlaps_any(departed), overlaps_any(arrived));
+    let mark = |(mut sample, is_served): (Sample<'a>, bool)| {
+        let overlaps = if is_served { &has_parent } else { &has_child };
+        if matches!(sample.presence, Presence::Omitted) && overlaps(sample.bundle) {
+            sample.presence = Presence::Unattributed;
+        }
+        sample
+    };
+    samples.into_iter().map(mark).collect()
+}
+
+/// Returns a test of whether a bundle shares keys with one of the `others`.
+fn overlaps_any<'a>(others: &'a [Omitted<'a>]) -> impl Fn(&BundleId) -> bool {
     // Both lists can be long, so the others are counted instead of compared. A range overlaps those
     // that start before its end, except for those that have ended by its start.
     let [starts, ends] = [KeyRange::lower, KeyRange::upper].map(|bound| {
@@ -156,11 +257,16 @@ fn overlapping_traffic(bundles: &[Omitted<'_>], others: &[Omitted<'_>]) -> Traff
         keys.sort_unstable();
         keys
     });
-    let overlaps = |bundle: &BundleId| {
+    move |bundle: &BundleId| {
         let start = (bundle.namespace(), bundle.range().lower());
         let end = (bundle.namespace(), bundle.range().upper());
         starts.partition_point(|key| *key < end) > ends.partition_point(|key| *key <= start)
-    };
+    }
+}
+
+/// Sums the traffic of the `bundles` that share keys with one of the `others`.
+fn overlapping_traffic(bundles: &[Omitted<'_>], others: &[Omitted<'_>]) -> Traffic {
+    let overlaps = overlaps_any(others);
     bundles
         .iter()
         .filter(|one| one.traffic != Traffic::default())
@@ -186,7 +292,7 @@ impl Measurement {
         // The application's report may be old, so the measurement decides which bundles are listed.
         let mut rates = Vec::new();
         let mut total = self.unattributed;
-        let given = std::mem::take(&mut report.load.bundles);
+        let given = mem::take(&mut report.load.bundles);
         for (bundle, measured) in self.bundles {
             let mut load = given.get(&bundle).copied().flatten().unwrap_or_default();
             if load.short_term == Traffic::default() {
@@ -207,6 +313,9 @@ impl Measurement {
         let metrics = &mut report.profile.metrics;
         let scores_by_metric = metrics.contains_key(MEASURED_METRIC);
         if report.load.cpu.is_none() && !scores_by_metric {
+            if let Some(load) = self.cpu_by_bundle {
+                return load.add_to(report);
+            }
             let with_limit = |cpu: Resource| Resource::new(cpu.usage, cores.unwrap_or(cpu.limit));
             report.load.cpu = self.cpu.map(with_limit);
         }
@@ -224,7 +333,7 @@ impl Measurement {
 }
 
 /// Removes the metric `cpu` if it only has a limit, and returns that limit.
-fn take_cpu_limit(report: &mut LoadReport) -> Option<f64> {
+pub(super) fn take_cpu_limit(report: &mut LoadReport) -> Option<f64> {
     let metrics = &mut report.profile.metrics;
     let metric = metrics.get(CPU_METRIC)?;
     if metric.usage.is_some() || !metric.bundles.is_empty() {

@@ -1,5 +1,6 @@
 //! The counters behind [`Served::record_traffic`](crate::Served::record_traffic).
 
+use crate::channel::load::cpu_meter::WorkCounter;
 use crate::clock::{Clock, Tick};
 use crate::ids::{BundleId, Fence};
 use crate::planner::Traffic;
@@ -24,6 +25,8 @@ pub(crate) struct TrafficCounter {
     bytes: AtomicU64,
     /// The only key that has been routed to the bundle, [`NO_KEY`] or [`SEVERAL_KEYS`].
     routed_key: AtomicU64,
+    /// `None` unless the broker measures the CPU time of bundles.
+    pub(crate) work: Option<Arc<WorkCounter>>,
 }
 
 impl TrafficCounter {
@@ -71,7 +74,7 @@ impl TrafficCounter {
 /// The traffic between two measurements.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Counts {
-    messages: u64,
+    pub(crate) messages: u64,
     bytes: u64,
 }
 
@@ -104,14 +107,26 @@ impl Counts {
 #[derive(Debug)]
 pub(crate) struct TrafficCounters {
     clock: Arc<dyn Clock>,
+    counts_work: bool,
     /// Guards the counters that the meter has not seen yet. Held to add one or to take all.
     added: Mutex<Vec<Arc<TrafficCounter>>>,
 }
 
 impl TrafficCounters {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        let added = Mutex::default();
-        Self { clock, added }
+        Self {
+            clock,
+            counts_work: false,
+            added: Mutex::default(),
+        }
+    }
+
+    /// Its counters also count requests and CPU time.
+    pub(crate) fn with_work(clock: Arc<dyn Clock>) -> Self {
+        Self {
+            counts_work: true,
+            ..Self::new(clock)
+        }
     }
 
     pub(crate) fn add(&self, bundle: BundleId, fence: Fence) -> Arc<TrafficCounter> {
@@ -122,6 +137,7 @@ impl TrafficCounters {
             messages: AtomicU64::new(0),
             bytes: AtomicU64::new(0),
             routed_key: AtomicU64::new(NO_KEY),
+            work: self.counts_work.then(Arc::default),
         });
         self.added.lock().push(Arc::clone(&counter));
         counter

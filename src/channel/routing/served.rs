@@ -2,13 +2,16 @@
 
 use super::counters::{TrafficCounter, TrafficCounters};
 use crate::channel::hooks::scope::Attachment;
+use crate::channel::load::cpu_meter::{CpuMeasurement, WorkCounter};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
 use std::fmt;
+use std::future::poll_fn;
 use std::mem;
 use std::ops::Deref;
 use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -32,7 +35,7 @@ pub enum Loss {
     Ended,
 }
 
-/// What a store needs to know about the ownership behind a [`Served`].
+/// What a store or the tower layer needs to know about the ownership behind a [`Served`].
 #[derive(Debug)]
 pub struct Ownership<'a, T>(pub &'a Served<T>);
 
@@ -118,12 +121,75 @@ impl<T> Served<T> {
 
     /// Counts messages, and their total size in bytes, towards the load of this bundle. Call it for
     /// what you receive and for what you deliver. It takes no lock, and does nothing unless the
-    /// broker uses [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic).
+    /// broker uses [`balance_by_traffic`](crate::channel::Builder::balance_by_traffic) or
+    /// [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu).
     #[inline]
     pub fn record_traffic(&self, messages: usize, bytes: usize) {
         if let Some(counter) = self.traffic_counter() {
             counter.record(messages, bytes);
         }
+    }
+
+    /// Wraps a future, so that its CPU time counts towards the load of this bundle. It works on any
+    /// runtime, takes no lock, and measures nothing unless the broker uses
+    /// [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu).
+    ///
+    /// - Wrap each request, and each task that you spawn for the bundle. `deedbook-tower` wraps its
+    ///   requests itself. A long task, such as a WebSocket or a job, counts as it goes.
+    /// - If measurements are nested, the time counts once, for the innermost bundle.
+    /// - A request that is dropped, panics or hangs counts with at least the cost of a finished one,
+    ///   so that a stalled broker does not look idle. One that returns has finished, whatever its
+    ///   result. So put a timeout around this future, and not inside it.
+    ///
+    /// The future does not keep the `Served`, so it does not delay `release`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::Served;
+    ///
+    /// async fn handle(shard: Served) {
+    ///     shard.measure_cpu(async { /* answer the request */ }).await;
+    ///     tokio::spawn(shard.measure_cpu(async { /* notify the subscribers */ }));
+    /// }
+    /// ```
+    // A shorter name such as `measure` could hide a method of `T` in an existing program.
+    pub fn measure_cpu<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<T, F> {
+        let mut measurement = self.work_counter().map(CpuMeasurement::for_application);
+        async move {
+            let mut work = pin!(work);
+            let Some(measurement) = &mut measurement else {
+                return work.await;
+            };
+            let output = poll_fn(|context| measurement.run(|| work.as_mut().poll(context))).await;
+            measurement.finish();
+            output
+        }
+    }
+
+    /// Like [`measure_cpu`](Self::measure_cpu), for a closure, which runs on the calling thread. The
+    /// time for which it blocks does not count.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use deedbook::Served;
+    ///
+    /// fn search(shard: &Served<Vec<String>>, word: &str) -> usize {
+    ///     shard.measure_cpu_sync(|| shard.iter().filter(|text| text.contains(word)).count())
+    /// }
+    /// ```
+    pub fn measure_cpu_sync<R>(&self, work: impl FnOnce() -> R) -> R {
+        let Some(mut measurement) = self.work_counter().map(CpuMeasurement::for_application) else {
+            return work();
+        };
+        let output = measurement.run(work);
+        measurement.finish();
+        output
+    }
+
+    fn work_counter(&self) -> Option<&Arc<WorkCounter>> {
+        self.traffic_counter()?.work.as_ref()
     }
 
     #[inline]
@@ -205,6 +271,12 @@ impl<T> Ownership<'_, T> {
         while self.opened().lost().await == Ok(Loss::InDoubt) {
             let _ = self.0.regained().await;
         }
+    }
+
+    /// Returns the measurement for a request, if the broker measures the CPU time of bundles.
+    #[must_use]
+    pub fn measure_request(&self) -> Option<CpuMeasurement> {
+        self.0.work_counter().map(CpuMeasurement::for_layer)
     }
 
     /// Marks a flush as in progress, until the result is dropped.

@@ -7,6 +7,7 @@ pub(super) mod guard;
 mod idle_spread;
 pub(super) mod kept_bundles;
 pub(super) mod legality;
+pub(super) mod metric_load;
 pub(super) mod model;
 pub(super) mod projection;
 pub(super) mod rebalancer;

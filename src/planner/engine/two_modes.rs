@@ -71,17 +71,22 @@ macro_rules! two_modes {
                 constraints: &$crate::planner::Constraints,
                 context: &$crate::planner::Context,
             ) -> $crate::planner::Plan {
+                use $crate::planner::engine::metric_load::MetricLoad;
                 use $crate::planner::engine::model::LastingLoad;
                 use $crate::planner::engine::{draft::Draft, rebalancer::Rebalancer};
-                use $crate::planner::{Mode, score};
+                use $crate::planner::{Mode, Strategy, score};
                 let $config = &self.config;
                 let scoring = $scoring;
                 let weights = scoring.weights;
                 match self.config.mode {
                     Mode::Safe => {
-                        let unsettled = self.unreported.unsettled(load);
+                        // By its definition, `uniform` evens out traffic.
+                        let by_cpu = MetricLoad::of_cpu(load, &context.profiles)
+                            .filter(|_| !matches!(Strategy::$variant, Strategy::Uniform));
+                        let planned = by_cpu.as_ref().map_or(load, |by_cpu| &by_cpu.load);
+                        let unsettled = self.unreported.unsettled(planned);
                         let mut lasting =
-                            LastingLoad::observe(&mut self.estimator, load, weights, context);
+                            LastingLoad::observe(&mut self.estimator, planned, weights, context);
                         lasting.limit_points = scoring.limit_points;
                         let mut rebalancer =
                             Rebalancer::new(&lasting, constraints, weights, &unsettled);
@@ -90,6 +95,9 @@ macro_rules! two_modes {
                         let mut plan = rebalancer.finish();
                         lasting.restore_reported(&mut plan);
                         self.unreported.add(&plan.moves);
+                        if let Some(by_cpu) = &by_cpu {
+                            by_cpu.restore(&mut plan, load);
+                        }
                         plan
                     }
                     Mode::Reference => {

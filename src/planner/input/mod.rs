@@ -5,7 +5,7 @@ pub(super) mod constraints;
 pub(super) mod context;
 pub(super) mod load;
 pub(super) mod newcomers;
-pub(super) mod profile;
+pub(crate) mod profile;
 pub(super) mod score;
 pub(super) mod smoother;
 pub(super) mod traffic;

@@ -3,10 +3,15 @@
 
 use crate::ids::{BrokerId, BundleId, deserialize_bundle_map};
 use crate::planner::BrokerLoad;
+use crate::planner::avg::MEASURED_METRIC;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Marks a report of [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu), whose metric `load`
+/// divides its CPU usage among its bundles. Stored; keep stable.
+pub const CPU_METER_LABEL: &str = "deedbook.cpu";
 
 /// The location or type of a broker, such as `zone` = `eu-1a`.
 pub type Labels = BTreeMap<String, String>;
@@ -67,6 +72,14 @@ pub struct LoadReport {
     pub load: BrokerLoad,
     /// The rest.
     pub profile: Profile,
+}
+
+impl Profile {
+    /// The cores of each bundle, if the broker measures them.
+    pub(crate) fn cpu_by_bundle(&self) -> Option<&Metric> {
+        self.labels.get(CPU_METER_LABEL)?;
+        self.metrics.get(MEASURED_METRIC)
+    }
 }
 
 impl From<BrokerLoad> for LoadReport {

@@ -167,7 +167,7 @@ impl SplitStrategy {
         let mut hits_before = std::mem::take(&mut self.hits);
         let mut candidates = Vec::new();
         let by_usage = if self.considers_usage {
-            usage::oversized(self.estimator.lasting(load).load())
+            usage::oversized(self.estimator.lasting(load).load(), profiles)
         } else {
             BTreeMap::new()
         };

@@ -15,9 +15,11 @@ const POINTS_MIN: f64 = POINTS_MAX / 2.0;
 
 /// Returns the bundles that exceed the share of even the largest broker. Usage is attributed to
 /// bundles as for balancing.
-pub(super) fn oversized(load: &ClusterLoad) -> BTreeMap<BundleId, SplitReason> {
-    let no_metrics = Profiles::new();
-    let reports = Report::all(load, &no_metrics);
+pub(super) fn oversized(
+    load: &ClusterLoad,
+    profiles: &Profiles,
+) -> BTreeMap<BundleId, SplitReason> {
+    let reports = Report::all(load, profiles);
     let dimensions = Dimension::all(&reports, Weights::default(), &BTreeMap::new());
     let mut oversized = BTreeMap::new();
     for dimension in dimensions.iter().filter(|one| one.resource().is_some()) {

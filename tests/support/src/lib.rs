@@ -32,6 +32,8 @@ pub mod vectors;
 mod wait;
 
 pub use ports::{LOOPBACK, free_address, free_port, loopback};
+#[cfg(target_os = "linux")]
+pub use process::use_cpu;
 pub use process::{Process, child_test, output, required_env};
 pub use proxy::Proxy;
 pub use wait::{TIMEOUT, eventually, sleep, until, until_within};

@@ -106,3 +106,12 @@ mod tests {
         super::child_test("absent");
     }
 }
+
+/// Keeps the calling thread busy for this much of its CPU time.
+#[cfg(target_os = "linux")]
+pub fn use_cpu(time: std::time::Duration) {
+    use rustix::time::{ClockId, clock_gettime};
+    let used = || std::time::Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
+    let end = used() + time;
+    while used() < end {}
+}

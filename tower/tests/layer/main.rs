@@ -2,6 +2,8 @@
 #![cfg(test)]
 
 mod chat;
+#[cfg(target_os = "linux")]
+mod cpu;
 mod deployment;
 #[cfg(unix)]
 mod example;

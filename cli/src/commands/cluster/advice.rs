@@ -338,8 +338,9 @@ fn no_report(overview: &Overview) -> Option<Problem> {
         many => format!(" and {}", count(many - 1, "other broker")),
     };
     let text = format!("{}{others} reported no load recently.", first.broker);
-    let advice = "Balancing skips them. Start them with `Builder::balance_by_traffic` or \
-                  `Builder::balance_by`, or call `Channel::report` once a minute.";
+    let advice = "Balancing skips them. Start them with `Builder::balance_by_cpu`, \
+                  `Builder::balance_by_traffic` or `Builder::balance_by`, or call \
+                  `Channel::report` once a minute.";
     Some(problem("no_load_report", text, advice))
 }
 

@@ -2,6 +2,7 @@
 
 mod advice;
 mod balance;
+mod bundle_load;
 mod change;
 mod delete;
 mod drain;

@@ -1,5 +1,6 @@
 //! The state of a cluster in one value: what `status`, `top` and the page show.
 
+use super::bundle_load::{BundleLoad, bundle_loads, measures_cpu};
 use super::health::Hooks;
 use crate::Error;
 use crate::commands::live::connection::Connection;
@@ -155,6 +156,11 @@ pub(super) struct Load {
     pub(super) throughput: f64,
     /// The metrics of the application, by name.
     pub(super) metrics: BTreeMap<String, f64>,
+    #[serde(skip)]
+    pub(super) measures_cpu: bool,
+    /// It can include bundles that have left since the report.
+    #[serde(skip)]
+    pub(super) bundles: BTreeMap<BundleId, BundleLoad>,
 }
 
 /// A transfer or a merge that is being prepared while the owner serves.
@@ -418,6 +424,8 @@ impl Load {
         let metrics = profile.into_iter().flat_map(|profile| &profile.metrics);
         Self {
             metrics: metrics.filter_map(usage).collect(),
+            measures_cpu: profile.is_some_and(measures_cpu),
+            bundles: profile.map(bundle_loads).unwrap_or_default(),
             percent: fullest.map(|(percent, _)| percent),
             resource: fullest.map(|(_, kind)| kind.to_string()),
             message_rate: load.traffic.messages(),

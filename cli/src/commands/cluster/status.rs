@@ -1,6 +1,7 @@
 //! `deedbook cluster ADDRESS status`: the state of a cluster, with what is wrong.
 
 use super::advice::{FAILURE_RECENT, command};
+use super::bundle_load::describe_amount;
 use super::health::Failed;
 use super::observer::Observer;
 use super::outage::Outage;
@@ -23,6 +24,9 @@ const IN_FLIGHT_SHOWN: usize = 20;
 
 /// How many changes that have ended to list.
 const MOVES_SHOWN: usize = 10;
+
+/// How many of the bundles that need the most CPU time to list.
+const BUSIEST_SHOWN: usize = 5;
 
 /// Prints the state. The exit status is 1 if something is wrong, and 2 if the state is unknown.
 pub(super) fn run(address: &Path, printer: &mut Printer<'_>) -> Result<Exit, Error> {
@@ -55,6 +59,7 @@ impl Display for Overview {
         if !self.brokers.is_empty() {
             write!(f, "\n{}", brokers(&self.brokers))?;
         }
+        self.write_busiest(f)?;
         if !self.balancing {
             let switch_on = command(&self.address, &["balance", "on"]);
             writeln!(
@@ -101,6 +106,24 @@ impl Display for Overview {
 }
 
 impl Overview {
+    fn write_busiest(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let mut busiest = Vec::new();
+        for row in &self.brokers {
+            let measured = row.load.iter().filter(|load| load.measures_cpu);
+            let bundles = measured.flat_map(|load| &load.bundles);
+            busiest.extend(bundles.map(|(bundle, load)| (load, bundle, &row.broker)));
+        }
+        busiest.retain(|(load, ..)| load.amount > 0.0);
+        busiest.sort_by(|a, b| b.0.amount.total_cmp(&a.0.amount));
+        if !busiest.is_empty() {
+            writeln!(f, "\nBusiest bundles in the last reports")?;
+        }
+        for (load, bundle, broker) in busiest.into_iter().take(BUSIEST_SHOWN) {
+            writeln!(f, "  {load}  {bundle} on {broker}")?;
+        }
+        Ok(())
+    }
+
     /// The protocol version, and which brokers keep it from being raised.
     pub(super) fn describe_protocol_version(&self) -> String {
         let text = format!("The cluster uses protocol version {}.", self.rules);
@@ -262,11 +285,10 @@ pub(super) fn brokers(brokers: &[Broker]) -> Grid<'_, &Broker> {
 fn usage(load: &Load) -> String {
     let resource = load.percent.zip(load.resource.as_ref());
     let resource = resource.map(|(percent, resource)| format!("{percent:.0} % {resource}"));
-    let metrics = load.metrics.iter().map(|(name, amount)| {
-        let amount = match amount.abs() {
-            ..100.0 => ((amount * 1000.0).round() / 1000.0).to_string(),
-            _ => rate(*amount),
-        };
+    let metrics = load.metrics.iter();
+    let metrics = metrics.filter(|(name, _)| !load.measures_cpu || *name != "load");
+    let metrics = metrics.map(|(name, amount)| {
+        let amount = describe_amount(*amount);
         match name.as_str() {
             "load" => amount,
             name => format!("{amount} {name}"),

@@ -1,5 +1,6 @@
 //! `deedbook cluster ADDRESS who`: which broker serves something, or served it then.
 
+use super::bundle_load::BundleLoad;
 use super::health::Unserved;
 use super::observer::Observer;
 use super::overview::{Overview, Role};
@@ -21,6 +22,8 @@ use serde::Serialize;
 use std::fmt;
 
 /// Show who serves a topic, bundle, key or namespace, since when, and with which fencing token
+///
+/// With `balance_by_cpu` or `balance_by`, it also shows the load of each bundle.
 #[derive(Debug, Args)]
 pub(super) struct Who {
     /// Topic (persistent://acme/orders/eu), bundle, namespace (acme/orders), or a key in one
@@ -67,6 +70,8 @@ struct Ownership {
     since: Option<UnixTime>,
     position: u64,
     fence: Option<u64>,
+    /// Its load in the last report of its broker.
+    load: Option<BundleLoad>,
     #[serde(skip)]
     record: Record,
 }
@@ -110,6 +115,10 @@ impl Who {
             let mut brokers = now.iter().flat_map(|now| &now.brokers);
             brokers.any(|row| row.role == Role::Dead && row.session == session)
         };
+        let load = |bundle: &BundleId, broker: &BrokerId| {
+            let row = now?.brokers.iter().find(|row| row.broker == *broker)?;
+            row.load.as_ref()?.bundles.get(bundle).copied()
+        };
         let describe = |(bundle, row): (&BundleId, &Row)| {
             let holder = row.record.holder();
             let offer = offer_of(table, bundle);
@@ -134,6 +143,7 @@ impl Who {
                 since: times.at(began),
                 position: began.get(),
                 fence: Some(row.fence.get()).filter(|fence| *fence > 0),
+                load: holder.and_then(|holder| load(bundle, &holder.broker)),
                 record: row.record.clone(),
             }
         };
@@ -216,7 +226,11 @@ impl fmt::Display for Answer {
         };
         if let [only] = self.bundles.as_slice() {
             let since = format!("since {}", only.since(known_from));
-            return writeln!(f, "{}", only.sentence(verb, &since));
+            writeln!(f, "{}", only.sentence(verb, &since))?;
+            return match only.load {
+                Some(load) => writeln!(f, "Its load is {load}."),
+                None => Ok(()),
+            };
         }
         let record = |row: &Ownership| {
             let condition = match &row.unserved {
@@ -230,11 +244,14 @@ impl fmt::Display for Answer {
                 row.offer_suffix()
             )
         };
-        let table = Grid::new(&self.bundles)
+        let mut table = Grid::new(&self.bundles)
             .name("bundle", |row| &row.bundle)
             .text("record", record)
             .text("since", |row| row.since(known_from))
             .number("fence", |row| or_dash(row.fence));
+        if self.bundles.iter().any(|row| row.load.is_some()) {
+            table = table.number("load", |row| or_dash(row.load));
+        }
         write!(f, "{}\n{table}", self.asked)
     }
 }

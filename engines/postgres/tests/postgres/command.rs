@@ -2,6 +2,7 @@
 
 use crate::brokers::{Brokers, LONG};
 use crate::faults::append;
+use deedbook::planner::{LoadReport, Resource};
 use deedbook::testing::conformance::broker;
 use deedbook_cli::Status;
 use deedbook_test_support::postgres::{PASSWORD, Postgres, connect, options};
@@ -50,6 +51,33 @@ fn operator_inspects_and_steers_a_cluster() {
         run(&["cluster", "--no-such-flag", &url, &url]).0,
         Status::Unusable
     );
+}
+
+#[test]
+fn operator_sees_the_cpu_time_of_each_bundle() {
+    let server = Postgres::start();
+    let url = server.url();
+    let brokers = Brokers::start(&url, LONG);
+    let bundle = &brokers.bundles[0];
+    let owns = |channel: &&deedbook::Channel| channel.owned().contains(bundle);
+    let owner = brokers.channels.iter().find(owns).unwrap();
+    let mut report = LoadReport::new()
+        .amounts("load", [(bundle.clone(), 0.25)])
+        .label("deedbook.cpu", "1 0 0 0");
+    report.load.cpu = Some(Resource::new(0.5, 2.0));
+    owner.report(report);
+
+    let line = format!("0.250 cores  {bundle} on {}", owner.status().broker);
+    let status = || run(&["cluster", &url]).1;
+    until("the status lists the bundle", || status().contains(&line));
+    assert!(status().contains("25 % cpu\n"), "{}", status());
+    let name = bundle.to_string();
+    for subject in [&name, bundle.namespace().as_str()] {
+        assert!(succeeds(&["cluster", &url, "who", subject]).contains("0.250 cores"));
+    }
+    let json = succeeds(&["cluster", &url, "who", &name, "--json"]);
+    let json: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["bundles"][0]["load"], 0.25);
 }
 
 #[test]

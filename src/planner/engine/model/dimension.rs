@@ -1,5 +1,6 @@
 //! One number to balance by: a resource, a metric of the application, or the count of bundles.
 
+use super::scoring::MEASURED_METRIC;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::input::score;
 use crate::planner::{
@@ -22,6 +23,8 @@ pub(in crate::planner) struct Report<'a> {
     pub(in crate::planner) id: &'a BrokerId,
     pub(in crate::planner) load: &'a BrokerLoad,
     pub(in crate::planner) profile: Option<&'a Profile>,
+    /// The parts of its CPU usage, if it measures them. They replace the guess from traffic.
+    pub(in crate::planner) cpu_by_bundle: Option<&'a Metric>,
 }
 
 /// One number to balance by.
@@ -78,7 +81,13 @@ impl<'a> Report<'a> {
     pub(in crate::planner) fn all(load: &'a ClusterLoad, profiles: &'a Profiles) -> Vec<Self> {
         let report = |(id, load)| {
             let profile = profiles.get(id).map(|profile| &**profile);
-            Self { id, load, profile }
+            let cpu_by_bundle = profile.and_then(Profile::cpu_by_bundle);
+            Self {
+                id,
+                load,
+                profile,
+                cpu_by_bundle,
+            }
         };
         load.brokers.iter().map(report).collect()
     }
@@ -86,6 +95,11 @@ impl<'a> Report<'a> {
     /// Returns the value of a label.
     pub(in crate::planner) fn label(&self, key: &str) -> Option<&'a str> {
         self.profile?.labels.get(key).map(String::as_str)
+    }
+
+    /// Whether a metric is a number of its own, and does not just divide the CPU usage.
+    fn is_own_metric(&self, name: &str) -> bool {
+        self.cpu_by_bundle.is_none() || name != MEASURED_METRIC
     }
 
     /// Whether it has enough data to be used. A broker that owns bundles and reports none of the
@@ -124,10 +138,11 @@ impl Dimension {
         let resources = weights.counted();
         let resources =
             resources.map(|(kind, weight)| (kind.to_string(), Source::Resource(kind), weight));
-        let profiles = reports.iter().filter_map(|report| report.profile);
-        let names: BTreeSet<_> = profiles
-            .flat_map(|profile| profile.metrics.keys())
-            .collect();
+        let mut names = BTreeSet::new();
+        for report in reports {
+            let reported = report.profile.into_iter().flat_map(|it| it.metrics.keys());
+            names.extend(reported.filter(|name| report.is_own_metric(name)));
+        }
         let weight = |name| metric_weights.get(name).copied().unwrap_or(1.0);
         let metrics = names.into_iter().filter(|name| weight(*name) > 0.0);
         let metrics = metrics.map(|name| (name.clone(), Source::Metric, weight(name)));
@@ -139,6 +154,13 @@ impl Dimension {
             all.extend(Self::new(("bundles".into(), Source::Count, 1.0), reports));
         }
         all
+    }
+
+    /// Returns the CPU usage, if any broker measures it by bundle.
+    pub(in crate::planner) fn measured_cpu(reports: &[Report<'_>]) -> Option<Self> {
+        reports.iter().find_map(|report| report.cpu_by_bundle)?;
+        let kind = ResourceKind::Cpu;
+        Self::new((kind.to_string(), Source::Resource(kind), 1.0), reports)
     }
 
     /// Returns the four rates of traffic. They are estimated, but add nothing to a score.
@@ -195,7 +217,7 @@ impl Dimension {
         let known = reports
             .iter()
             .filter_map(|report| Some((report, new.usage(report)?)));
-        let known: Vec<_> = known.collect();
+        let mut known: Vec<_> = known.collect();
         known.first()?;
         new.limit = score::average(reports.iter().filter_map(|report| new.limit_of(report)));
         new.has_limit = new.limit > 0.0;
@@ -207,7 +229,14 @@ impl Dimension {
             new.metric(report)
                 .is_some_and(|metric| !metric.bundles.is_empty())
         };
-        new.rates = (!reports.iter().any(lists)).then(|| Rates::fit(source, &known));
+        let is_measured = |report| new.measured(report).is_some();
+        let is_inferred = !known.iter().all(|it| is_measured(it.0)) && !reports.iter().any(lists);
+        // While a cluster changes its meter, the brokers may count their traffic differently.
+        let is_guide = |report| !is_measured(report) && report.traffic() != Traffic::default();
+        if reports.iter().any(is_measured) && reports.iter().any(is_guide) {
+            known.retain(|it| is_guide(it.0));
+        }
+        new.rates = is_inferred.then(|| Rates::fit(source, &known));
         Some(new)
     }
 
@@ -279,6 +308,9 @@ impl Dimension {
         if let Source::Traffic(rate) = self.source {
             return sound(rate.of(traffic?));
         }
+        if let Some(measured) = self.measured(report) {
+            return sound(*measured.bundles.get(bundle)?);
+        }
         sound(match self.rates {
             Some(Rates([.., each])) if each > 0.0 => each,
             Some(rates) => rates.usage_for(traffic?, 1),
@@ -296,7 +328,13 @@ impl Dimension {
 
     fn metric<'a>(&self, report: &Report<'a>) -> Option<&'a Metric> {
         let profile = report.profile.filter(|_| self.source == Source::Metric)?;
-        profile.metrics.get(&self.name)
+        let metric = profile.metrics.get(&self.name);
+        metric.filter(|_| report.is_own_metric(&self.name))
+    }
+
+    fn measured<'a>(&self, report: &Report<'a>) -> Option<&'a Metric> {
+        let is_cpu = self.source == Source::Resource(ResourceKind::Cpu);
+        report.cpu_by_bundle.filter(|_| is_cpu)
     }
 }
 

@@ -20,6 +20,8 @@ const SINGLE_REPORT_ERROR: f64 = 2.0;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Estimator {
     dimensions: Vec<String>,
+    /// Whether measured CPU time stands in for traffic. A history in the other unit is useless.
+    is_cpu_measured: bool,
     /// One for each dimension.
     trends: Vec<Trend>,
     tracks: BTreeMap<BrokerId, Track>,
@@ -77,6 +79,17 @@ type Departed = IdMap<BundleId, Departure>;
 impl Estimator {
     pub(in crate::planner) const fn noise(&self) -> f64 {
         self.noise
+    }
+
+    /// Starts again if the cluster has begun or ceased to measure CPU time by bundle.
+    pub(super) fn follow_meter(&mut self, reports: &[Report<'_>]) {
+        let is_cpu_measured = reports.iter().any(|it| it.cpu_by_bundle.is_some());
+        if !reports.is_empty() && is_cpu_measured != self.is_cpu_measured {
+            *self = Self {
+                is_cpu_measured,
+                ..Self::default()
+            };
+        }
     }
 
     /// Records one round of reports, which are sorted by name. Returns a node for each usable one.

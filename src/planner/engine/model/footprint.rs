@@ -1,6 +1,7 @@
 //! The part of a broker's report that moves with one bundle.
 
 use super::dimension::{Dimension, Report};
+use super::scoring::MEASURED_METRIC;
 use super::series::INFERENCE_FACTOR_MAX;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{
@@ -83,8 +84,8 @@ impl Footprint {
     ) {
         load.bundles.remove(bundle);
         self.change_totals(load, -1.0);
-        if let Some(profile) = profile.filter(|_| !self.metrics.is_empty()) {
-            self.change_metrics(bundle, Arc::make_mut(profile), -1.0);
+        if let Some(profile) = profile {
+            self.change_metrics(bundle, profile, -1.0);
         }
     }
 
@@ -92,9 +93,7 @@ impl Footprint {
     pub(crate) fn add(&self, bundle: &BundleId, load: &mut BrokerLoad, profile: &mut Arc<Profile>) {
         load.bundles.insert(bundle.clone(), self.load);
         self.change_totals(load, 1.0);
-        if !self.metrics.is_empty() {
-            self.change_metrics(bundle, Arc::make_mut(profile), 1.0);
-        }
+        self.change_metrics(bundle, profile, 1.0);
     }
 
     fn change_totals(&self, load: &mut BrokerLoad, sign: f64) {
@@ -110,9 +109,16 @@ impl Footprint {
         }
     }
 
-    fn change_metrics(&self, bundle: &BundleId, profile: &mut Profile, sign: f64) {
-        for moved in &self.metrics {
-            let metric = profile.metrics.entry(moved.name.clone()).or_default();
+    fn change_metrics(&self, bundle: &BundleId, profile: &mut Arc<Profile>, sign: f64) {
+        let cpu = self.resources.iter().find(|it| it.0 == ResourceKind::Cpu);
+        let cpu = profile.cpu_by_bundle().and(cpu).map(|it| MetricAmount {
+            name: MEASURED_METRIC.to_owned(),
+            amount: it.1,
+            is_listed: true,
+        });
+        for moved in self.metrics.iter().chain(&cpu) {
+            let metrics = &mut Arc::make_mut(profile).metrics;
+            let metric = metrics.entry(moved.name.clone()).or_default();
             if !moved.is_listed {
                 metric.usage.get_or_insert(0.0);
             } else if sign > 0.0 {

@@ -43,6 +43,7 @@ impl<'a> LastingLoad<'a> {
         weights: Weights,
         context: &Context,
     ) -> Self {
+        estimator.follow_meter(&Report::all(reported, &context.profiles));
         let reported = reported.with_totals();
         let reports = Report::all(&reported, &NO_METRICS);
         let mut dimensions = Vec::from(Dimension::of_traffic());

@@ -75,12 +75,15 @@ impl Scoring {
     }
 }
 
-/// Returns the metric `load`, or else the first by name. `None` if there is none, or if the reports
-/// have both resource usage and traffic.
+/// Returns the CPU usage if it is measured by bundle. Otherwise returns the metric `load`, or else
+/// the first by name, unless the reports have both resource usage and traffic.
 pub(in crate::planner) fn substitute_metric(
     reports: &[Report<'_>],
     weights: Weights,
 ) -> Option<Dimension> {
+    if let Some(cpu) = Dimension::measured_cpu(reports) {
+        return Some(cpu);
+    }
     if has_scores(reports, weights) && has_traffic(reports) {
         return None;
     }

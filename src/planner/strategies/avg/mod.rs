@@ -3,12 +3,10 @@
 
 // Where to read: `safe` has one round of the default mode, and `reference` one of Apache Pulsar.
 // Both rank the brokers into a `pair` at a time, ask `hits` whether the pair is due, compute an
-// `amount`, and let `select` choose the bundles. `metric` translates reports that lack resource
-// usage or traffic.
+// `amount`, and let `select` choose the bundles.
 mod amount;
 mod config;
 mod hits;
-mod metric;
 mod pair;
 mod reference;
 mod safe;
@@ -18,16 +16,17 @@ pub(crate) use crate::planner::engine::model::MEASURED_METRIC;
 pub use crate::planner::{Mode, Weights};
 pub use config::Config;
 pub use hits::HitCounts;
+pub(in crate::planner) use safe::Basis;
 
 use crate::ids::BrokerId;
+use crate::planner::engine::metric_load::MetricLoad;
 use crate::planner::engine::model::{Estimator, LastingLoad, Scoring};
 use crate::planner::engine::two_modes::with_settings;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::placement::ByLoad;
 use crate::planner::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder};
 use hits::HitCounter;
-use metric::MetricLoad;
-use safe::{Basis, Round};
+use safe::Round;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Pairs the most loaded broker with the least loaded one, the second with the second, and so on.
@@ -125,12 +124,13 @@ impl AvgShedder {
     }
 
     /// Plans one round without remembering its moves.
-    pub(crate) fn decide_safely(
+    pub(in crate::planner) fn decide_safely(
         &mut self,
         lasting: &LastingLoad<'_>,
         constraints: &Constraints,
+        basis: Basis,
     ) -> Plan {
-        Round::new(self, lasting, constraints, Basis::Resources).plan()
+        Round::new(self, lasting, constraints, basis).plan()
     }
 
     /// Restarts the counts of all brokers of a changed plan.

@@ -31,7 +31,7 @@ const TOLERANCE: f64 = 1.0 / 3.0;
 
 /// What a round balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Basis {
+pub(in crate::planner) enum Basis {
     /// Resources score the brokers, and traffic sizes the bundles.
     Resources,
     /// A metric does both.

@@ -9,6 +9,8 @@ mod state;
 pub use config::Config;
 
 use crate::planner::avg::AvgShedder;
+use crate::planner::avg::Basis;
+use crate::planner::engine::metric_load::MetricLoad;
 use crate::planner::engine::model::LastingLoad;
 use crate::planner::{
     ClusterLoad, Constraints, Context, Error, Mode, PairVerdict, Placement, Plan, SearchVerdict,
@@ -119,18 +121,26 @@ impl Shedder for GlobalPlanner {
         constraints: &Constraints,
         context: &Context,
     ) -> Plan {
-        let mut lasting = self.avg.observe(load, context);
+        let by_cpu = MetricLoad::of_cpu(load, &context.profiles);
+        let (planned, basis) = match &by_cpu {
+            Some(by_cpu) => (&by_cpu.load, Basis::Metric { has_limit: true }),
+            None => (load, Basis::Resources),
+        };
+        let mut lasting = self.avg.observe(planned, context);
         // The search ranks plans by the sum of squares.
         lasting.equalizes_scores = false;
         // Its tolerance is a fixed number of points, so the thresholds must be too.
         lasting.uses_level = false;
-        let mut plan = self.avg.decide_safely(&lasting, constraints);
+        let mut plan = self.avg.decide_safely(&lasting, constraints, basis);
         if plan.pairs.iter().any(PairVerdict::is_due) {
             self.search(&lasting, constraints, &mut plan);
             self.avg.reset_hits(&plan);
         }
         lasting.restore_reported(&mut plan);
         self.avg.await_reports(&plan);
+        if let Some(by_cpu) = &by_cpu {
+            by_cpu.restore(&mut plan, load);
+        }
         plan
     }
 }

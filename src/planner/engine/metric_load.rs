@@ -1,6 +1,7 @@
-//! Balancing by a metric of the application, where the reports lack resource usage or traffic.
+//! Lets a strategy that plans by resource usage and traffic balance a single number: a metric of the
+//! application, or the CPU time that brokers measure by bundle.
 //!
-//! The metric replaces both: it scores the brokers, and it sizes the bundles.
+//! The number replaces both: it scores the brokers, and it sizes the bundles.
 
 use crate::planner::engine::model::{Dimension, Report, substitute_metric};
 use crate::planner::{
@@ -9,35 +10,50 @@ use crate::planner::{
 };
 
 /// A cluster with one metric in place of CPU usage and message rates.
-pub(super) struct MetricLoad {
-    pub(super) load: ClusterLoad,
+pub(in crate::planner) struct MetricLoad {
+    pub(in crate::planner) load: ClusterLoad,
     /// The score of every broker if all were equally loaded, in points.
     level: f64,
     name: String,
-    pub(super) has_limit: bool,
+    pub(in crate::planner) has_limit: bool,
 }
 
 impl MetricLoad {
     /// Returns `None` if no metric is a [substitute](substitute_metric) in these reports.
-    pub(super) fn new(load: &ClusterLoad, profiles: &Profiles, weights: Weights) -> Option<Self> {
+    pub(in crate::planner) fn new(
+        load: &ClusterLoad,
+        profiles: &Profiles,
+        weights: Weights,
+    ) -> Option<Self> {
         let reports = Report::all(load, profiles);
         let metric = substitute_metric(&reports, weights)?;
+        Some(Self::convert(load, &reports, metric))
+    }
+
+    /// Returns `None` unless a broker measures the CPU time of its bundles.
+    pub(in crate::planner) fn of_cpu(load: &ClusterLoad, profiles: &Profiles) -> Option<Self> {
+        let reports = Report::all(load, profiles);
+        let cpu = Dimension::measured_cpu(&reports)?;
+        Some(Self::convert(load, &reports, cpu))
+    }
+
+    fn convert(load: &ClusterLoad, reports: &[Report<'_>], metric: Dimension) -> Self {
         let convert = |report: &Report<'_>| (report.id.clone(), convert(report, &metric));
         let mut converted: ClusterLoad = reports.iter().map(convert).collect();
         converted.recently_moved.clone_from(&load.recently_moved);
         let gauges = || converted.brokers.values().filter_map(|broker| broker.cpu);
         let usage: f64 = gauges().map(|gauge| gauge.usage).sum();
         let limit: f64 = gauges().map(|gauge| gauge.limit).sum();
-        Some(Self {
+        Self {
             level: 100.0 * usage / limit,
             load: converted,
             name: metric.name,
             has_limit: metric.has_limit,
-        })
+        }
     }
 
     /// Removes the substitute values from a plan, so that it shows no unreported rates.
-    pub(super) fn restore(&self, plan: &mut Plan, reported: &ClusterLoad) -> Findings {
+    pub(in crate::planner) fn restore(&self, plan: &mut Plan, reported: &ClusterLoad) -> Findings {
         for planned in &mut plan.moves {
             let owner = reported.brokers.get(&planned.from);
             let bundle = owner.and_then(|owner| *owner.bundles.get(&planned.bundle)?);
@@ -61,6 +77,7 @@ impl MetricLoad {
 
     /// Replaces the reasons whose sentences speak of messages.
     fn reword(&self, verdict: &mut BrokerVerdict, points: f64) {
+        verdict.amount = None;
         if let Some(
             StopReason::BelowMinimum { .. }
             | StopReason::NoBundleFits { .. }
@@ -102,6 +119,8 @@ fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
         cpu: usage.map(|usage| Resource::new(usage, 100.0 / metric.slope(report))),
         traffic: traffic(usage.unwrap_or(0.0)),
         bundles: bundles.collect(),
+        age: report.load.age,
+        since_unload: report.load.since_unload,
         ..BrokerLoad::default()
     }
 }

@@ -1,0 +1,207 @@
+//! Counts the requests and the CPU time of one ownership of a bundle.
+
+use super::stopwatch::{self, Account, Lap};
+use std::ops::Add;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The totals since the last measurement. [`Work`] describes them; here, times are nanoseconds.
+#[derive(Debug, Default)]
+pub(crate) struct WorkCounter {
+    /// How many measurements have been taken.
+    interval: AtomicU64,
+    /// Whether the tower layer has run a request. What the application measures itself is then a
+    /// part of a request, or background work. As a request of its own, it would lower their cost.
+    has_layer: AtomicBool,
+    requests: AtomicU64,
+    finished: AtomicU64,
+    steps: AtomicU64,
+    time: AtomicU64,
+    finished_time: AtomicU64,
+    failed_time: AtomicU64,
+}
+
+/// What was measured for a bundle. Times are CPU seconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(crate) struct Work {
+    /// The requests that began. Counting them then also covers those that hang forever.
+    pub(super) requests: f64,
+    /// The requests that succeeded.
+    pub(super) finished: f64,
+    /// How often other work was started, or a long task was woken.
+    pub(super) steps: f64,
+    pub(super) time: f64,
+    /// The whole time of the requests that succeeded, and of those that failed or were dropped.
+    pub(super) finished_time: f64,
+    pub(super) failed_time: f64,
+}
+
+/// The measurement of one request, future or closure. Unless [`finish`](Self::finish) is called,
+/// it has failed. It does not delay the release of its bundle.
+#[derive(Debug)]
+pub struct CpuMeasurement {
+    counter: Arc<WorkCounter>,
+    is_request: bool,
+    /// The interval in which it first ran outside any other measurement of its bundle.
+    began: Option<u64>,
+    is_finished: bool,
+    nanos: u64,
+}
+
+/// Stops the stopwatch, also in a panic.
+struct Running<'a> {
+    measurement: &'a mut CpuMeasurement,
+    interrupted: Lap,
+}
+
+impl WorkCounter {
+    fn account(&self) -> Account {
+        std::ptr::from_ref(self).addr()
+    }
+
+    /// Adds the time that threads have spent in polls and closures that have not returned yet.
+    pub(crate) fn collect_running<'a>(counters: impl Iterator<Item = &'a Self> + Clone) {
+        stopwatch::collect_running(|account| {
+            let counter = counters.clone().find(|it| it.account() == account)?;
+            Some(&counter.time)
+        });
+    }
+
+    /// Records finished requests that took this much virtual time together.
+    #[cfg(feature = "sim")]
+    pub(crate) fn record(&self, requests: u64, time: Duration) {
+        self.requests.fetch_add(requests, Relaxed);
+        self.finished.fetch_add(requests, Relaxed);
+        for total in [&self.time, &self.finished_time] {
+            total.fetch_add(time.as_nanos() as u64, Relaxed);
+        }
+    }
+
+    /// Returns what was counted since the last call.
+    pub(crate) fn take(&self) -> Work {
+        let count = |total: &AtomicU64| total.swap(0, Relaxed) as f64;
+        let time = |total: &AtomicU64| Duration::from_nanos(total.swap(0, Relaxed)).as_secs_f64();
+        self.interval.fetch_add(1, Relaxed);
+        Work {
+            requests: count(&self.requests),
+            finished: count(&self.finished),
+            steps: count(&self.steps),
+            time: time(&self.time),
+            finished_time: time(&self.finished_time),
+            failed_time: time(&self.failed_time),
+        }
+    }
+}
+
+impl Work {
+    pub(crate) const fn requests(&self) -> u64 {
+        self.requests as u64
+    }
+
+    pub(crate) fn is_zero(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Turns the totals into rates. Times become cores.
+    pub(super) fn rate_over(self, time: Duration) -> Self {
+        self.combine(self, |total, _| total / time.as_secs_f64())
+    }
+
+    fn combine(self, other: Self, with: impl Fn(f64, f64) -> f64) -> Self {
+        Self {
+            requests: with(self.requests, other.requests),
+            finished: with(self.finished, other.finished),
+            steps: with(self.steps, other.steps),
+            time: with(self.time, other.time),
+            finished_time: with(self.finished_time, other.finished_time),
+            failed_time: with(self.failed_time, other.failed_time),
+        }
+    }
+}
+
+impl Add for Work {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        self.combine(other, Add::add)
+    }
+}
+
+impl CpuMeasurement {
+    pub(crate) fn for_application(counter: &Arc<WorkCounter>) -> Self {
+        Self::new(counter, !counter.has_layer.load(Relaxed))
+    }
+
+    pub(crate) fn for_layer(counter: &Arc<WorkCounter>) -> Self {
+        counter.has_layer.store(true, Relaxed);
+        Self::new(counter, true)
+    }
+
+    fn new(counter: &Arc<WorkCounter>, is_request: bool) -> Self {
+        Self {
+            counter: Arc::clone(counter),
+            is_request,
+            began: None,
+            is_finished: false,
+            nanos: 0,
+        }
+    }
+
+    /// Whether it began within the window of the next report. Anything older is a long task, such
+    /// as a connection, whose total says nothing about the cost of a request.
+    fn is_recent(&self) -> bool {
+        let interval = self.counter.interval.load(Relaxed);
+        self.began.is_some_and(|began| interval <= began + 1)
+    }
+
+    /// Runs a part of the work, such as one poll, and charges its CPU time to the bundle.
+    #[inline]
+    pub fn run<R>(&mut self, part: impl FnOnce() -> R) -> R {
+        let _running = self.resume();
+        part()
+    }
+
+    fn resume(&mut self) -> Option<Running<'_>> {
+        let counter = &*self.counter;
+        let interrupted = stopwatch::start(counter.account())?;
+        if self.began.is_none() && self.is_request {
+            counter.requests.fetch_add(1, Relaxed);
+        } else if !self.is_recent() {
+            counter.steps.fetch_add(1, Relaxed);
+        }
+        self.began.get_or_insert(counter.interval.load(Relaxed));
+        Some(Running {
+            measurement: self,
+            interrupted,
+        })
+    }
+
+    /// Records that the work has succeeded. More of it can follow, such as the body of a response.
+    pub fn finish(&mut self) {
+        self.is_finished = true;
+        if self.is_request && self.is_recent() {
+            self.counter.finished.fetch_add(1, Relaxed);
+        }
+    }
+}
+
+impl Drop for CpuMeasurement {
+    fn drop(&mut self) {
+        if self.is_recent() {
+            let total = match self.is_finished {
+                true => &self.counter.finished_time,
+                false => &self.counter.failed_time,
+            };
+            total.fetch_add(self.nanos, Relaxed);
+        }
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        let nanos = stopwatch::stop(self.interrupted);
+        self.measurement.nanos += nanos;
+        self.measurement.counter.time.fetch_add(nanos, Relaxed);
+    }
+}

@@ -1,0 +1,73 @@
+//! What a bundle would use if all its requests finished.
+//!
+//! A broker whose storage is slow or fails uses little CPU. It would look idle and get more bundles,
+//! so a request that does not finish counts with the cost of one that does.
+//!
+//! Only requests that arrive can count. If clients send fewer because each waits for its last
+//! response, the bundle looks lighter. So does one that has failed ever since it was opened, except
+//! for some cheap requests.
+
+use super::counter::Work;
+
+/// A bundle is healthy in a window in which this share of its requests finish.
+const HEALTHY_SHARE: f64 = 0.9;
+
+/// Unfinished requests raise a bundle to at most this share of its broker's capacity, or to what it
+/// used when it was last healthy. Retries and cancelled long polls can outnumber the real requests
+/// many times, and a leader may split a bundle that exceeds a quarter.
+const ESTIMATE_SHARE_MAX: f64 = 0.24;
+
+/// What is remembered of one ownership of a bundle.
+#[derive(Debug, Default)]
+pub(crate) struct Demand {
+    /// The CPU seconds of a finished request, with its overhead, when one last finished.
+    cost: Option<f64>,
+    healthy: Healthy,
+}
+
+/// The last healthy window. In an outage the requests that still finish are the cheap ones, such as
+/// those that are rejected, so their cost alone would not keep the load up.
+#[derive(Debug, Default)]
+struct Healthy {
+    requests: f64,
+    cost: f64,
+    used: f64,
+}
+
+/// What the bundles of a broker have in common in one window.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Conditions {
+    /// The CPU seconds for each request or step that no measurement covers.
+    pub(super) overhead: f64,
+    /// The cost of a request, for a bundle that has never finished one.
+    pub(super) usual_cost: f64,
+    /// In cores.
+    pub(super) capacity: f64,
+}
+
+impl Demand {
+    /// Records the rates of a window, and returns the cores that the bundle needs.
+    pub(super) fn observe(&mut self, work: Work, conditions: Conditions) -> f64 {
+        let Conditions { overhead, .. } = conditions;
+        let Work { requests, .. } = work;
+        let used = work.time + overhead * (requests + work.steps);
+        if work.finished > 0.0 {
+            self.cost = Some(work.finished_time / work.finished + overhead);
+        }
+        let cost = self.cost.unwrap_or(conditions.usual_cost);
+        if requests > 0.0 && work.finished >= HEALTHY_SHARE * requests {
+            self.healthy = Healthy {
+                requests,
+                cost,
+                used,
+            };
+        }
+
+        // The healthy cost may be long out of date, so it can keep the load but not raise it.
+        let as_before = requests.min(self.healthy.requests) * self.healthy.cost;
+        let needed = (requests * cost).max(as_before);
+        let spent = work.finished_time + work.failed_time + overhead * requests;
+        let ceiling = (ESTIMATE_SHARE_MAX * conditions.capacity).max(self.healthy.used);
+        (used + needed - spent).min(ceiling).max(used)
+    }
+}

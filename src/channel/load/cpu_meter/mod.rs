@@ -1,0 +1,195 @@
+//! The meter of [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu): divides the CPU time
+//! of a process among its bundles.
+//!
+//! A bundle's load has three parts:
+//!
+//! 1. The time of its own work, from [`counter`] and [`stopwatch`].
+//! 2. Its share of the *rest*, which is the time of the process outside all measurements: sockets,
+//!    parsing, drivers. That follows the requests. If it stayed on the broker, the balancer would
+//!    underestimate each bundle, and move far too many.
+//! 3. What its unfinished requests would have used, from [`demand`].
+//!
+//! The rest also has the broker's start, base load and forwarding, which no move takes along. Two
+//! things keep them off a few bundles: what the process used without any requests is not shared,
+//! and a request gets at most twice the overhead that it has on [the other brokers](costs). When a
+//! whole cluster starts under load, neither is known, and the first reports share the start too.
+//!
+//! The report has CPU usage and traffic like one of `balance_by_traffic`, so that the two meters can
+//! share a cluster. It adds the parts of that usage as the metric `load`, and a label that says so.
+
+mod costs;
+mod counter;
+mod demand;
+mod stopwatch;
+#[cfg(test)]
+mod tests;
+
+pub(super) use costs::Costs;
+pub use counter::CpuMeasurement;
+pub(crate) use counter::{Work, WorkCounter};
+pub(super) use demand::Demand;
+
+use super::traffic::SCALE_MAX;
+use crate::ids::BundleId;
+use crate::planner::avg::MEASURED_METRIC;
+use crate::planner::{CPU_METER_LABEL, LoadReport, Resource};
+use demand::Conditions;
+use std::time::Duration;
+
+/// How many times the overhead of the other brokers a request can have, for example on a slower
+/// machine.
+const OVERHEAD_FACTOR_MAX: f64 = 2.0;
+
+/// How many of the first windows may include the start of the process.
+const STARTING_WINDOWS: u32 = 2;
+
+/// What a broker remembers from one window to the next.
+#[derive(Debug, Default)]
+pub(super) struct CpuMeter {
+    /// The costs on the other brokers, as last read.
+    pub(super) peers: Costs,
+    /// The capacity that the application has stated, in cores.
+    pub(super) limit: Option<f64>,
+    windows: u32,
+    /// The cores that the process uses without requests, as far as that is known.
+    base_load: f64,
+    /// The average cost of a request, when one last finished.
+    request_cost: Option<f64>,
+}
+
+/// The process in one window.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Window {
+    pub(super) length: Duration,
+    /// The cores that it has used. `None` if several brokers share it.
+    pub(super) used: Option<f64>,
+    /// The cores that it may use.
+    pub(super) quota: f64,
+}
+
+/// One ownership of a bundle in that window.
+pub(super) struct Sample<'a> {
+    pub(super) bundle: &'a BundleId,
+    pub(super) presence: Presence,
+    pub(super) work: Work,
+    /// The messages that the application has recorded.
+    pub(super) messages: u64,
+    pub(super) demand: &'a mut Demand,
+}
+
+/// How an ownership counts in the report.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Presence {
+    Listed {
+        open_for: Duration,
+    },
+    /// Its keys have just been split or merged, so it counts only in the broker's total.
+    Unattributed,
+    /// It has left, or has only just arrived.
+    Omitted,
+}
+
+/// The result for one window, in cores.
+#[derive(Debug)]
+pub(super) struct CpuLoad {
+    total: Resource,
+    bundles: Vec<(BundleId, f64)>,
+    costs: Costs,
+}
+
+impl CpuMeter {
+    pub(super) fn measure(&mut self, window: Window, mut samples: Vec<Sample<'_>>) -> CpuLoad {
+        // A bundle whose work the application does not measure gets its share by traffic.
+        for sample in samples.iter_mut().filter(|sample| sample.work.is_zero()) {
+            sample.work.steps = sample.messages as f64;
+        }
+        let mut handled = Work::default();
+        let mut reported = Work::default();
+        for sample in &samples {
+            handled = handled + sample.work.rate_over(window.length);
+            reported = reported + sample.rates(window).unwrap_or_default();
+        }
+        let [handled_rate, reported_rate] = [handled, reported].map(|it| it.requests + it.steps);
+        let rest = window.used.map_or(0.0, |used| used - handled.time).max(0.0);
+        self.observe_base_load(rest, handled_rate);
+
+        // Bundles that have arrived during the window are extrapolated to all of it. The rest may be
+        // mostly the start, so it grows with them only up to the usual overhead.
+        let rate = handled_rate.max(reported_rate);
+        let own_overhead = per(rest - self.base_load, rate);
+        let extrapolated = per(rest - self.base_load, handled_rate);
+        let overhead = match self.peers.overhead {
+            0.0 => own_overhead,
+            usual => own_overhead.clamp(extrapolated.min(usual), OVERHEAD_FACTOR_MAX * usual),
+        };
+        if handled.finished > 0.0 {
+            self.request_cost = Some(handled.finished_time / handled.finished + overhead);
+        }
+        let conditions = Conditions {
+            overhead,
+            usual_cost: self.request_cost.unwrap_or(self.peers.request),
+            capacity: self.limit.unwrap_or(window.quota),
+        };
+
+        // Bundles that have left take their share along, but an emptied broker keeps some of it.
+        let kept_min = rest / f64::from(SCALE_MAX) - overhead * reported_rate;
+        let mut usage = (rest - overhead * rate).max(kept_min).max(0.0);
+        let mut bundles = Vec::new();
+        for sample in samples {
+            let Some(rates) = sample.rates(window) else {
+                continue;
+            };
+            let cores = sample.demand.observe(rates, conditions);
+            usage += cores;
+            if let Presence::Listed { .. } = sample.presence {
+                bundles.push((sample.bundle.clone(), cores));
+            }
+        }
+        CpuLoad {
+            total: Resource::new(usage, conditions.capacity),
+            bundles,
+            costs: Costs {
+                rate: handled_rate,
+                overhead: own_overhead,
+                request: self.request_cost.unwrap_or(0.0),
+            },
+        }
+    }
+
+    fn observe_base_load(&mut self, rest: f64, rate: f64) {
+        self.windows = self.windows.saturating_add(1);
+        if rate == 0.0 && self.windows > STARTING_WINDOWS {
+            self.base_load = rest;
+        } else if rest < self.base_load {
+            // Some of it was a long start or other work that has ended, or it is noise. Falling
+            // twice as far corrects the first, and lets little of the base load through otherwise.
+            self.base_load = (2.0 * rest - self.base_load).max(0.0);
+        }
+    }
+}
+
+fn per(cores: f64, rate: f64) -> f64 {
+    if rate > 0.0 { cores / rate } else { 0.0 }
+}
+
+impl Sample<'_> {
+    /// Returns the work per second that it adds to the report.
+    fn rates(&self, window: Window) -> Option<Work> {
+        match self.presence {
+            Presence::Listed { open_for } => Some(self.work.rate_over(open_for)),
+            Presence::Unattributed => Some(self.work.rate_over(window.length)),
+            Presence::Omitted => None,
+        }
+    }
+}
+
+impl CpuLoad {
+    pub(super) fn add_to(self, mut report: LoadReport) -> LoadReport {
+        report.load.cpu = Some(self.total);
+        report
+            .amounts(MEASURED_METRIC, self.bundles)
+            .usage(MEASURED_METRIC, self.total.usage)
+            .limit(MEASURED_METRIC, self.total.limit)
+            .label(CPU_METER_LABEL, &self.costs.to_string())
+    }
+}

@@ -1,0 +1,116 @@
+//! Charges the CPU time of each thread to one account at a time, without a lock.
+//!
+//! A thread publishes whom it works for, and since which reading of its CPU clock. Whoever replaces
+//! that reading gets the time in between: the thread when it stops, or the meter while it still runs.
+//! So a closure that runs for hours is in every report, and no time counts twice.
+
+use crate::clock::{FastCpuClock, ThreadCpuClock};
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, LazyLock};
+
+/// Identifies what time is charged to.
+pub(super) type Account = usize;
+
+const NO_ACCOUNT: Account = 0;
+
+/// In place of a reading. It is later than any, so no time has passed since.
+const STOPPED: u64 = u64::MAX;
+
+/// The threads that have measured something, by the address of their state.
+static THREADS: LazyLock<papaya::HashMap<usize, Arc<ThreadState>>> =
+    LazyLock::new(papaya::HashMap::new);
+
+thread_local! {
+    static STOPWATCH: Stopwatch = Stopwatch::register();
+}
+
+/// It is aligned so that no two threads write to one cache line.
+#[repr(align(128))]
+struct ThreadState {
+    clock: Option<ThreadCpuClock>,
+    /// It changes only while `since` is [`STOPPED`].
+    account: AtomicUsize,
+    since: AtomicU64,
+}
+
+struct Stopwatch {
+    clock: FastCpuClock,
+    state: Arc<ThreadState>,
+}
+
+/// The time that a thread has spent for an account, and that the meter has not taken.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Lap {
+    pub(super) account: Account,
+    pub(super) nanos: u64,
+}
+
+impl Stopwatch {
+    fn register() -> Self {
+        let clock = ThreadCpuClock::current();
+        let state = Arc::new(ThreadState {
+            clock,
+            account: AtomicUsize::new(NO_ACCOUNT),
+            since: AtomicU64::new(STOPPED),
+        });
+        let key = Arc::as_ptr(&state).addr();
+        THREADS.pin().insert(key, Arc::clone(&state));
+        let clock = FastCpuClock::new(clock);
+        Self { clock, state }
+    }
+
+    fn switch(&self, next: Lap) -> Lap {
+        let ThreadState { account, since, .. } = &*self.state;
+        let now = self.clock.now();
+        let ended = match account.load(Relaxed) {
+            NO_ACCOUNT => Lap::default(),
+            account => {
+                let nanos = now.saturating_sub(since.swap(STOPPED, AcqRel));
+                Lap { account, nanos }
+            }
+        };
+        account.store(next.account, Release);
+        if next.account == NO_ACCOUNT {
+            self.clock.after_work(ended.nanos);
+        } else {
+            since.store(now.saturating_sub(next.nanos), Release);
+        }
+        ended
+    }
+}
+
+/// Starts a lap on this thread, and returns the one that it interrupts. Returns `None`, and starts
+/// nothing, if the thread already works for this account or is exiting.
+pub(super) fn start(account: Account) -> Option<Lap> {
+    let start = |watch: &Stopwatch| {
+        let is_nested = watch.state.account.load(Relaxed) == account;
+        (!is_nested).then(|| watch.switch(Lap { account, nanos: 0 }))
+    };
+    STOPWATCH.try_with(start).ok()?
+}
+
+/// Ends the lap of this thread and returns its nanoseconds. The interrupted one continues.
+pub(super) fn stop(interrupted: Lap) -> u64 {
+    let ended = STOPWATCH.try_with(|watch| watch.switch(interrupted));
+    ended.map_or(0, |lap| lap.nanos)
+}
+
+/// Moves the time of running laps into the totals that `find` returns. Other accounts belong to
+/// other brokers of the process.
+pub(super) fn collect_running<'a>(find: impl Fn(Account) -> Option<&'a AtomicU64>) {
+    let threads = THREADS.pin();
+    for (key, thread) in threads.iter() {
+        let since = thread.since.load(Acquire);
+        if Arc::strong_count(thread) == 1 {
+            threads.remove(key);
+        } else if since != STOPPED
+            && let Some(total) = find(thread.account.load(Acquire))
+            && let Some(now) = thread.clock.and_then(ThreadCpuClock::read)
+            && now > since
+            && (thread.since.compare_exchange(since, now, AcqRel, Relaxed)).is_ok()
+        {
+            total.fetch_add(now - since, Relaxed);
+        }
+    }
+}

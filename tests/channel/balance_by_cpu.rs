@@ -1,0 +1,285 @@
+//! Brokers that measure the CPU time of their bundles. The time is real, but only CPU clocks are
+//! compared, so the load of the machine does not matter.
+
+use crate::balance_by_traffic::{INTERVAL, TestCluster, fill, has_problem};
+use crate::setup::*;
+use deedbook::balance::Splitter;
+use deedbook::channel::{Builder, StartError};
+use deedbook::planner::{LoadReport, split};
+use deedbook::{Channel, Served};
+use deedbook_test_support::use_cpu;
+use std::future::{pending, poll_fn};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::{Pin, pin};
+use std::sync::mpsc;
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+/// Loads are compared in whole units, which is far above the error of a measurement.
+const UNIT: Duration = Duration::from_millis(20);
+
+impl TestCluster {
+    fn start_by_cpu(&self, builder: Builder) -> Channel {
+        self.start_configured(builder.balance_by_cpu())
+    }
+}
+
+/// A broker, and two of its bundles that have been open for a whole window.
+struct Measured {
+    cluster: TestCluster,
+    broker: Channel,
+    bundles: [Served; 2],
+}
+
+impl Measured {
+    fn start() -> Self {
+        let cluster = TestCluster::new();
+        let broker = cluster.start_by_cpu(cluster.join("a"));
+        fill(&broker);
+        let bundles = [0, 1].map(|index| broker.served().remove(index));
+        for _ in 0..2 {
+            cluster.measure_after(INTERVAL, [&broker]);
+        }
+        Self {
+            cluster,
+            broker,
+            bundles,
+        }
+    }
+
+    /// Ends an interval, and returns the units of each bundle in the last two.
+    fn units(&self) -> [u32; 2] {
+        self.cluster.measure_after(INTERVAL, [&self.broker]);
+        let profile = &self.cluster.cluster.loads().profiles()[&name("a")];
+        self.bundles.each_ref().map(|served| {
+            let cores = profile.metrics["load"].bundles[served.bundle()];
+            (cores * (2 * INTERVAL).div_duration_f64(UNIT)).round() as u32
+        })
+    }
+}
+
+fn poll_once<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
+    future.poll(&mut Context::from_waker(Waker::noop()))
+}
+
+#[test]
+fn nested_measurements_count_once_for_the_innermost_bundle() {
+    let measured = Measured::start();
+    let [outer, inner] = &measured.bundles;
+    let request = outer.measure_cpu(async {
+        outer.measure_cpu(async { use_cpu(UNIT) }).await;
+        inner.measure_cpu_sync(|| use_cpu(3 * UNIT));
+        outer.measure_cpu_sync(|| use_cpu(UNIT));
+        7
+    });
+    assert_eq!(poll_once(pin!(request)), Poll::Ready(7));
+    use_cpu(UNIT);
+    assert_eq!(measured.units(), [2, 3]);
+    let [load] = measured.cluster.measure_after(INTERVAL, [&measured.broker]);
+    assert_eq!((load.traffic.messages() * 60.0).round(), 2.0);
+}
+
+#[test]
+fn waiting_for_a_spawned_task_does_not_count() {
+    let measured = Measured::start();
+    let [waiting, working] = &measured.bundles;
+    let runtime = runtime();
+    waiting.measure_cpu_sync(|| {
+        let task = runtime.spawn(working.measure_cpu(async { use_cpu(2 * UNIT) }));
+        runtime.block_on(task).unwrap();
+    });
+    assert_eq!(measured.units(), [0, 2]);
+}
+
+#[test]
+fn many_short_pieces_add_up() {
+    let measured = Measured::start();
+    for _ in 0..500 {
+        measured.bundles[0].measure_cpu_sync(|| use_cpu(UNIT / 500));
+        use_cpu(UNIT / 500);
+    }
+    assert_eq!(measured.units(), [1, 0]);
+}
+
+#[test]
+fn long_task_counts_as_it_goes_and_is_not_the_cost_of_a_request() {
+    let measured = Measured::start();
+    let bundle = &measured.bundles[0];
+    let mut polls = 0;
+    let mut task = pin!(bundle.measure_cpu(poll_fn(|_| {
+        use_cpu(UNIT);
+        polls += 1;
+        if polls < 4 {
+            Poll::Pending
+        } else {
+            Poll::Ready(())
+        }
+    })));
+    for expected in [1, 2, 2, 2] {
+        let _ = poll_once(task.as_mut());
+        assert_eq!(measured.units(), [expected, 0]);
+    }
+    let _ = poll_once(pin!(bundle.measure_cpu(pending::<()>())));
+    assert_eq!(measured.units(), [1, 0]);
+}
+
+#[test]
+fn long_closure_counts_as_it_goes_and_only_once() {
+    let measured = Measured::start();
+    let bundle = measured.bundles[0].clone();
+    let (orders, ordered) = mpsc::channel();
+    let (done, results) = mpsc::channel();
+    let worker = std::thread::spawn(move || {
+        bundle.measure_cpu_sync(|| {
+            for time in ordered {
+                use_cpu(time);
+                done.send(()).unwrap();
+            }
+        });
+    });
+    for expected in [1, 2, 2] {
+        orders.send(UNIT).unwrap();
+        results.recv_timeout(LIMIT).unwrap();
+        assert_eq!(measured.units(), [expected, 0]);
+    }
+    drop(orders);
+    worker.join().unwrap();
+    assert_eq!(measured.units(), [1, 0]);
+}
+
+#[test]
+fn requests_that_are_dropped_hang_or_panic_count_with_the_last_known_cost() {
+    let measured = Measured::start();
+    let bundle = &measured.bundles[0];
+    bundle.measure_cpu_sync(|| use_cpu(UNIT));
+    for expected in [1, 1, 0] {
+        assert_eq!(measured.units(), [expected, 0]);
+    }
+    let _ = poll_once(pin!(bundle.measure_cpu(pending::<()>())));
+    let mut hanging = pin!(bundle.measure_cpu(pending::<()>()));
+    let _ = poll_once(hanging.as_mut());
+    let panic = || bundle.measure_cpu_sync(|| std::panic::resume_unwind(Box::new(())));
+    assert!(catch_unwind::<_, ()>(AssertUnwindSafe(panic)).is_err());
+    use_cpu(UNIT);
+    assert_eq!(measured.units(), [3, 0]);
+}
+
+#[test]
+fn broker_that_has_never_finished_a_request_takes_the_cost_from_the_others() {
+    let measured = Measured::start();
+    let cluster = &measured.cluster;
+    let other = cluster.start_by_cpu(cluster.join("b"));
+    other.on(&whole()).assign(name("b")).wait_result().unwrap();
+    here(&other, 0).measure_cpu_sync(|| use_cpu(UNIT));
+    cluster.measure_after(INTERVAL, [&measured.broker, &other]);
+    let _ = poll_once(pin!(measured.bundles[0].measure_cpu(pending::<()>())));
+    assert_eq!(measured.units(), [1, 0]);
+}
+
+/// A broker is full if it works this long in each interval.
+fn limit(time: Duration) -> LoadReport {
+    LoadReport::new().limit("cpu", time.div_duration_f64(INTERVAL))
+}
+
+/// Two of the 24 bundles have one request each and nearly all the work.
+#[test]
+fn costly_bundles_are_separated_and_the_cheap_ones_stay() {
+    let Measured {
+        cluster,
+        broker: a,
+        bundles,
+    } = Measured::start();
+    let costly = bundles.map(|served| served.bundle().clone());
+    let b = cluster.start_by_cpu(cluster.join("b"));
+    until(|| {
+        for broker in [&a, &b] {
+            broker.report(limit(2 * UNIT));
+            for served in broker.served() {
+                match costly.contains(served.bundle()) {
+                    true => served.measure_cpu_sync(|| use_cpu(UNIT)),
+                    false => served.record_traffic(1_000, 0),
+                }
+            }
+        }
+        cluster.measure_after(INTERVAL, [&a, &b]);
+        until(|| a.served().len() + b.served().len() == 24);
+        !b.served().is_empty()
+    });
+    assert!(matches!(&b.owned()[..], [only] if costly.contains(only)));
+}
+
+#[test]
+fn bundle_is_split_for_its_requests_or_its_time_but_not_for_an_outage() {
+    let scenes = [(1.0, 0, 100, true), (1e9, 8, 0, true), (1e9, 1, 100, false)];
+    for (message_rate_max, tenths, dropped, is_split) in scenes {
+        let cluster = TestCluster::new();
+        let config = split::Config {
+            message_rate_max,
+            ..split::Config::default()
+        };
+        let a = cluster.start_by_cpu(cluster.join("a").split(Splitter::new(config).unwrap()));
+        a.report(limit(UNIT));
+        for _ in 0..12 {
+            here(&a, 1).measure_cpu_sync(|| use_cpu(UNIT * tenths / 10));
+            for _ in 0..dropped {
+                let _ = poll_once(pin!(here(&a, 2).measure_cpu(pending::<()>())));
+            }
+            cluster.measure_after(INTERVAL, [&a]);
+            until(|| a.splitting().unwrap().under_way.is_empty());
+        }
+        assert_eq!(!a.splitting().unwrap().reports.is_empty(), is_split);
+    }
+}
+
+#[test]
+fn routing_without_measuring_is_a_problem() {
+    let measured = Measured::start();
+    let is_listed = || {
+        for _ in 0..3 {
+            measured.units();
+        }
+        has_problem(&measured.broker, "`Served::measure_cpu`")
+    };
+    assert!(!is_listed());
+    let served = here(&measured.broker, 0);
+    assert!(is_listed());
+    served.measure_cpu_sync(|| ());
+    assert!(!is_listed());
+}
+
+/// This is also the report of a system without CPU clocks for threads.
+#[test]
+fn limit_of_the_message_rate_scores_by_requests() {
+    let measured = Measured::start();
+    measured
+        .broker
+        .report(LoadReport::new().limit("load", 10.0));
+    (0..120).for_each(|_| measured.bundles[0].measure_cpu_sync(|| ()));
+    let [load] = measured.cluster.measure_after(INTERVAL, [&measured.broker]);
+    let profile = &measured.cluster.cluster.loads().profiles()[&name("a")];
+    assert_eq!((load.cpu, profile.metrics["load"].usage), (None, Some(2.0)));
+}
+
+#[test]
+fn other_meters_ignore_measurements_and_cannot_be_combined_with_it() {
+    let cluster = TestCluster::new();
+    let a = cluster.start_configured(cluster.join("a").balance_by_traffic());
+    let served = here(&a, 0);
+    let request = served.measure_cpu(async { served.measure_cpu_sync(|| 7) });
+    assert_eq!(poll_once(pin!(request)), Poll::Ready(7));
+    let [load] = cluster.measure_after(INTERVAL, [&a]);
+    assert_eq!(load.traffic.messages(), 0.0);
+    assert!(
+        cluster.cluster.loads().profiles()[&name("a")]
+            .labels
+            .is_empty()
+    );
+
+    let by_cpu = || cluster.join("b").balance_by_cpu();
+    for builder in [by_cpu().balance_by_traffic(), by_cpu().balance_by(|_| 1.0)] {
+        let Err(StartError::Config { field, .. }) = builder.start() else {
+            panic!("the broker has started");
+        };
+        assert_eq!(field, "balance_by_cpu");
+    }
+}
