@@ -221,6 +221,8 @@ fn bundle_is_split_for_its_requests_or_its_time_but_not_for_an_outage() {
         a.report(limit(UNIT));
         for _ in 0..12 {
             here(&a, 1).measure_cpu_sync(|| use_cpu(UNIT * tenths / 10));
+            // A bundle with a single key is never split.
+            drop(here(&a, 2));
             for _ in 0..dropped {
                 let _ = poll_once(pin!(here(&a, 2).measure_cpu(pending::<()>())));
             }

@@ -292,10 +292,7 @@ impl BalancerHandle {
     /// `switch`.
     fn input<'a>(&'a self, core: &'a Core) -> Input<'a> {
         let mut reports = self.loads.collect();
-        let mut profiles = match self.role {
-            Role::Cluster => self.loads.profiles(),
-            Role::Jobs => Profiles::new(),
-        };
+        let mut profiles = self.loads.profiles();
         reports.retain(|report| !Health::is_report(&report.broker));
         profiles.retain(|name, _| !Health::is_report(name));
         Input {
