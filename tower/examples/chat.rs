@@ -71,6 +71,7 @@ async fn chat(
             message = messages.recv() => socket.send(message?).await?,
             message = socket.recv() => match message.transpose()? {
                 Some(Message::Text(text)) => {
+                    rooms.record_traffic(1, text.len());
                     room.send(Message::Text(text))?;
                 }
                 Some(_) => {}

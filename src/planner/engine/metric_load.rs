@@ -113,14 +113,16 @@ fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
         });
         (bundle.clone(), converted)
     });
+    // `transfer` needs these for measured CPU time. A metric of the application has none.
+    let times = metric.resource().map(|_| report.load);
     let usage = metric.usage(report);
     let usage = usage.or(report.load.bundles.is_empty().then_some(0.0));
     BrokerLoad {
         cpu: usage.map(|usage| Resource::new(usage, 100.0 / metric.slope(report))),
         traffic: traffic(usage.unwrap_or(0.0)),
         bundles: bundles.collect(),
-        age: report.load.age,
-        since_unload: report.load.since_unload,
+        age: times.map(|load| load.age).unwrap_or_default(),
+        since_unload: times.and_then(|load| load.since_unload),
         ..BrokerLoad::default()
     }
 }

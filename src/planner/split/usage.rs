@@ -40,7 +40,10 @@ pub(super) fn oversized(
             for (bundle, reported) in &report.load.bundles {
                 let traffic = reported.unwrap_or_default().short_term;
                 let points = amount_of((bundle, reported)) * used_share * slope;
-                if points > max && traffic.is_sound() && traffic != Traffic::default() {
+                // Without traffic, an amount that is not measured is only an equal share.
+                let is_known = dimension.measured(report).is_some()
+                    || traffic.is_sound() && traffic != Traffic::default();
+                if points > max && is_known {
                     oversized.insert(bundle.clone(), SplitReason::Usage { points, max });
                 }
             }

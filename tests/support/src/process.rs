@@ -98,15 +98,6 @@ pub fn output(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap().trim().to_owned()
 }
 
-#[cfg(test)]
-mod tests {
-    #[test]
-    #[should_panic(expected = "there is no test named absent")]
-    fn child_test_must_exist() {
-        super::child_test("absent");
-    }
-}
-
 /// Keeps the calling thread busy for this much of its CPU time.
 #[cfg(target_os = "linux")]
 pub fn use_cpu(time: std::time::Duration) {
@@ -114,4 +105,13 @@ pub fn use_cpu(time: std::time::Duration) {
     let used = || std::time::Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
     let end = used() + time;
     while used() < end {}
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    #[should_panic(expected = "there is no test named absent")]
+    fn child_test_must_exist() {
+        super::child_test("absent");
+    }
 }

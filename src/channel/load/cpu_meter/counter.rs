@@ -29,7 +29,7 @@ pub(crate) struct Work {
     pub(super) requests: f64,
     /// The requests that succeeded.
     pub(super) finished: f64,
-    /// How often other work was started, or a long task was woken.
+    /// How often other work, or a request that has become a long task, was resumed.
     pub(super) steps: f64,
     pub(super) time: f64,
     /// The whole time of the requests that succeeded, and of those that failed or were dropped.
@@ -167,7 +167,7 @@ impl CpuMeasurement {
         let interrupted = stopwatch::start(counter.account())?;
         if self.began.is_none() && self.is_request {
             counter.requests.fetch_add(1, Relaxed);
-        } else if !self.is_recent() {
+        } else if !self.is_request || !self.is_recent() {
             counter.steps.fetch_add(1, Relaxed);
         }
         self.began.get_or_insert(counter.interval.load(Relaxed));

@@ -5,7 +5,8 @@
 //!
 //! Only requests that arrive can count. If clients send fewer because each waits for its last
 //! response, the bundle looks lighter. So does one that has failed ever since it was opened, except
-//! for some cheap requests.
+//! for some cheap requests. Short background tasks cannot be told from the parts of a request, so
+//! they raise its cost.
 
 use super::counter::Work;
 

@@ -99,9 +99,10 @@ pub(super) struct CpuLoad {
 
 impl CpuMeter {
     pub(super) fn measure(&mut self, window: Window, mut samples: Vec<Sample<'_>>) -> CpuLoad {
-        // A bundle whose work the application does not measure gets its share by traffic.
-        for sample in samples.iter_mut().filter(|sample| sample.work.is_zero()) {
-            sample.work.steps = sample.messages as f64;
+        // Messages beyond the requests stand for work that the application counts but does not
+        // measure, such as that of a WebSocket. They get their share too.
+        for Sample { work, messages, .. } in &mut samples {
+            work.steps = work.steps.max(*messages as f64 - work.requests);
         }
         let mut handled = Work::default();
         let mut reported = Work::default();

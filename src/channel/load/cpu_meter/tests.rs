@@ -10,6 +10,8 @@ const LISTED: Presence = Presence::Listed { open_for: SECOND };
 struct Broker {
     meter: CpuMeter,
     demands: [Demand; 2],
+    /// What the application records for each bundle.
+    messages: u64,
 }
 
 /// Requests that finish after this many milliseconds of CPU time each.
@@ -65,7 +67,7 @@ impl Broker {
             bundle: &bundle,
             presence,
             work,
-            messages: 0,
+            messages: self.messages,
             demand,
         });
         let load = self.meter.measure(window, samples.collect());
@@ -81,6 +83,16 @@ fn rest_is_shared_by_requests() {
     for mut broker in [Broker::default(), Broker::with_peers()] {
         assert_eq!(broker.report(200.0, &bundles), [270, 320, 590]);
     }
+}
+
+#[test]
+fn one_request_does_not_discard_the_recorded_traffic() {
+    let mut broker = Broker {
+        messages: 1_000,
+        ..Broker::default()
+    };
+    let bundles = [finished(1.0, 1.0), Work::default()];
+    assert_eq!(broker.report(200.0, &bundles), [101, 100, 201]);
 }
 
 #[test]

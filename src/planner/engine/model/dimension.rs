@@ -332,7 +332,8 @@ impl Dimension {
         metric.filter(|_| report.is_own_metric(&self.name))
     }
 
-    fn measured<'a>(&self, report: &Report<'a>) -> Option<&'a Metric> {
+    /// Returns the amounts of a broker's bundles, if this is the CPU and it measures them.
+    pub(in crate::planner) fn measured<'a>(&self, report: &Report<'a>) -> Option<&'a Metric> {
         let is_cpu = self.source == Source::Resource(ResourceKind::Cpu);
         report.cpu_by_bundle.filter(|_| is_cpu)
     }
