@@ -6,7 +6,6 @@
 pub use crate::balance::placement::placement_for;
 pub use crate::channel::claim_first::claim_before_acquire;
 pub use crate::channel::cluster::with_engine_failures;
-pub use crate::channel::cpu_meter::CpuMeasurement;
 pub use crate::channel::forwarding::{ForwardOutcome, Forwarding};
 pub use crate::channel::observe::failures::Failures;
 pub use crate::channel::observe::health::is_load_report_awaited;
@@ -17,6 +16,7 @@ pub use crate::channel::scope::{
 pub use crate::channel::served::Ownership;
 #[cfg(feature = "sim")]
 pub use crate::channel::simulated::{SimulatedMeter, SimulatedReports};
+pub use crate::channel::work::CpuMeasurement;
 pub use crate::log::file::fullness::is_log_full;
 pub use crate::log::file::read_only::with_retained_history;
 pub use crate::planner::input::profile::CPU_METER_LABEL;

@@ -103,7 +103,6 @@ pub(crate) use hooks::{claim_first, scope};
 #[cfg(feature = "sim")]
 pub(crate) use jobs::{keeper::Keeper, task::Host};
 pub use load::balancing_state::Balancing;
-pub(crate) use load::cpu_meter;
 #[cfg(feature = "sim")]
 pub(crate) use load::simulated;
 pub use load::splitting::Splitting;
@@ -121,4 +120,5 @@ pub use routing::pending_route::Routing;
 pub use routing::router::Route;
 pub(crate) use routing::served;
 pub use routing::served::{Loss, Served};
+pub(crate) use routing::work;
 pub use settings::StartError;

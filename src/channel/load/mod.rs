@@ -6,7 +6,7 @@ pub(super) mod balancing_state;
 #[cfg(target_os = "linux")]
 mod cgroup;
 mod cpu;
-pub(crate) mod cpu_meter;
+mod cpu_meter;
 pub(super) mod gauge;
 pub(super) mod guarded_placement;
 mod imbalance;

@@ -3,9 +3,10 @@
 //! `balance_by_cpu`, it passes each window on to the [CPU meter](super::cpu_meter).
 
 use super::cpu::{CpuSample, quota};
-use super::cpu_meter::{CpuLoad, CpuMeter, Demand, Presence, Sample, Window, Work, WorkCounter};
+use super::cpu_meter::{CpuLoad, CpuMeter, Demand, Presence, Sample, Window};
 use crate::balance::LeaderBalancer;
 use crate::channel::routing::counters::{Counts, TrafficCounter, TrafficCounters};
+use crate::channel::routing::work::{Work, WorkCounter};
 use crate::clock::Tick;
 use crate::ids::{BundleId, Fence, KeyRange};
 use crate::planner::avg::{self, AvgShedder, MEASURED_METRIC};

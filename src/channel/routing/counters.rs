@@ -1,6 +1,6 @@
 //! The counters behind [`Served::record_traffic`](crate::Served::record_traffic).
 
-use crate::channel::load::cpu_meter::WorkCounter;
+use super::work::WorkCounter;
 use crate::clock::{Clock, Tick};
 use crate::ids::{BundleId, Fence};
 use crate::planner::Traffic;

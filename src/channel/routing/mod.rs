@@ -9,3 +9,5 @@ pub(super) mod owner_waits;
 pub(super) mod pending_route;
 pub(super) mod router;
 pub(crate) mod served;
+mod stopwatch;
+pub(crate) mod work;

@@ -1,8 +1,8 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
 use super::counters::{TrafficCounter, TrafficCounters};
+use super::work::{CpuMeasurement, WorkCounter};
 use crate::channel::hooks::scope::Attachment;
-use crate::channel::load::cpu_meter::{CpuMeasurement, WorkCounter};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;

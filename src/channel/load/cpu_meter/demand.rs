@@ -8,7 +8,7 @@
 //! for some cheap requests. Short background tasks cannot be told from the parts of a request, so
 //! they raise its cost.
 
-use super::counter::Work;
+use crate::channel::routing::work::Work;
 
 /// A bundle is healthy in a window in which this share of its requests finish.
 const HEALTHY_SHARE: f64 = 0.9;

@@ -3,7 +3,7 @@
 //!
 //! A bundle's load has three parts:
 //!
-//! 1. The time of its own work, from [`counter`] and [`stopwatch`].
+//! 1. The time of its own work, which requests [count](crate::channel::routing::work) as they run.
 //! 2. Its share of the *rest*, which is the time of the process outside all measurements: sockets,
 //!    parsing, drivers. That follows the requests. If it stayed on the broker, the balancer would
 //!    underestimate each bundle, and move far too many.
@@ -18,18 +18,15 @@
 //! share a cluster. It adds the parts of that usage as the metric `load`, and a label that says so.
 
 mod costs;
-mod counter;
 mod demand;
-mod stopwatch;
 #[cfg(test)]
 mod tests;
 
 pub(super) use costs::Costs;
-pub use counter::CpuMeasurement;
-pub(crate) use counter::{Work, WorkCounter};
 pub(super) use demand::Demand;
 
 use super::traffic::SCALE_MAX;
+use crate::channel::routing::work::Work;
 use crate::ids::BundleId;
 use crate::planner::avg::MEASURED_METRIC;
 use crate::planner::{CPU_METER_LABEL, LoadReport, Resource};

@@ -26,15 +26,15 @@ pub(crate) struct WorkCounter {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Work {
     /// The requests that began. Counting them then also covers those that hang forever.
-    pub(super) requests: f64,
+    pub(crate) requests: f64,
     /// The requests that succeeded.
-    pub(super) finished: f64,
+    pub(crate) finished: f64,
     /// How often other work, or a request that has become a long task, was resumed.
-    pub(super) steps: f64,
-    pub(super) time: f64,
+    pub(crate) steps: f64,
+    pub(crate) time: f64,
     /// The whole time of the requests that succeeded, and of those that failed or were dropped.
-    pub(super) finished_time: f64,
-    pub(super) failed_time: f64,
+    pub(crate) finished_time: f64,
+    pub(crate) failed_time: f64,
 }
 
 /// The measurement of one request, future or closure. Unless [`finish`](Self::finish) is called,
@@ -104,7 +104,7 @@ impl Work {
     }
 
     /// Turns the totals into rates. Times become cores.
-    pub(super) fn rate_over(self, time: Duration) -> Self {
+    pub(crate) fn rate_over(self, time: Duration) -> Self {
         self.combine(self, |total, _| total / time.as_secs_f64())
     }
 
