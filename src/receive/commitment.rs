@@ -3,6 +3,10 @@
 //! Such permits cannot be revoked, so shrinking when their items arrive is too late. Each permit
 //! therefore counts as an item of average weight from the moment it is granted. Commitments limit
 //! only the sizes of these queues. If they counted as usage, idle queues would block reservations.
+//!
+//! However many permits idle queues hold, a busy one can grow to half of its fair share, which can add
+//! 37.5 % of the limit. A queue that went idle while there were few others keeps its larger share, so
+//! queues that open one after another can commit more than that.
 
 use super::flow::Flow;
 use super::limit::MemoryLimit;

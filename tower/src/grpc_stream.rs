@@ -2,6 +2,8 @@
 //!
 //! A failing body would reset the stream, which clients report as `INTERNAL`. A client that loses its
 //! own connection to the owner reports `UNAVAILABLE`, and that is the code on which they reconnect.
+//!
+//! A stream that breaks is counted as `broken`, except if the brokers use HTTP/2 between them.
 
 use crate::body::{Body, NextFrame};
 use crate::failure::Failure;

@@ -1,4 +1,8 @@
 //! Decides which columns hold the time, the shards and the load.
+//!
+//! A column of names, or of numbers that tell the rows of one time apart, holds the shards. Without
+//! one, each column of numbers is a shard. Headings choose among several columns that fit, unless the
+//! load looks like a setting or a backlog: `rate_limit`, `messages_ready`, or a `cpu` that hardly changes.
 
 use super::contradictions::{better_shard, better_time};
 use super::header::{EXPECTED, Header, SINGLE_SERIES, is_single_series};

@@ -1,4 +1,7 @@
 //! Recognises running totals, and converts them to rates.
+//!
+//! Counters that were shortened for display are refused if their last digit is worth more than their
+//! average increase per sample. Tables that are read as rates are not checked for that.
 
 use super::headings::{RATE_WORDS, has_word};
 use super::loads::UNFORMATTED;

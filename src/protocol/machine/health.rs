@@ -1,5 +1,6 @@
 //! A broker whose health check keeps failing hands its bundles over, as a closing one does. It then
-//! ends its session, and registers again when the check passes.
+//! ends its session, and registers again when the check passes. A drain that begins while it is
+//! already leaving ends with that session.
 
 use super::Machine;
 use super::load::LOAD_WAIT_MAX;

@@ -1,6 +1,14 @@
 //! Ends a session early if the kernel proves that its process has exited (docs/failover.md).
 //!
 //! Every failure in this module has the same result: the session ends with its lease.
+//!
+//! The *brake* ends no session early while the member list shows an expired one. Its limits:
+//!
+//! - Sessions that are found dead together end together. Of two processes that die a moment apart,
+//!   the second may have to wait for its lease.
+//! - etcd keeps only the last end for each broker name. So the brake ends sooner there if the crashed
+//!   broker restarts and then closes gracefully.
+//! - The end of a guest, such as a gateway or an interrupted command, does not apply it.
 
 mod host;
 mod watcher;
