@@ -80,3 +80,16 @@ fn takeover_does_not_mistake_background_load_for_a_startup() {
         []
     );
 }
+
+/// A single successor would get four times the mean, or as much as its limit allows.
+#[test]
+fn rollback_spreads_the_bundles_that_had_gathered_on_one_broker() {
+    let options = Options {
+        starts_gathered: true,
+        ..brokers(4)
+    };
+    assert_eq!(
+        runs_above(1.5, "after", Event::BlueGreen, "equal", options),
+        []
+    );
+}

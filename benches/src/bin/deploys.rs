@@ -25,6 +25,7 @@ benches/deploys/summary compares files of such lines. Lists are separated by com
   --busy-log        keep changing the log before the event
   --lagging-log     pods close in the same instant without a drain, and member lists are ahead of the log
   --cold            balance from the first second
+  --gathered        one pod has all bundles before the event, as after a release that crashed in acquire
   --meter NAME      traffic (the default) or cpu; with to-cpu and to-traffic, new pods have the other one
   --verbose         print each pod's true and [reported] points/bundles at each step
 
@@ -88,6 +89,7 @@ fn options(arguments: &[String]) -> Result<(Options, Traces), String> {
             "--busy-log" => options.has_busy_log = true,
             "--lagging-log" => options.has_lagging_log = true,
             "--cold" => options.starts_cold = true,
+            "--gathered" => options.starts_gathered = true,
             "--meter" => options.measures_cpu = meters(value()?)?,
             "--verbose" => options.is_verbose = true,
             _ => return Err(format!("unknown option {name}")),

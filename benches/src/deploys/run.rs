@@ -78,7 +78,11 @@ fn balanced_cluster(scene: &Scene, strategy: Strategy) -> World<'_> {
     world.bundles.sort();
 
     let count = scene.costs.len() - scene.brokers * scene.options.new_bundles;
-    let layout = scene.pack(&world.layout(), count, 0.0, 900.0);
+    let mut layout = world.layout();
+    if scene.options.starts_gathered {
+        layout.truncate(1);
+    }
+    let layout = scene.pack(&layout, count, 0.0, 900.0);
     for (at, (_, owned)) in layout.into_iter().enumerate() {
         for index in owned {
             world.assign(0, index, Some(world.pods[at].name.clone()));

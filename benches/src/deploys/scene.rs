@@ -52,6 +52,7 @@ pub struct Options {
     pub has_busy_log: bool,
     pub has_lagging_log: bool,
     pub starts_cold: bool,
+    pub starts_gathered: bool,
     pub is_verbose: bool,
     /// Whether the first pods use `balance_by_cpu`, and whether the later ones do.
     pub measures_cpu: [bool; 2],
@@ -162,7 +163,14 @@ impl Scene {
 
     /// The first assignment usually stays until all reports cover a whole measurement.
     pub(super) fn balances_from(&self) -> f64 {
-        if self.options.starts_cold { 0.0 } else { 160.0 }
+        if self.options.starts_gathered {
+            // The crashes that gather the bundles also pause the balancer.
+            (self.begins_at + self.gap).ceil()
+        } else if self.options.starts_cold {
+            0.0
+        } else {
+            160.0
+        }
     }
 
     /// A pod has the kind of machine of the one that it replaces, unless the name ends in `-moved`.
