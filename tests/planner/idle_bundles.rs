@@ -292,14 +292,14 @@ fn balancing_evens_out_brokers_that_are_reserved_for_idle_bundles() {
 }
 
 /// Two brokers have 90 idle bundles each, with 180 and 9 messages per second. Four have one large
-/// bundle, and four have only other work, which takes as much CPU as 800 messages.
+/// bundle, and four have only background load, which takes as much CPU as 800 messages.
 ///
 /// The first broker may shed idle bundles neither by count, which is equal, nor for relief: its 18
 /// points are less than a quarter of its headroom of 82. But the average broker's bundles have 139
 /// messages, so it may shed until it is down to half of that, which is below an even share of 94.5.
-/// If other work counted, the average would be 459, and all 180 would stay.
+/// If background load counted, the average would be 459, and all 180 would stay.
 #[test]
-fn other_work_elsewhere_does_not_keep_idle_bundles_from_being_evened_out() {
+fn background_load_elsewhere_does_not_keep_idle_bundles_from_being_evened_out() {
     for strategy in BY_LOAD {
         let light = (0..180).map(|n| ([2.0, 0.1][n as usize % 2], n % 2));
         let bundles = light.chain((2..6).map(|owner| (300.0, owner)));
