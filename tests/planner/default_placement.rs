@@ -162,7 +162,7 @@ fn beside_background_load(strategy: Strategy, usage: f64) -> Cluster {
     cluster
 }
 
-/// The others end at 45 points, and only 10 of its 60 can be a base load.
+/// The others end at 45 points, which is below its 60.
 #[test]
 fn established_broker_that_has_background_load_is_avoided() {
     for strategy in BY_LOAD {
