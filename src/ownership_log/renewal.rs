@@ -6,8 +6,9 @@
 //! what is left to do, so a renewal continues after a crash or a refused write.
 //!
 //! Owners, states, offers of transfers and operators' waiting commands stay. As in the restart of a
-//! broker, the offer of a merge and a bundle's failed attempts do not. An assignment in a namespace
-//! that is being deleted cannot be made again, so its bundle becomes free.
+//! broker, the offer of a merge and a bundle's failed attempts do not, and a split that is taken over
+//! twice counts as a failed attempt. An assignment in a namespace that is being deleted cannot be made
+//! again, so its bundle becomes free.
 
 use crate::ids::{BundleId, Position};
 use crate::state::{Record, State};

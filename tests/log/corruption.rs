@@ -361,26 +361,3 @@ fn newer_format_is_not_reported_as_damage() {
     );
     assert!(newer, "{error}");
 }
-
-#[test]
-fn last_segment_that_ends_inside_a_later_frame_is_damaged() {
-    let storage = MemoryStorage::new();
-    let log = files::builder(&storage).segment_bytes(4096).open().unwrap();
-    let used = || inspect::verify(&storage).unwrap().segments[0].used_bytes as usize;
-    let mut frame_ends = vec![used()];
-    for counter in 1..=3 {
-        append_now(&log, &entry(2, counter)).unwrap();
-        frame_ends.push(used());
-    }
-    let (name, whole) = files::files_of(&storage).remove(0);
-    for length in frame_ends[0]..=frame_ends[3] {
-        let is_sound = |bytes: &[u8]| {
-            let storage = files::storage_of(&[(&name, bytes)]);
-            inspect::verify(&storage).unwrap().is_sound()
-        };
-        let mut bytes = whole[..length].to_vec();
-        assert_eq!(is_sound(&bytes), frame_ends.contains(&length), "{length}");
-        bytes.resize(whole.len(), 0);
-        assert!(is_sound(&bytes), "a write that is torn at {length}");
-    }
-}

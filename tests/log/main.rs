@@ -29,6 +29,7 @@ mod reserve;
 mod restarts;
 mod restores;
 mod snapshot_memory;
+mod truncation;
 mod unattended;
 mod workload;
 

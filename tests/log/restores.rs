@@ -5,7 +5,7 @@ use crate::support::files::{files_of, put_files, storage_of};
 use crate::support::{assigning, at, broker, change, create, delete, entry, owned};
 use crate::support::{releasing, splitting};
 use crate::unattended::CRASHES;
-use crate::workload::{builder, owned_bundles, stored_bytes};
+use crate::workload::{back_up, builder, owned_bundles, stored_bytes};
 use deedbook::clock::BootClock;
 use deedbook::compactor::{Attempt, Config, End};
 use deedbook::ids::{Epoch, LogId, SessionToken};
@@ -18,6 +18,7 @@ use deedbook::{BundleId, Channel, Cluster, NextState, OwnershipLog};
 use deedbook_test_support::{TIMEOUT, eventually};
 use std::fs;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Where the restored log continues. The original may have issued any lower token.
 const START: u64 = 1_000_000;
@@ -81,10 +82,14 @@ fn backup() -> Table {
 }
 
 fn restore(backup: &Table) -> MemoryStorage {
+    restore_at(backup, START)
+}
+
+fn restore_at(backup: &Table, start: u64) -> MemoryStorage {
     let storage = MemoryStorage::new();
     let target = Arc::new(storage.clone());
-    let sink = repair::create_log(target, LogId::new(7), at(START), backup.facts().epoch);
-    backup.save(sink.unwrap(), at(START)).unwrap();
+    let sink = repair::create_log(target, LogId::new(7), at(start), backup.facts().epoch);
+    backup.save(sink.unwrap(), at(start)).unwrap();
     storage.restart()
 }
 
@@ -107,6 +112,12 @@ fn compact_files(storage: &MemoryStorage) -> Option<()> {
 
 #[track_caller]
 fn assert_renewed(found: &Table, backup: &Table) {
+    assert_rows_renewed(found, backup, START);
+    assert_eq!(found.attempts(), backup.attempts());
+}
+
+#[track_caller]
+fn assert_rows_renewed(found: &Table, backup: &Table, start: u64) {
     let meaning = |record: &Record| {
         let holder = record.holder().map(|holder| holder.broker.clone());
         (record.state(), holder, record.destination().cloned())
@@ -117,13 +128,12 @@ fn assert_renewed(found: &Table, backup: &Table) {
         assert_eq!(meaning(&after.record), meaning(&before.record), "{bundle}");
         let is_assigned = matches!(backup.destination(bundle), Some(Destination::Broker(_)));
         if is_assigned || before.record.holder().is_some() {
-            assert!(after.fence.get() >= START, "{bundle}: {after:?}");
+            assert!(after.fence.get() >= start, "{bundle}: {after:?}");
         } else {
             assert_eq!(after, before);
         }
     }
     assert!(found.offers().eq(backup.offers()));
-    assert_eq!(found.attempts(), backup.attempts());
 }
 
 #[test]
@@ -133,6 +143,59 @@ fn first_opening_changes_only_tokens_and_the_second_nothing() {
     let first = open(&storage).view().clone();
     assert_renewed(&first, &backup);
     assert_eq!(open(&storage).view().digest(), first.digest());
+}
+
+#[test]
+fn waiting_commands_and_probes_stay_in_every_state() {
+    for order in [Notice::Suspend, Notice::Unload] {
+        for probe in [Destination::Probe, Destination::Opening] {
+            let mut backup = backup();
+            let bundles = bundles(&backup);
+            for record in [
+                assigning("a"),
+                owned("a1"),
+                assigning(probe.name().as_str()),
+            ] {
+                set(&mut backup, &bundles[9], record);
+            }
+            for bundle in &bundles {
+                let version = backup.get(bundle).unwrap().version;
+                let order = order.to_change(bundle, &broker("a"), version);
+                write(&mut backup, None, Body::Changes(vec![order]));
+            }
+            assert_renewed(open(&restore(&backup)).view(), &backup);
+        }
+    }
+}
+
+#[test]
+fn moves_and_splits_end_with_new_tokens() {
+    let backup = backup();
+    let bundles = bundles(&backup);
+    let (a, b) = (broker("a"), broker("b"));
+    let mut log = open(&restore(&backup));
+    for (author, index, next) in [
+        (&b, 1, NextState::Owned),
+        (&a, 2, NextState::Deleted),
+        (&a, 4, NextState::Free),
+        (&a, 5, NextState::Assigning { to: &b }),
+        (&b, 5, NextState::Owned),
+    ] {
+        log.append(author, &bundles[index], next).unwrap().unwrap();
+    }
+    assert_eq!(log.view().owned_by(&b).count(), 2);
+    for (bundle, row) in log.view().rows() {
+        let is_new = row.fence.get() >= START;
+        assert!(is_new || row.record.holder().is_none(), "{bundle}");
+    }
+}
+
+#[test]
+fn restore_of_a_restored_log_renews_the_tokens_again() {
+    let backup = backup();
+    let renewed = open(&restore(&backup)).view().clone();
+    let log = open(&restore_at(&renewed, 2 * START));
+    assert_rows_renewed(log.view(), &backup, 2 * START);
 }
 
 /// Calls `run` on a restored log, and crashes before each of its operations in turn.
@@ -154,7 +217,8 @@ fn assert_renewed_after_any_crash(run: impl Fn(&MemoryStorage)) {
 
 #[test]
 fn renewal_survives_a_crash_at_every_operation() {
-    for durability in [Durability::Always, Durability::Never] {
+    let interval = Durability::Interval(Duration::from_secs(1));
+    for durability in [Durability::Always, interval, Durability::Never] {
         assert_renewed_after_any_crash(|storage| {
             _ = OwnershipLog::with_builder(builder(storage).durability(durability));
         });
@@ -164,6 +228,16 @@ fn renewal_survives_a_crash_at_every_operation() {
 #[test]
 fn compactions_before_the_first_opening_do_not_hide_the_restore() {
     assert_renewed_after_any_crash(|storage| _ = (0..3).try_for_each(|_| compact_files(storage)));
+}
+
+#[test]
+fn backup_before_the_first_opening_does_not_hide_the_restore() {
+    let backup = backup();
+    let storage = restore(&backup);
+    for _ in 0..4 {
+        assert_renewed(open(&back_up(&storage).unwrap()).view(), &backup);
+        compact_files(&storage).unwrap();
+    }
 }
 
 /// The name and the empty content are stored; see docs/format.md.

@@ -2,9 +2,9 @@
 
 use crate::support::{broker, namespace};
 use deedbook::clock::ManualClock;
-use deedbook::log::file::FileLogBuilder;
+use deedbook::log::file::{CopyError, Copying, FileLogBuilder, Identity};
 use deedbook::ownership_log::{Error, Step};
-use deedbook::storage::{Access, Storage};
+use deedbook::storage::{Access, MemoryStorage, Storage};
 use deedbook::{BrokerId, BundleId, Cuts, NextState, OwnershipLog};
 use std::sync::Arc;
 
@@ -19,6 +19,15 @@ pub(crate) fn builder(storage: &(impl Storage + Clone + 'static)) -> FileLogBuil
 pub(crate) fn stored_bytes(storage: &dyn Storage) -> u64 {
     let size = |name: &String| storage.open(name, Access::Read).unwrap().size().unwrap();
     storage.list().unwrap().iter().map(size).sum()
+}
+
+/// Copies the files, as `deedbook log backup` does. Only what the copy has synced remains.
+pub(crate) fn back_up(source: &MemoryStorage) -> Result<MemoryStorage, CopyError> {
+    let copy = MemoryStorage::new();
+    let (source, target) = (Arc::new(source.clone()), Arc::new(copy.clone()));
+    let mut copying = Copying::begin(source, target, Identity::Same)?;
+    while copying.step()?.is_none() {}
+    Ok(copy.crash(|_| false))
 }
 
 /// Creates bundles that `a` owns.

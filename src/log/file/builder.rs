@@ -292,6 +292,7 @@ fn recover(
 ) -> Result<LogEnd, OpenError> {
     let last = chain.segments.last().copied().unwrap_or_default();
     let tail = recovery::read_tail(storage, last, chain.log)?;
+    tail.check_length()?;
     recovery::check_end(end_min, tail.next())?;
     if let (false, Some(&newest)) = (chain.leftovers.is_empty(), listing.snapshots.last()) {
         // This snapshot will be the only copy of what is removed next, so verify it first.

@@ -1,10 +1,11 @@
 //! Copies a log file by file, even while another process writes it.
 
-use super::directory::{self, Listing, segment_name, snapshot_name};
+use super::directory::{self, Listing, restored_name, segment_name, snapshot_name};
 use super::header::{Header, Kind};
 use super::inspect;
 use super::open_error::OpenError;
 use super::recovery;
+use super::restored;
 use super::segment::{SegmentReader, Step};
 use super::snapshot::{SnapshotReader, SnapshotWriter};
 use crate::ids::{LogId, Position};
@@ -123,10 +124,14 @@ enum FileKind {
     Snapshot {
         horizon: Position,
     },
+    /// The marker of a restore.
+    Restored {
+        start: Position,
+    },
 }
 
 impl Plan {
-    /// Orders the segments oldest first, as a trim removes them, and then the snapshots.
+    /// Orders the segments oldest first, as a trim removes them, and then the other files.
     fn new(source: &dyn Storage) -> Result<Self, OpenError> {
         let listing = directory::list(source)?;
         let stat = inspect::stat(source)?;
@@ -151,6 +156,11 @@ impl Plan {
                     bytes: snapshot.bytes,
                 });
             }
+        }
+        // The first listing may be older than a trim that has replaced a segment with a marker.
+        if let Some(start) = restored::marked(&directory::list(source)?, stat.first()) {
+            let kind = FileKind::Restored { start };
+            files.push(PlannedFile { kind, bytes: 0 });
         }
         Ok(Self {
             listing,
@@ -221,6 +231,7 @@ impl Copying {
         let copied = match file.kind {
             FileKind::Segment { first, following } => self.copy_segment(first, following),
             FileKind::Snapshot { horizon } => self.copy_snapshot(horizon),
+            FileKind::Restored { start } => self.copy_marker(start),
         };
         match copied {
             Ok(()) => self.next += 1,
@@ -290,6 +301,9 @@ impl Copying {
                 .diagnose_segment(first, following)?
                 .unwrap_or(ReadError::Gap { expected, found }))?;
         }
+        if following.is_none() && reader.trailing_bytes()? > 0 {
+            recovery::read_tail(&*self.source, first, self.plan.log)?.check_length()?;
+        }
         target_file.set_size(used)?;
         target_file.sync()?;
         self.copied.add_file(used);
@@ -334,6 +348,12 @@ impl Copying {
         let file = self.target.open(&snapshot_name(horizon), Access::Read)?;
         self.copied.add_file(file.size()?);
         self.copied.horizon = horizon;
+        Ok(())
+    }
+
+    fn copy_marker(&mut self, start: Position) -> Result<(), OpenError> {
+        self.target.create(&restored_name(start))?.sync()?;
+        self.copied.add_file(0);
         Ok(())
     }
 }

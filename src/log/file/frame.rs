@@ -170,6 +170,13 @@ pub(super) fn read(bytes: &[u8], address: FrameAddress) -> Parsed<'_> {
     Parsed::Frame { payload, before }
 }
 
+/// Whether the records of an [incomplete](Parsed::Incomplete) frame continue to the end of `bytes`.
+/// If zeroes follow them instead, no bytes are missing, and the frame's length is wrong.
+pub(super) fn is_truncated(bytes: &[u8]) -> bool {
+    let payload = bytes.get(frame::PAYLOAD..).unwrap_or_default();
+    !records(payload).any(|record| record.is_ok_and(<[u8]>::is_empty))
+}
+
 /// Finds the first valid frame after offset 0 that has the flag `SYNCED_BEFORE`. Such a frame
 /// proves that the bytes before it were once durable, so a fault in them is not a torn write.
 ///

@@ -7,7 +7,7 @@ use super::directory::{self, Listing};
 use super::frame::SyncState;
 use super::open_error::OpenError;
 use super::restored;
-use super::segment::{PAST_THE_END, SegmentReader, Step};
+use super::segment::{SegmentReader, Step, TRUNCATED};
 use super::snapshot::SnapshotReader;
 use super::writer::ActiveSegment;
 use crate::ids::{LogId, Position};
@@ -217,7 +217,7 @@ pub(super) fn read_tail(
         reader,
         synced_to,
         cut,
-        ends_inside_frame: matches!(step, Step::Invalid(PAST_THE_END)),
+        ends_inside_frame: matches!(step, Step::Invalid(TRUNCATED)),
     })
 }
 
@@ -229,9 +229,13 @@ impl LastSegment {
     /// Fails if the file was truncated, which no crash does: its size is durable before its frames
     /// are written. The first frame proves nothing, because releases up to 0.10.0 enlarge a segment
     /// for it without a sync.
+    ///
+    /// Call it before the end of the segment is overwritten or left out of a copy. The log would
+    /// then look intact, and issue the lost positions again. Readers skip it, so that a truncated
+    /// backup can be restored.
     pub(super) fn check_length(&self) -> Result<(), ReadError> {
         if self.ends_inside_frame && self.next() > self.reader.first() {
-            return Err(self.reader.damaged(PAST_THE_END));
+            return Err(self.reader.damaged(TRUNCATED));
         }
         Ok(())
     }

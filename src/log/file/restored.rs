@@ -16,6 +16,11 @@ pub(super) fn find(listing: &Listing, oldest: &SegmentReader) -> Option<Position
     if oldest.previous() == Position::ZERO {
         return (first > Position::ZERO.next()).then_some(first);
     }
+    marked(listing, first)
+}
+
+/// The position in the marker of a log whose retained segments begin at `first`.
+pub(super) fn marked(listing: &Listing, first: Position) -> Option<Position> {
     // A higher one is left from another log in this directory.
     listing
         .restores

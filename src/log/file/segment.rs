@@ -25,7 +25,7 @@ const CHUNK_BYTES_MIN: usize = 4 * 1024;
 const SCAN_BYTES: usize = 32 * 1024;
 
 /// Why a frame is invalid if the file ends inside it.
-pub(super) const PAST_THE_END: &str = "the frame extends past the end of the file";
+pub(super) const TRUNCATED: &str = "the file is truncated";
 
 /// Reads a segment. Invalid bytes are read again before they are reported, because another process
 /// may be writing.
@@ -217,7 +217,11 @@ impl SegmentReader {
                 }
                 Parsed::Invalid(found) => return Ok(Step::Invalid(found)),
                 Parsed::Incomplete { .. } if rest.iter().any(|&byte| byte != 0) => {
-                    return Ok(Step::Invalid(PAST_THE_END));
+                    return Ok(Step::Invalid(if frame::is_truncated(rest) {
+                        TRUNCATED
+                    } else {
+                        "the frame extends past the end of the file"
+                    }));
                 }
                 // Near its end a file has no space for a further frame.
                 Parsed::Unwritten | Parsed::Incomplete { .. } => {

@@ -134,8 +134,6 @@ fn bundle_count(table: &Table) -> usize {
         .count()
 }
 
-const TORN_END: &str = "torn write at the end, truncated when a broker opens the log";
-
 /// A torn write at the end of a log, in words.
 fn torn(cut: &Cut) -> String {
     let path = one_line(&cut.path.to_string_lossy()).into_owned();

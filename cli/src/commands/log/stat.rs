@@ -1,7 +1,7 @@
 //! `deedbook log stat`: the size of a log, and how much of it is still needed.
 
 use super::replay::{Replay, replay_all};
-use super::{Source, TORN_END, file_name, positions, torn};
+use super::{Source, file_name, positions, torn};
 use crate::commands::offers::{describe_record, is_probe};
 use crate::printer::Printer;
 use crate::text::{self, Grid, count};
@@ -226,7 +226,11 @@ impl fmt::Display for Output {
             .as_ref()
             .and_then(|files| files.torn_end.as_ref());
         if let Some(torn) = torn {
-            writeln!(f, "{TORN_END}: {torn}")?;
+            let advice = "`deedbook log verify` tells which";
+            writeln!(
+                f,
+                "torn write at the end, or a truncated file ({advice}): {torn}"
+            )?;
         }
         match &self.oldest_in_flight {
             None => writeln!(f, "nothing is in flight"),

@@ -1,7 +1,7 @@
 //! `deedbook log verify`: checks every byte of a log.
 
 use super::replay::replay_all;
-use super::{Directory, TORN_END, file_name, torn};
+use super::{Directory, file_name, torn};
 use crate::engine::is_unavailable;
 use crate::printer::Printer;
 use crate::progress::Tracker;
@@ -206,7 +206,10 @@ impl fmt::Display for Output {
 impl Output {
     fn write_verdict(&self, f: &mut fmt::Formatter<'_>, what: &str) -> fmt::Result {
         if let Some(torn) = &self.torn_end {
-            writeln!(f, "{TORN_END}: {torn}")?;
+            writeln!(
+                f,
+                "torn write at the end, truncated when a broker opens the log: {torn}"
+            )?;
         }
         if let Some(flaw) = &self.flaw {
             writeln!(f, "damage: {}", one_line(flaw))?;

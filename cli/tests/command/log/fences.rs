@@ -111,6 +111,19 @@ fn restored_ownership_log_renews_its_fences_even_after_compactions() {
 }
 
 #[test]
+fn backup_of_a_restored_log_has_its_marker() {
+    let fixture = super::Fixture::trimmed();
+    let [restored, backup] = ["restored", "backup"].map(|name| fixture.place(name));
+    let start = json(&["log", "copy", &fixture.dir(), &restored], 0)["goes_on_at"].as_u64();
+    for _ in 0..2 {
+        json(&["log", "compact", &restored], 0);
+    }
+    json(&["log", "backup", &restored, &backup], 0);
+    let marker = format!("{:020}.restored", start.unwrap());
+    assert!(Path::new(&backup).join(marker).exists());
+}
+
+#[test]
 fn truncated_log_is_damaged_and_its_repair_renews_the_fences() {
     let directory = tempfile::tempdir().unwrap();
     let live = directory.path().join("live").display().to_string();
@@ -128,6 +141,16 @@ fn truncated_log_is_damaged_and_its_repair_renews_the_fences() {
     let file = File::options().write(true).open(last).unwrap();
     file.set_len(used.unwrap() - 1).unwrap();
     drop(file);
+    let backup = directory.path().join("backup").display().to_string();
+    for error in [
+        refused(&["log", "backup", &live, &backup]),
+        refused(&["log", "compact", &live]),
+        OwnershipLog::open(&live).unwrap_err().to_string(),
+        Cluster::file(&live).unwrap_err().to_string(),
+    ] {
+        assert!(error.contains("the file is truncated"), "{error}");
+    }
+    assert!(!Path::new(&backup).exists());
     assert_eq!(json(&["log", "verify", &live], 1)["sound"], false);
     let repaired = json(&["log", "repair", &live, "--apply"], 0);
     assert_eq!(repaired["saved"]["lost_from"], first_lost);

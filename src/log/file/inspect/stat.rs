@@ -23,7 +23,8 @@ pub struct Stat {
     pub end: Position,
     /// How many bytes of the last segment are used.
     pub last_used_bytes: u64,
-    /// A torn write at the end, which the next opening truncates.
+    /// A torn write at the end, which the next opening truncates. A truncated file looks the same
+    /// here, but [`verify`](super::verify()) reports it as damage.
     pub cut: Option<Cut>,
 }
 
