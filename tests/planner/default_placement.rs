@@ -51,12 +51,15 @@ fn brokers_get_load_in_proportion_to_their_limits() {
 #[test]
 fn base_load_does_not_make_a_successor_seem_full() {
     for strategy in BY_LOAD {
-        let mut cluster = uniform(strategy, 1.0);
-        cluster.base_loads = (0..4).map(|number| (node(number), 60.0)).collect();
-        cluster.capacities.insert(node(3), 1_000.0);
-        cluster.report();
-        cluster.remove(0);
-        assert_eq!(cluster.loads(), [30.0; 3], "{strategy}");
+        for established in [&[][..], &[node(3)]] {
+            let mut cluster = uniform(strategy, 1.0);
+            cluster.base_loads = (0..4).map(|number| (node(number), 60.0)).collect();
+            cluster.capacities.insert(node(3), 1_000.0);
+            cluster.placement.observe_established(established);
+            cluster.report();
+            cluster.remove(0);
+            assert_eq!(cluster.loads(), [30.0; 3], "{strategy}, {established:?}");
+        }
     }
 }
 
@@ -162,7 +165,7 @@ fn beside_background_load(strategy: Strategy, usage: f64) -> Cluster {
     cluster
 }
 
-/// The others end at 45 points, which is below its 60.
+/// The others end at 45 points, and only 10 of its 60 can be a base load.
 #[test]
 fn established_broker_that_has_background_load_is_avoided() {
     for strategy in BY_LOAD {

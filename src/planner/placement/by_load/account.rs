@@ -1,10 +1,17 @@
 //! The expected load of one broker.
+//!
+//! # Limits
+//!
+//! - Once a bundle has been moved to a starting broker, its startup counts as background load. If that
+//!   exceeds a base load, the broker gets less than its share until its reports no longer show it.
+//! - A broker knows the age of the others only since it joined. For its first two minutes, it takes the
+//!   background load of any nearly empty broker for a startup.
 
 use crate::ids::{IdMap, Namespace};
 use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report};
 
-/// Up to this many points may be the base load of a process, and say nothing about its speed. That is
-/// below the 15 points at which strategies act, so a wrong guess causes no move by itself.
+/// The most points that are taken for the base load of a process. It is below the 15 points at which
+/// strategies act, so a wrong guess causes no move by itself.
 const BASE_POINTS_MAX: f64 = 10.0;
 
 /// A broker whose bundles have less than this share of the usual load counts as empty.
@@ -52,7 +59,9 @@ pub(super) enum Phase {
     /// do not explain is probably its startup, so it does not count in comparisons. It may also be
     /// background load, so it does count against the limit.
     Starting,
-    /// Any other nearly empty broker. Its usage counts as reported, but does not show its speed.
+    /// Any other nearly empty broker, which may be so because of its background load. Only a base
+    /// load is discounted, because the amounts of bundles already include that. Under light load, a
+    /// new broker that has waited for its predecessor would otherwise seem full.
     NearlyEmpty,
     /// Most of its bundles have just arrived. The meter then extrapolates, which also multiplies
     /// the cost of its startup. So its background load is at most what it was before.
@@ -94,7 +103,7 @@ impl Account {
         points.fold(0.0, f64::max)
     }
 
-    /// Returns its score without the usage that is taken for its startup.
+    /// Returns its score without the usage that is taken for its startup or base load.
     pub(super) fn own_points(&self) -> f64 {
         let points = |gauge: &Gauge| (gauge.usage - gauge.discount) * gauge.slope;
         self.gauges.iter().map(points).fold(0.0, f64::max)
@@ -172,16 +181,16 @@ impl Account {
             return;
         };
         let excess = (gauge.usage - listed).max(0.0);
+        let base = BASE_POINTS_MAX / gauge.slope;
         match phase {
             Phase::Starting => (*background, gauge.discount) = (excess, excess),
-            Phase::NearlyEmpty => *background = excess,
+            Phase::NearlyEmpty => (*background, gauge.discount) = (excess, excess.min(base)),
             Phase::JustFilled => {
                 gauge.discount = background.min(excess);
                 gauge.usage = listed + gauge.discount;
             }
             Phase::Settled => {
                 *background = 0.0;
-                let base = BASE_POINTS_MAX / gauge.slope;
                 // Measured amounts already include the speed.
                 if dimension.is_inferred() && excess > base {
                     gauge.cost = ((gauge.usage - base) / listed).min(INFERENCE_FACTOR_MAX);
