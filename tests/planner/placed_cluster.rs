@@ -73,6 +73,8 @@ pub(crate) fn placement_of(strategy: Strategy) -> Box<dyn Placement> {
 pub(crate) struct Cluster {
     pub(crate) placement: Box<dyn Placement>,
     pub(crate) source: Source,
+    /// Whether reports omit the bundles without traffic.
+    pub(crate) omits_silent: bool,
     /// Only balancing follows them.
     pub(crate) constraints: Constraints,
     /// How many messages per second each broker can handle.
@@ -113,6 +115,7 @@ impl Cluster {
             base_loads: BTreeMap::new(),
             zones: BTreeMap::new(),
             source: Source::TrafficAndCpu,
+            omits_silent: false,
             constraints: Constraints::default(),
             capacities: (0..brokers).map(|number| (node(number), 1_000.0)).collect(),
             bundles,
@@ -160,7 +163,8 @@ impl Cluster {
     fn reports(&self) -> (ClusterLoad, Context) {
         let mut reports = Vec::new();
         for (base, (broker, capacity)) in (1..).zip(&self.capacities) {
-            let owned = self.owned_by(broker);
+            let mut owned = self.owned_by(broker);
+            owned.retain(|(_, rate)| *rate > 0.0 || !self.omits_silent);
             let mut report = LoadReport::new().label("name", broker.as_str());
             if let Some(zone) = self.zones.get(broker) {
                 report = report.label("zone", zone);

@@ -107,6 +107,20 @@ fn broker_with_one_busy_bundle_is_no_successor() {
     assert_eq!(cluster.loads(), [400.0; 2]);
 }
 
+/// If the listed bundles went to one new broker and the others to the second, both would seem full.
+#[test]
+fn broker_that_lists_only_its_busy_bundles_has_no_successor() {
+    for strategy in BY_LOAD {
+        let bundles = (0..120).map(|n| (if n < 60 { 10.0 } else { 0.0 }, n % 3));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 5, 1, bundles);
+        cluster.omits_silent = true;
+        cluster.source = Source::Gauge;
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads(), [200.0, 200.0, 100.0, 100.0], "{strategy}");
+    }
+}
+
 #[test]
 fn new_broker_of_another_size_is_filled_by_load() {
     for (capacity, loads) in [(500.0, [180.0, 180.0, 90.0]), (250.0, [200.0, 200.0, 50.0])] {

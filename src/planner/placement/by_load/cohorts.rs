@@ -13,6 +13,10 @@
 //! - A round just before the first departure can give a new broker too much load to be a successor.
 //! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.
 //! - If new reports show a handover that is only partly offered, the rest is a cohort of its own.
+//! - An outlier is compared with all brokers. If the bundles of one service have gathered on a broker
+//!   that is not twice as busy as those of another, they stay together until the balancer acts.
+//! - The bundles that a report omits go by load. Many of them prevent a cohort, but even a few can
+//!   add up on a waiting broker, which is then no successor.
 
 use super::account::{Account, EMPTY_SHARE};
 use crate::ids::{BrokerId, IdMap};
@@ -74,7 +78,7 @@ impl Cohorts {
         let mut points = Vec::from_iter(cohorts.iter().map(|it| it.points));
         points.sort_by(|a, b| b.total_cmp(a));
         let second = points.get(1).copied().unwrap_or(0.0);
-        cohorts.retain(|it| it.points < OUTLIER_RATIO * second);
+        cohorts.retain(|it| it.points < OUTLIER_RATIO * second && it.is_whole(account(&it.broker)));
         Self(cohorts)
     }
 
@@ -128,6 +132,13 @@ impl Cohort {
         let mut hasher = SipHasher13::new();
         (self.broker.as_str(), broker.as_str()).hash(&mut hasher);
         hasher.finish()
+    }
+
+    /// Whether it has nearly all bundles of its broker. The others count as average ones, so if they
+    /// are in fact idle, they would make a second new broker seem as full as the successor.
+    fn is_whole(&self, account: &Account) -> bool {
+        let omitted = account.bundles.saturating_sub(self.rows.len());
+        (omitted as f64) < EMPTY_SHARE * self.rows.len() as f64
     }
 
     fn part_on(&self, broker: &BrokerId) -> Part {
