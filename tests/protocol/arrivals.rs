@@ -4,23 +4,21 @@ use super::scene::*;
 use crate::roll_out::round;
 use deedbook::balance::{LeaderBalancer, Reported};
 use deedbook::clock::Tick;
+use deedbook::ids::{BundleId, KeyRange, Namespace};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Strategy};
+use deedbook::protocol::Request;
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// After the leader's first round, each broker gets eight equal bundles. Only the reports of
-/// `listing` ever show them. Returns the moves and the compared brokers of the next rounds.
-fn rounds(listing: &[&str], count: usize) -> Vec<(usize, usize)> {
-    let mut cluster = cluster(&NAMES);
-    let mut balancer = LeaderBalancer::from(Strategy::Payback);
-    round(&mut cluster, &mut balancer, Vec::new());
-    let mut cluster = own(cluster, &NAMES.repeat(8));
+/// The brokers of `listing` report their bundles, which are equal. The others seem empty.
+fn reports(owners: &[&str], listing: &[&str]) -> Vec<Reported> {
     let mut each = BundleLoad::default();
     each.short_term.message_rate_in = 1_000.0;
-    let reports = Vec::from_iter(NAMES.iter().enumerate().map(|(first, name)| {
+    Vec::from_iter(NAMES.iter().map(|name| {
         let mut load = BrokerLoad::default();
         if listing.contains(name) {
-            let owned = (first..24).step_by(3).map(|index| bundle(index, 24));
+            let owned = (0..owners.len()).filter(|index| owners[*index] == *name);
+            let owned = owned.map(|index| bundle(index, owners.len() as u32));
             load.bundles = owned.map(|it| (it, Some(each))).collect();
         }
         let points = 1.0 + 8.0 * load.bundles.len() as f64;
@@ -30,7 +28,18 @@ fn rounds(listing: &[&str], count: usize) -> Vec<(usize, usize)> {
             load,
             at: Tick::ZERO,
         }
-    }));
+    }))
+}
+
+/// After the leader's first round, each broker gets eight equal bundles. Only the reports of
+/// `listing` ever show them. Returns the moves and the compared brokers of the next rounds.
+fn rounds(listing: &[&str], count: usize) -> Vec<(usize, usize)> {
+    let mut cluster = cluster(&NAMES);
+    let mut balancer = LeaderBalancer::from(Strategy::Payback);
+    round(&mut cluster, &mut balancer, Vec::new());
+    let owners = NAMES.repeat(8);
+    let mut cluster = own(cluster, &owners);
+    let reports = reports(&owners, listing);
     let next = |_| {
         cluster.advance(seconds(61)).unwrap();
         round(&mut cluster, &mut balancer, reports.clone());
@@ -55,4 +64,36 @@ fn broker_that_never_lists_its_bundles_is_still_filled() {
 #[test]
 fn application_that_lists_no_bundles_misses_no_round() {
     assert_eq!(rounds(&[], 2), [(0, 3); 2]);
+}
+
+/// As the emptiest broker, it gets every new bundle. Each is deleted before a report lists it.
+#[test]
+fn empty_broker_that_gets_short_lived_bundles_is_filled() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let owners = ["a", "b"].repeat(8);
+        let mut cluster = owned_by(&NAMES, &owners);
+        let mut balancer = LeaderBalancer::from(strategy);
+        round(&mut cluster, &mut balancer, Vec::new());
+        let has_moves = (0..4).any(|index| {
+            cluster.advance(seconds(60)).unwrap();
+            let namespace = Namespace::new(&format!("rooms/{index}")).unwrap();
+            let room = BundleId::new(namespace.clone(), KeyRange::FULL);
+            let create = Request::CreateNamespace {
+                namespace: namespace.clone(),
+                cuts: None,
+                expected: None,
+            };
+            answer(&mut cluster, "c", create);
+            change(&mut cluster, "c", &room, assign("c"));
+            cluster.advance(seconds(1)).unwrap();
+            let moves = round(&mut cluster, &mut balancer, reports(&owners, &NAMES));
+            let delete = Request::DeleteNamespace {
+                namespace,
+                expected: None,
+            };
+            answer(&mut cluster, "c", delete);
+            moves > 0
+        });
+        assert!(has_moves, "{strategy}");
+    }
 }
