@@ -5,15 +5,28 @@ use deedbook::planner::{Constraints, LoadReport};
 use deedbook::{Channel, Cuts, Namespace, Strategy};
 use std::collections::BTreeSet;
 
-/// Returns the leader's problems after 20 rounds. With `is_pinned`, no bundle may move.
-fn problems(strategy: Strategy, points: [f64; 4], is_pinned: bool) -> Vec<String> {
+/// Whether the brokers can even out their load.
+#[derive(Clone, Copy, PartialEq)]
+enum Setup {
+    Movable,
+    Pinned,
+    /// Also, `mail-0` may take the bundles of both services.
+    PinnedAndOverlapping,
+}
+
+/// Returns the leader's problems after 20 rounds.
+fn problems(strategy: Strategy, points: [f64; 4], setup: Setup) -> Vec<String> {
     let (cluster, clock) = manual_cluster();
     let mut brokers = Vec::new();
     for service in ["carts", "mail"] {
         let namespace: Namespace = format!("shop/{service}").parse().unwrap();
         let pair = [0, 1].map(|index| {
             let builder = Channel::join(cluster.clone(), name(&format!("{service}-{index}")));
-            let builder = builder.serves([namespace.clone()]).balance(strategy);
+            let mut served = vec![namespace.clone()];
+            if (setup, service, index) == (Setup::PinnedAndOverlapping, "mail", 0) {
+                served.push("shop/carts".parse().unwrap());
+            }
+            let builder = builder.serves(served).balance(strategy);
             start(builder.speed_up_balancing(300))
         });
         let created = pair[1].ensure_namespace(&namespace, Cuts::bundles(16));
@@ -31,7 +44,7 @@ fn problems(strategy: Strategy, points: [f64; 4], is_pinned: bool) -> Vec<String
     let leader = &brokers[0];
     wait_until_leader(leader);
     until(|| brokers.iter().all(|it| it.owned().len() == 8));
-    if is_pinned {
+    if setup != Setup::Movable {
         leader.constrain(Constraints {
             pinned: brokers.iter().flat_map(Channel::owned).collect(),
             ..Constraints::default()
@@ -58,7 +71,7 @@ fn problems(strategy: Strategy, points: [f64; 4], is_pinned: bool) -> Vec<String
 #[test]
 fn even_services_at_different_loads_are_no_problem() {
     for strategy in [Strategy::Avg, Strategy::Payback] {
-        let problems = problems(strategy, [60.0, 60.0, 20.0, 20.0], false);
+        let problems = problems(strategy, [60.0, 60.0, 20.0, 20.0], Setup::Movable);
         assert_eq!(problems, [""; 0], "{strategy}");
     }
 }
@@ -76,11 +89,24 @@ fn imbalance_within_either_service_is_listed() {
                 "mail-0 is at 40 points and mail-1 at 8",
             ),
         ] {
-            let problems = problems(strategy, points, true);
+            let problems = problems(strategy, points, Setup::Pinned);
             assert!(
                 problems.iter().any(|it| it.contains(text)),
                 "{strategy}: {problems:?}"
             );
         }
+    }
+}
+
+#[test]
+fn imbalance_of_a_broker_that_also_serves_an_even_service_is_listed() {
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let points = [60.0, 60.0, 56.0, 16.0];
+        let problems = problems(strategy, points, Setup::PinnedAndOverlapping);
+        let text = "mail-0 is at 56 points and mail-1 at 16";
+        assert!(
+            problems.iter().any(|it| it.contains(text)),
+            "{strategy}: {problems:?}"
+        );
     }
 }

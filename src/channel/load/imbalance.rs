@@ -170,7 +170,7 @@ impl ImbalanceCheck {
             if found.is_some() {
                 return found;
             }
-            unchecked.retain(|one| !is_peer(one.broker));
+            unchecked.retain(|one| !self.peers.covers(hot.broker, one.broker));
         }
         None
     }

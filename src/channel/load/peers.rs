@@ -46,6 +46,12 @@ impl Peers {
     pub(super) fn contains(&self, broker: &BrokerId, other: &BrokerId) -> bool {
         broker == other || self.0.get(broker).is_none_or(|it| it.contains(other))
     }
+
+    /// Whether `other` is a peer of the broker, and is not known to have further peers of its own.
+    pub(super) fn covers(&self, broker: &BrokerId, other: &BrokerId) -> bool {
+        let mut its_peers = self.0.get(other).into_iter().flatten();
+        self.contains(broker, other) && its_peers.all(|peer| self.contains(broker, peer))
+    }
 }
 
 /// Skips jobs, which the leader does not move, and bundles without load if others have some.
