@@ -4,6 +4,9 @@
 //! so all would fill the same empty broker. Waiting for those offers would make `close` time out.
 //! Instead, each broker first places the bundles of the earlier ones in its own placement, as they
 //! probably will. Their real offers then replace that guess.
+//!
+//! A broker whose drain was cancelled keeps its place in the order. If it later leaves just after
+//! another one, both can choose the same successor, and the balancer has to correct that.
 
 use crate::ids::{BundleId, Holder, Position, SessionToken};
 use crate::protocol::session::view::BrokerView;
