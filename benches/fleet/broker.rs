@@ -157,7 +157,8 @@ fn index_of(bundle: &BundleId, count: usize) -> usize {
 
 /// The steps of the tower layer's shutdown, after its delay.
 async fn stop(channel: &Channel<usize>) -> Result<(), HookError> {
-    let deadline = BootClock.now().after(STOP_TIMEOUT);
+    let began = BootClock.now();
+    let deadline = began.after(STOP_TIMEOUT);
     let name = channel.status().broker;
     let drain = channel.on_broker(&name).within(STOP_TIMEOUT).drain();
     if let Ok(Ok(_)) = timeout(STOP_TIMEOUT / 3, drain.result()).await {
@@ -167,5 +168,6 @@ async fn stop(channel: &Channel<usize>) -> Result<(), HookError> {
     if report.into_result().is_err() {
         println!("unclean");
     }
+    println!("stopped {}", BootClock.now().since(began).as_secs_f64());
     Ok(())
 }

@@ -36,6 +36,7 @@ class Broker:
         self.log = host.enter_context(open(host.directory / f"{name}.log"))
         self.partial_line = ""
         self.bundles = set()
+        self.stop_seconds = None
         # For each kind of event, how often and when it was last seen.
         self.counts, self.seen_at = collections.Counter(), {}
 
@@ -44,13 +45,15 @@ class Broker:
 
     def read(self):
         *lines, self.partial_line = (self.partial_line + self.log.read()).split("\n")
-        for event, _, bundle in (line.partition(" ") for line in lines):
+        for event, _, argument in (line.partition(" ") for line in lines):
             self.counts[event] += 1
             self.seen_at[event] = time.monotonic()
             if event == "acquire":
-                self.bundles.add(bundle)
+                self.bundles.add(argument)
             elif event == "release":
-                self.bundles.discard(bundle)
+                self.bundles.discard(argument)
+            elif event == "stopped":
+                self.stop_seconds = float(argument)
 
 
 class Fleet:
@@ -165,9 +168,13 @@ class Fleet:
         """Runs the method of this name, and returns its costs. They do not include reading the server's counters."""
         self.connections_max = 0
         before = self.server.counts() | self.counts()
+        running = list(self.live)
         getattr(self, event)()
         after = self.counts() | self.server.counts()
-        return {name: after[name] - before[name] for name in after} | {
+        costs = {name: after[name] - before[name] for name in after}
+        if stops := [broker.stop_seconds for broker in running if broker.stop_seconds]:
+            costs |= {"seconds of the median stop": statistics.median(stops), "seconds of the slowest stop": max(stops)}
+        return costs | {
             "most connections": self.connections_max,
             "MB of the median broker": statistics.median(resident_bytes(broker.process.pid) for broker in self.live) / 1e6,
             "bundles of the fullest broker": max(len(broker.bundles) for broker in self.live)}
