@@ -4,9 +4,12 @@
 //! too. The connection cannot be replaced at such a time, so no call of the log may close it.
 //!
 //! Heartbeats come first. A lease counts from the moment at which its renewal is requested, so two
-//! renewals must fit into it, with the calls ahead of them. Therefore at most one other call is ahead
-//! of a heartbeat, and none is admitted after a slow heartbeat. The log then fails as it would without
-//! this connection. A call that was admitted and then stalls can still outlast the lease.
+//! renewals must fit into it, with the calls between them. Another call therefore waits until the
+//! lease has time for it and for the next heartbeat. If a round trip takes about a third of the TTL,
+//! that time never comes. A leader then resigns with a heartbeat, or it would stop all takeovers.
+//!
+//! The time is estimated from the last heartbeat, of whichever session. A call that takes much longer
+//! can still outlast the lease.
 
 use crate::connection::Connection;
 use crate::connector::Connector;
@@ -20,15 +23,42 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 /// A write waits for the lock of the log for this fraction of a session's TTL.
 const LOCK_WAITS_PER_TTL: u32 = 10;
 
-/// How often a broker renews its session within one TTL.
-const RENEWALS_PER_TTL: u32 = 3;
+/// A call that has given way queues again after this fraction of a session's TTL.
+const RETRIES_PER_TTL: u32 = 100;
+
+/// The part of a TTL that calls may fill. The rest allows for clock drift and jitter.
+const USABLE_TTL: f64 = 0.95;
+
+/// The round trips for which the lease must have time: the call's own, and the next heartbeat.
+const ROUND_TRIPS_FOR_LOG: u32 = 2;
+
+/// A notification saves only the wait for a poll, so it leaves a wide margin.
+const ROUND_TRIPS_FOR_NOTIFICATION: u32 = 5;
+
+/// What the last heartbeats have shown of the lease.
+#[derive(Debug, Default)]
+struct Timing {
+    /// When the last successful heartbeat was requested.
+    lease_start: Tick,
+    /// The duration of the last heartbeat, or of its wait for the call ahead if that was longer.
+    round_trip: Duration,
+}
+
+impl Timing {
+    fn has_time_for(&self, round_trips: u32, now: Tick, ttl: Duration) -> bool {
+        let age = now.since(self.lease_start);
+        // After a TTL without heartbeats there is no lease to protect.
+        age >= ttl || age + self.round_trip * round_trips <= ttl.mul_f64(USABLE_TTL)
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
@@ -36,8 +66,10 @@ pub(crate) struct Heartbeats {
     /// One permit, so that at most one other call is ahead of a heartbeat.
     other_turn: Arc<Semaphore>,
     ttl: Duration,
-    /// Guards when the last heartbeat ended, if it was slow. Never held during a call.
-    slow_at: Mutex<Option<Tick>>,
+    /// Guards the timing. Never held during a call.
+    timing: Mutex<Timing>,
+    /// Whether a call of the log has timed out while it gave way, since the last renewal.
+    is_log_starved: AtomicBool,
     /// Guards when each session was last renewed. Never held during a call.
     renewed_at: Mutex<BTreeMap<i64, Tick>>,
 }
@@ -48,7 +80,8 @@ impl Heartbeats {
             pool: Pool::new(connector, Purpose::Heartbeats, 1),
             other_turn: Arc::new(Semaphore::new(1)),
             ttl: session_ttl,
-            slow_at: Mutex::default(),
+            timing: Mutex::default(),
+            is_log_starved: AtomicBool::new(false),
             renewed_at: Mutex::default(),
         }
     }
@@ -66,28 +99,61 @@ impl Heartbeats {
             .retain(|_, time| now.since(*time) < self.ttl);
     }
 
+    /// The sessions that this process renews, as an SQL array of text.
+    fn sessions(&self) -> String {
+        self.forget_old_renewals();
+        sql::array(self.renewed_at.lock().keys().map(i64::to_string))
+    }
+
+    /// A statement for the next renewal that ends this process's leadership, or else an empty string.
+    /// A heartbeat must not wait for the lock of the log, so a later one may have to repeat it.
+    pub(crate) fn resignation_if_starved(&self) -> String {
+        if !self.is_log_starved.swap(false, Ordering::Relaxed) {
+            return String::new();
+        }
+        let schema = &self.pool.address().schema;
+        let sessions = self.sessions();
+        format!(
+            "select {schema}.resign(epoch) from (select epoch from {schema}.head \
+             where one and leader::text = any ({sessions}) for update skip locked) own;"
+        )
+    }
+
     /// Sends a heartbeat. See [`Pool::run`].
     pub(crate) async fn run(&self, statements: &str) -> Result<Vec<Row>, Error> {
         let requested_at = BootClock.now();
         let mut connection = self.acquire().await?;
         let sent_at = BootClock.now();
         let answer = connection.run(statements).await;
-        let now = BootClock.now();
-        // With another call ahead, the next heartbeat would take two round trips, or as long as this one.
-        let expected = now.since(requested_at).max(now.since(sent_at) * 2);
-        *self.slow_at.lock() = (expected > self.ttl / RENEWALS_PER_TTL).then_some(now);
+        let waited = sent_at.since(requested_at);
+        let mut timing = self.timing.lock();
+        timing.round_trip = BootClock.now().since(sent_at).max(waited);
+        if answer.is_ok() {
+            timing.lease_start = requested_at;
+        }
         answer
     }
 
-    /// Sends a notification, which always uses this connection.
+    /// Sends a notification, which always uses this connection, or leaves it out.
     pub(crate) async fn notify(&self, statements: &str) -> Result<(), Error> {
-        let (_turn, mut connection) = self.acquire_for_other().await?;
-        connection.run(statements).await.map(drop)
+        let _turn = self.take_turn().await?;
+        let mut connection = self.acquire().await?;
+        if self.has_time_for(ROUND_TRIPS_FOR_NOTIFICATION) {
+            connection.run(statements).await?;
+        }
+        Ok(())
     }
 
     /// Runs a call of the log. It continues after its caller has timed out or was dropped.
     pub(crate) async fn run_for_log(&self, statements: String) -> Result<Vec<Row>, Error> {
-        let (turn, mut connection) = self.acquire_for_other().await?;
+        let turn = self.take_turn().await?;
+        let Ok(connection) = self.wait_in_queue(self.acquire_for_log()).await else {
+            self.is_log_starved.store(true, Ordering::Relaxed);
+            let message =
+                "the log has no connection, and cannot share one while heartbeats are slow";
+            return Err(self.pool.connector.refused(ErrorKind::TimedOut, message));
+        };
+        let mut connection = connection?;
         let call = tokio::spawn(async move {
             let _turn = turn;
             connection.run_until_replaceable(&statements).await
@@ -108,8 +174,7 @@ impl Heartbeats {
         let limit = (self.ttl / LOCK_WAITS_PER_TTL)
             .as_millis()
             .clamp(1, i32::MAX as u128);
-        self.forget_old_renewals();
-        let sessions = sql::array(self.renewed_at.lock().keys().map(i64::to_string));
+        let sessions = self.sessions();
         let try_lock = sql::try_lock_expiry(schema);
         self.run_for_log(format!(
             "set local lock_timeout = {limit}; select from {schema}.head where one for update; \
@@ -119,20 +184,27 @@ impl Heartbeats {
         .await
     }
 
-    /// The connection for a call that is not a heartbeat.
-    async fn acquire_for_other(&self) -> Result<(OwnedSemaphorePermit, Connection), Error> {
+    /// Ask this while holding the connection, because the heartbeat ahead may be the first slow one.
+    fn has_time_for(&self, round_trips: u32) -> bool {
+        let timing = self.timing.lock();
+        timing.has_time_for(round_trips, BootClock.now(), self.ttl)
+    }
+
+    async fn take_turn(&self) -> Result<OwnedSemaphorePermit, Error> {
         let turn = Arc::clone(&self.other_turn).acquire_owned();
-        let turn = self.wait_in_queue(turn).await?.map_err(|_| Abandoned)?;
-        let connection = self.acquire().await?;
-        // This comes after the wait, because the heartbeat ahead may be the first slow one. After a
-        // TTL without heartbeats there is no lease to protect.
-        let slow_at = *self.slow_at.lock();
-        if slow_at.is_some_and(|at| BootClock.now().since(at) < self.ttl) {
-            let message =
-                "the log has no connection, and cannot share one while heartbeats are slow";
-            return Err(self.pool.connector.refused(ErrorKind::TimedOut, message));
+        Ok(self.wait_in_queue(turn).await?.map_err(|_| Abandoned)?)
+    }
+
+    /// The queue is fair, so a call that gives way is asked again right after the next heartbeat.
+    async fn acquire_for_log(&self) -> Result<Connection, Error> {
+        loop {
+            let connection = self.pool.acquire().await?;
+            if self.has_time_for(ROUND_TRIPS_FOR_LOG) {
+                return Ok(connection);
+            }
+            drop(connection);
+            sleep(self.ttl / RETRIES_PER_TTL).await;
         }
-        Ok((turn, connection))
     }
 
     async fn acquire(&self) -> Result<Connection, Error> {
@@ -145,5 +217,33 @@ impl Heartbeats {
         let message = "timed out while waiting for the connection for heartbeats";
         let result = timeout(connector.timeout.saturating_mul(2), wait).await;
         result.map_err(|_| connector.refused(ErrorKind::TimedOut, message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_gives_way_only_if_the_next_heartbeat_would_be_late() {
+        let ms = Duration::from_millis;
+        for (round_trip, age, is_admitted) in [
+            // The last heartbeat has waited for a whole call, and the next one ends after 8 s.
+            (2_000, 4_000, true),
+            // Here it would end after 12 s, but after 9 s if the last one has not waited.
+            (3_000, 6_000, false),
+            (3_000, 3_000, true),
+            (3_400, 3_400, false),
+            // The lease is over.
+            (3_400, 10_000, true),
+        ] {
+            let timing = Timing {
+                lease_start: Tick::ZERO,
+                round_trip: ms(round_trip),
+            };
+            let now = Tick::ZERO.after(ms(age));
+            let found = timing.has_time_for(ROUND_TRIPS_FOR_LOG, now, ms(10_000));
+            assert_eq!(found, is_admitted, "{round_trip} {age}");
+        }
     }
 }

@@ -253,10 +253,13 @@ impl Registry for PostgresRegistry {
     fn renew(&self, session: SessionToken) -> Result<(), registry::Error> {
         let schema = self.link().database.schema();
         let token = sql::number(session.get());
-        self.link().database.heartbeats.note_renewal(token);
+        let heartbeats = &self.link().database.heartbeats;
+        heartbeats.note_renewal(token);
+        // It follows `renew`, which would turn off the durable commit that a record needs.
+        let resignation = heartbeats.resignation_if_starved();
         // Two renewals must fit into a lease, so this is one round trip whatever other members do.
         let renew = format!(
-            "select {schema}.renew({token}); \
+            "select {schema}.renew({token}); {resignation} \
              select token from {schema}.sessions where token = {token}"
         );
         let rows = self.link().run(Lane::Heartbeat, renew);

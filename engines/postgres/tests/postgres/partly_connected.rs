@@ -8,7 +8,7 @@ use deedbook::testing::conformance::broker;
 use deedbook::{BundleId, Channel, Cuts, KeyRange, Namespace};
 use deedbook_postgres::{FencedStore, Options, PostgresCluster};
 use deedbook_test_support::postgres::{Postgres, connect, options, url};
-use deedbook_test_support::{Proxy, TIMEOUT, eventually, loopback, until};
+use deedbook_test_support::{Proxy, TIMEOUT, eventually, loopback, until, until_within};
 use std::net::TcpListener;
 use std::time::Duration;
 use tokio::runtime::Runtime;
@@ -85,8 +85,19 @@ impl Broker {
         terminate(server, &format!("{own} and {condition}"));
     }
 
+    fn reports(&self, problem: &str) -> bool {
+        format!("{:?}", self.channel.status().problems).contains(problem)
+    }
+
     fn shares_a_connection(&self) -> bool {
-        format!("{:?}", self.channel.status().problems).contains("shares that of the heartbeats")
+        self.reports("shares that of the heartbeats")
+    }
+
+    fn share_a_slow_connection(&self, server: &Postgres, round_trip: Duration) {
+        self.block_new_connections();
+        self.lose(server, Lost::Log);
+        until("it shares the connection", || self.shares_a_connection());
+        self.firewall.set_round_trip(round_trip);
     }
 
     fn take_all_bundles(&self, number: u64) {
@@ -165,6 +176,42 @@ fn brokers_that_all_lose_their_log_connection_serve_hand_over_and_reconnect() {
 
     leader.firewall.redirect(server.port);
     until("it has reconnected", || !leader.shares_a_connection());
+    assert_eq!(leader.channel.status().session, session);
+}
+
+/// Two heartbeats, each behind another call, take 8 s of the lease of 10 s.
+#[test]
+fn broker_hands_over_on_a_slow_shared_connection() {
+    let server = start_server();
+    let [leader, owner] = [1, 2].map(|number| Broker::start(&server, number));
+    owner.take_all_bundles(2);
+    owner.share_a_slow_connection(&server, Duration::from_secs(2));
+    let report = owner.channel.close(2 * TIMEOUT).wait().unwrap();
+    report.into_result().unwrap();
+    leader.wait_for_all_bundles();
+}
+
+/// Two heartbeats and one call between them would take the whole lease.
+#[test]
+fn leader_whose_lease_has_no_time_for_the_log_keeps_its_session_and_stops_no_takeover() {
+    let server = start_server();
+    let [leader, healthy, dead] = [1, 2, 3].map(|number| Broker::start(&server, number));
+    dead.take_all_bundles(3);
+    let session = leader.channel.status().session;
+    leader.share_a_slow_connection(&server, Duration::from_millis(3_300));
+    until("the log gives way", || {
+        leader.reports("heartbeats are slow")
+    });
+    drop(dead);
+    // The next leader may first offer bundles to the slow broker.
+    until_within("the other broker takes over", 2 * TIMEOUT, || {
+        healthy.channel.served().len() == BUNDLES
+    });
+
+    leader.firewall.set_round_trip(Duration::ZERO);
+    until("it reads the log again", || {
+        leader.channel.members().leader() == healthy.channel.members().leader()
+    });
     assert_eq!(leader.channel.status().session, session);
 }
 
@@ -325,29 +372,6 @@ impl SlowMember {
     fn renew(&self) {
         self.cluster.registry().renew(self.session).unwrap();
     }
-}
-
-#[test]
-fn log_does_not_share_the_connection_while_heartbeats_are_slow() {
-    let member = SlowMember::start();
-    member.server.admin(REFUSE_LOGINS);
-    terminate(&member.server, "query !~ 'renew'");
-    let registry = member.cluster.registry();
-    until("only the connection for heartbeats is left", || {
-        member.server.connections("true") == 1
-    });
-    until("the log gives way", || {
-        registry
-            .members()
-            .unwrap_err()
-            .to_string()
-            .contains("heartbeats are slow")
-    });
-    append(&member.cluster, 1).unwrap_err();
-    until("a quick heartbeat lets it share again", || {
-        member.renew();
-        append(&member.cluster, 2).is_ok()
-    });
 }
 
 #[test]
