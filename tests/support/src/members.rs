@@ -55,7 +55,18 @@ pub fn assert_round_trips_of_a_renewal(
     renew("a departure");
 
     others.register(&broker(1)).unwrap();
-    assert!(matches!(own.renew(session), Err(Error::SessionLost { .. })));
+    assert_eq!(own.renew(session), Err(Error::SessionLost { session }));
+    let ends: [fn(&dyn Registry, _) -> _; 3] = [
+        |registry, session| registry.leave(session),
+        |registry, session| registry.close_session(session),
+        |registry, session| registry.expire(session),
+    ];
+    for end in ends {
+        let session = others.register(&broker(3)).unwrap();
+        own.renew(session).unwrap();
+        end(others, session).unwrap();
+        assert_eq!(own.renew(session), Err(Error::SessionLost { session }));
+    }
 }
 
 /// A listed expiry turns fast failover off. This waits for sessions to expire, so use a short TTL.
