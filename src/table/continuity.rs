@@ -1,62 +1,139 @@
 //! Finds missing records in a log that declares [`contiguous`](crate::log::Limits::contiguous)
 //! positions. A table that misses a record disagrees with all others from then on.
 //!
-//! Only a position above the expected one is a gap. Two losses look like a healthy log from here, so
-//! the engine has to report them:
+//! A position above the expected one is a gap, except at the start of a log without a snapshot,
+//! which may begin anywhere. But session tokens and epochs are the positions of membership records,
+//! so one that lies below the start proves that the first records are gone. The version that a change
+//! expects proves nothing, because a caller can mistype it.
 //!
-//! - The first records are gone, and there is no snapshot. A log may begin at any position.
+//! Two losses look like a healthy log from here, so the engine has to report them:
+//!
+//! - The first records are gone, there is no snapshot, and nothing refers to them.
 //! - The last records are gone. A tail may start beyond the end of a log, or read a replica that lags.
 //!
 //! A restore or a repair skips positions, but publishes a snapshot at the first new one. Each tail is
 //! checked from where it was opened, which is that snapshot's horizon.
 
 use crate::ids::Position;
-use crate::log::TailItem;
+use crate::log::{Limits, Member, Payload, Replayed, TailItem};
+
+/// Checks the items of a feed's tails.
+#[derive(Debug, Default)]
+pub(super) struct Continuity {
+    state: State,
+    /// Where the log begins, if that is above position 1 and no snapshot was loaded since.
+    start: Option<Position>,
+}
 
 /// What the next item of one tail must be.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Continuity {
+#[derive(Clone, Copy, Debug, Default)]
+enum State {
     /// The log may have gaps.
+    #[default]
     Unchecked,
     /// The first record may have any position.
     AnyStart,
     /// The next record must have this position.
     Expects(Position),
-    /// The tail has skipped records, so nothing more of it may be used.
-    Broken { expected: Position, found: Position },
+    /// Nothing more of the tail may be used.
+    Broken(Break),
+}
+
+/// Why a tail must be replaced.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Break {
+    /// It begins at this position instead of 1, which may be correct.
+    LateStart(Position),
+    /// Records are missing.
+    Gap { expected: Position, found: Position },
 }
 
 impl Continuity {
     #[inline]
     pub(super) const fn is_broken(&self) -> bool {
-        matches!(self, Self::Broken { .. })
+        matches!(self.state, State::Broken(_))
+    }
+
+    /// Returns the break of the current tail, and stops checking that tail.
+    #[inline]
+    pub(super) fn take_break(&mut self) -> Option<Break> {
+        let State::Broken(found) = self.state else {
+            return None;
+        };
+        self.state = State::Unchecked;
+        Some(found)
+    }
+
+    /// Starts to check a tail that was opened at `next`.
+    pub(super) fn open_at(&mut self, next: Position) {
+        self.state = State::Expects(next.max(Position::ZERO.next()));
+    }
+
+    /// Allows the tail that was just opened to begin at `start` or later.
+    pub(super) fn allow_start(&mut self, start: Position, limits: Limits) {
+        self.state = State::AnyStart;
+        // Without membership records, tokens need not be positions.
+        self.start = limits.members_in_order.then_some(start);
     }
 
     /// Records that the tail has returned an item. Returns false if records before it are missing.
     #[inline]
     pub(super) fn admit_item(&mut self, item: &TailItem) -> bool {
-        match *item {
-            TailItem::Payload { position, .. } => self.admit(position, position.next()),
-            TailItem::CaughtUp { next } => matches!(self, Self::AnyStart) || self.admit(next, next),
+        match item {
+            TailItem::Payload { position, payload } => {
+                self.admit(*position, Replayed::Payload(payload))
+            }
+            TailItem::CaughtUp { next } => {
+                matches!(self.state, State::AnyStart) || self.advance(*next, *next)
+            }
         }
     }
 
-    /// The same for the records from `start` up to, but not including, `end`.
+    /// The same for the records that begin at `position`.
     #[inline]
-    pub(super) fn admit(&mut self, start: Position, end: Position) -> bool {
-        match *self {
-            Self::Expects(expected) if start <= expected => {
-                *self = Self::Expects(end.max(expected))
-            }
-            Self::Expects(expected) => {
-                *self = Self::Broken {
-                    expected,
-                    found: start,
-                }
-            }
-            Self::AnyStart => *self = Self::Expects(end),
-            Self::Unchecked | Self::Broken { .. } => {}
+    pub(super) fn admit(&mut self, position: Position, replayed: Replayed<'_>) -> bool {
+        // Only the log in files replays runs of entries, and it reports lost first records itself.
+        if let (Some(start), Replayed::Payload(payload)) = (self.start, replayed) {
+            self.check_reference(start, payload);
         }
+        self.advance(position, replayed.end(position))
+    }
+
+    #[inline]
+    fn advance(&mut self, found: Position, end: Position) -> bool {
+        self.state = match self.state {
+            State::Expects(expected) if found <= expected => State::Expects(end.max(expected)),
+            State::Expects(expected) if expected == Position::ZERO.next() => {
+                State::Broken(Break::LateStart(found))
+            }
+            State::Expects(expected) => State::Broken(Break::Gap { expected, found }),
+            State::AnyStart => State::Expects(end),
+            State::Unchecked => return true,
+            State::Broken(_) => return false,
+        };
         !self.is_broken()
     }
+
+    #[cold]
+    fn check_reference(&mut self, start: Position, payload: &Payload) {
+        let is_missing = |position: &Position| (Position::ZERO.next()..start).contains(position);
+        if let Some(expected) = reference(payload).filter(is_missing) {
+            let found = start;
+            self.state = State::Broken(Break::Gap { expected, found });
+        }
+    }
+}
+
+/// The position of the membership record that issued the session or the epoch of this record.
+fn reference(payload: &Payload) -> Option<Position> {
+    let number = match payload {
+        // Brokers put a timestamp on their entries. Tests and tools may invent a session.
+        Payload::Entry(entry) => entry.written_at().map(|_| entry.author.session.get())?,
+        Payload::Member(
+            Member::Draining { session } | Member::Left { session } | Member::Elected { session },
+        ) => session.get(),
+        Payload::Member(Member::Resigned { epoch }) => epoch.get(),
+        Payload::Member(Member::Opened | Member::Joined { .. }) => return None,
+    };
+    Some(Position::new(number))
 }

@@ -5,7 +5,7 @@
 //! simulations stay deterministic. A broker's compactor does not use it on a machine with two
 //! cores, where it would delay appends.
 
-use super::continuity::Continuity;
+use super::continuity::{Break, Continuity};
 use super::error::Error;
 use super::fold::{OnChange, ReplayState, Table, Tally};
 use super::rows::SlotHints;
@@ -181,7 +181,7 @@ impl Feed {
             log,
             next,
             tail: None,
-            continuity: Continuity::Unchecked,
+            continuity: Continuity::default(),
             gathering: None,
             gathered: VecDeque::new(),
             hints: SlotHints::default(),
@@ -325,7 +325,7 @@ impl Feed {
         };
         let read = self.read(|tail, continuity| {
             let mut visit_until_gap = |position, replayed: Replayed<'_>| {
-                if continuity.admit(position, replayed.end(position)) {
+                if continuity.admit(position, replayed) {
                     visit(position, replayed);
                 }
             };
@@ -467,8 +467,8 @@ impl Feed {
         &mut self,
         read_next: impl FnOnce(&mut dyn Tail, &mut Continuity) -> Result<T, ReadError>,
     ) -> Result<ReadOutcome<T>, Error> {
-        if let Continuity::Broken { expected, found } = self.continuity
-            && let Some(table) = self.cross_gap(expected, found)?
+        if let Some(cause) = self.continuity.take_break()
+            && let Some(table) = self.cross_gap(cause)?
         {
             return Ok(ReadOutcome::Jump(table));
         }
@@ -494,28 +494,27 @@ impl Feed {
     /// Replaces a tail that has skipped records, or returns the table of a snapshot from which to
     /// continue. After an error, the next read opens a new tail, and finds the gap again.
     #[cold]
-    fn cross_gap(
-        &mut self,
-        expected: Position,
-        found: Position,
-    ) -> Result<Option<Box<Table>>, Error> {
-        self.continuity = Continuity::Unchecked;
+    fn cross_gap(&mut self, cause: Break) -> Result<Option<Box<Table>>, Error> {
         if self.tail.take().is_none() {
             // A replay has read ahead, and records before the gap are still to be applied.
             return Ok(None);
         }
-        if expected > Position::ZERO.next() {
-            // A snapshot is published before its entries are trimmed. If it covers only some of the
-            // missing ones, the next tail finds the others.
-            let table = self.load_newer_snapshot()?;
-            return Ok(Some(table.ok_or(ReadError::Gap { expected, found })?));
+        match cause {
+            Break::Gap { expected, found } => {
+                // A snapshot is published before its entries are trimmed. If it covers only some of
+                // the missing ones, the next tail finds the others.
+                let table = self.load_newer_snapshot()?;
+                Ok(Some(table.ok_or(ReadError::Gap { expected, found })?))
+            }
+            Break::LateStart(start) => {
+                let table = self.open_tail()?;
+                if table.is_none() {
+                    // Without a snapshot nothing was trimmed, so the log begins above position 1.
+                    self.continuity.allow_start(start, self.log.limits());
+                }
+                Ok(table)
+            }
         }
-        let table = self.open_tail()?;
-        if table.is_none() {
-            // Without a snapshot nothing was trimmed, so the log begins above position 1.
-            self.continuity = Continuity::AnyStart;
-        }
-        Ok(table)
     }
 
     /// Opens the tail, or returns the table of a snapshot from which to continue.
@@ -530,7 +529,7 @@ impl Feed {
             Ok(tail) => {
                 self.tail = Some(tail);
                 if self.log.limits().contiguous {
-                    self.continuity = Continuity::Expects(self.next.max(Position::ZERO.next()));
+                    self.continuity.open_at(self.next);
                 }
                 Ok(None)
             }
@@ -562,6 +561,7 @@ impl Feed {
             {
                 Ok(table) => {
                     self.next = table.next();
+                    self.continuity = Continuity::default();
                     return Ok(Some(Box::new(table)));
                 }
                 Err(error) if may_be_replaced(&error) => result = Err(error),

@@ -2,12 +2,13 @@
 
 use crate::support::faulty_log::{Faults, FaultyLog, ReadResult, SourceResult, TailResult};
 use crate::support::files::{self, LOG, broker, entry};
-use deedbook::clock::{BootClock, Tick};
-use deedbook::compactor::{Attempt, Config, End};
-use deedbook::ids::{Epoch, Position};
+use deedbook::clock::{BootClock, Tick, UnixTime};
+use deedbook::compactor::{self, Attempt, Config, End};
+use deedbook::ids::{Epoch, Position, SessionToken};
 use deedbook::log::file::repair;
 use deedbook::log::{EventLog, MemoryLog, ReadError, Replayed, SnapshotError, Tail, TailItem};
 use deedbook::registry::{LogRegistry, Registry};
+use deedbook::state::Entry;
 use deedbook::storage::MemoryStorage;
 use deedbook::table::{Error, Feed, FeedItem, Replay, Table};
 use deedbook::{Channel, Cluster, Cuts};
@@ -213,6 +214,31 @@ impl Store {
         self.registry.members().unwrap().leader().unwrap().epoch
     }
 
+    fn start_broker(&self, index: u64) -> Channel {
+        let cluster = Cluster::on(self.log.clone(), self.registry.clone(), Arc::new(BootClock));
+        let builder = Channel::join(cluster, broker(index));
+        builder.witness_dir(None).start().unwrap()
+    }
+
+    /// Starts the first broker, and waits until it serves two bundles.
+    fn start_owner(&self) -> Channel {
+        let owner = self.start_broker(1);
+        assert!(owner.wait_ready(TIMEOUT));
+        let namespace = "shop/carts".parse().unwrap();
+        owner
+            .ensure_namespace(&namespace, Cuts::bundles(2))
+            .wait_result()
+            .unwrap();
+        owner.place_namespace(&namespace).wait().unwrap();
+        until("both bundles are served", || owner.served().len() == 2);
+        owner
+    }
+
+    fn compact(&self, end: End) -> Result<(), compactor::Error> {
+        let attempt = Attempt::new(self.log.clone(), self.epoch(), end, Config::default());
+        attempt.run().map(drop)
+    }
+
     /// Publishes a snapshot without a trim, which tails would report.
     fn snapshot(&self, horizon: u64) {
         let horizon = Position::new(horizon);
@@ -290,6 +316,98 @@ fn log_may_begin_at_any_position_and_is_checked_from_there() {
 }
 
 #[test]
+fn record_that_refers_to_a_lost_first_record_is_a_gap() {
+    // The session has joined at position 1, and was elected at position 2.
+    const SESSION: SessionToken = SessionToken::new(1);
+    let drain: fn(&Store) = |store| store.registry.drain(SESSION).unwrap();
+    let leave: fn(&Store) = |store| store.registry.leave(SESSION).unwrap();
+    let resign: fn(&Store) = |store| store.registry.resign(store.epoch()).unwrap();
+    let append: fn(&Store) = |store| {
+        let counter = Entry::next_counter(0, Some(UnixTime::new(1_800_000_000)));
+        let appended = files::append(&*store.memory, &entry(SESSION.get(), counter));
+        appended.wait().unwrap().unwrap();
+    };
+    for mode in MODES {
+        for (write, missing) in [(drain, 1), (leave, 1), (resign, 2), (append, 1)] {
+            // In the second case, no other record precedes it.
+            for start in [5, 11] {
+                let (store, following) = Store::with_reader(mode, 1..start);
+                write(&store);
+                let mut readers = [following, Reader::new(store.log.clone(), mode)];
+                for reader in &mut readers {
+                    for _ in 0..2 {
+                        assert_eq!(reader.catch_up(), Err(gap(missing, start)), "{mode:?}");
+                    }
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn snapshot_replaces_lost_first_records() {
+    for mode in MODES {
+        let (store, mut reader) = Store::with_reader(mode, 1..5);
+        assert_eq!(reader.catch_up(), Ok(11), "{mode:?}");
+        store.registry.drain(SessionToken::new(1)).unwrap();
+        store.snapshot(12);
+        store.registry.leave(SessionToken::new(1)).unwrap();
+        assert_eq!(reader.catch_up(), Ok(13), "{mode:?}");
+    }
+}
+
+#[test]
+fn entry_that_no_broker_wrote_may_have_any_session() {
+    for mode in MODES {
+        let (store, mut reader) = Store::with_reader(mode, 1..5);
+        let appended = files::append(&*store.memory, &entry(1, 1));
+        appended.wait().unwrap().unwrap();
+        assert_eq!(reader.catch_up(), Ok(12), "{mode:?}");
+    }
+}
+
+#[test]
+fn brokers_and_compactors_run_on_a_log_that_begins_above_one() {
+    for has_fast_paths in [false, true] {
+        let store = Store::new(has_fast_paths);
+        (1..=10).for_each(|counter| store.append(counter));
+        store.lose(1..11);
+        let owner = store.start_owner();
+        let before = store.start_broker(2);
+        assert!(before.wait_ready(TIMEOUT));
+        store.compact(End::CaughtUp).unwrap();
+        for broker in [&owner, &before, &store.start_broker(3)] {
+            assert!(broker.wait_ready(TIMEOUT));
+            assert_eq!(broker.read(Table::row_count), 2);
+        }
+    }
+}
+
+#[test]
+fn new_broker_and_compactor_stop_if_retention_has_dropped_the_first_records() {
+    for has_fast_paths in [false, true] {
+        let store = Store::new(has_fast_paths);
+        let _owner = store.start_owner();
+        // The owner's session begins at position 1, and its entries follow.
+        store.lose(1..3);
+        expect_stop(&store.start_broker(2), gap(1, 3));
+        assert_eq!(
+            store.compact(End::CaughtUp),
+            Err(compactor::Error::Replay(gap(1, 3)))
+        );
+    }
+}
+
+#[track_caller]
+fn expect_stop(new: &Channel, error: Error) {
+    until("it has read the log", || {
+        new.is_ready() || new.status().read_error.is_some()
+    });
+    assert_eq!(new.status().read_error, Some(error));
+    assert!(!new.is_ready());
+}
+
+#[test]
 fn positions_that_a_restore_or_repair_skips_are_no_gap() {
     let storage = MemoryStorage::new();
     let first = Position::new(1 << 50);
@@ -310,14 +428,12 @@ fn positions_that_a_restore_or_repair_skips_are_no_gap() {
 fn compaction_does_not_hide_a_gap_in_a_snapshot() {
     for mode in [Mode::Replay, Mode::Batches] {
         let (store, _) = Store::with_reader(mode, 6..7);
-        let compact =
-            |end| Attempt::new(store.log.clone(), store.epoch(), end, Config::default()).run();
         assert_eq!(
-            compact(End::CaughtUp),
-            Err(deedbook::compactor::Error::Replay(gap(6, 7)))
+            store.compact(End::CaughtUp),
+            Err(compactor::Error::Replay(gap(6, 7)))
         );
         assert!(store.log.snapshot().unwrap().is_none());
-        compact(End::At(Position::new(5))).unwrap();
+        store.compact(End::At(Position::new(5))).unwrap();
     }
 }
 
@@ -325,32 +441,13 @@ fn compaction_does_not_hide_a_gap_in_a_snapshot() {
 fn broker_stops_serving_at_a_gap_and_says_why() {
     for has_fast_paths in [false, true] {
         let store = Store::new(has_fast_paths);
-        let cluster = Cluster::on(
-            store.log.clone(),
-            store.registry.clone(),
-            Arc::new(BootClock),
-        );
-        let start = |index| {
-            Channel::join(cluster.clone(), broker(index))
-                .witness_dir(None)
-                .start()
-                .unwrap()
-        };
-        let owner = start(1);
-        assert!(owner.wait_ready(TIMEOUT));
-        let namespace = "shop/carts".parse().unwrap();
-        owner
-            .ensure_namespace(&namespace, Cuts::bundles(2))
-            .wait_result()
-            .unwrap();
-        owner.place_namespace(&namespace).wait().unwrap();
-        until("both bundles are served", || owner.served().len() == 2);
+        let owner = store.start_owner();
 
         // The broker may still be writing, so the loss lies some way ahead.
         let lost = store.memory.end().get() + 20;
         store.lose(lost..lost + 1);
         (1..=22).for_each(|counter| store.append(counter));
-        for broker in [owner, start(2)] {
+        for broker in [owner, store.start_broker(2)] {
             let cause = format!("position {lost} is missing");
             until("it says why", || {
                 broker.status().problems.concat().contains(&cause)
