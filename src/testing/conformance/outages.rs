@@ -17,6 +17,10 @@ use std::time::Duration;
 /// How many leaders try to compact the log, if each one's lease runs out first.
 const COMPACTIONS_MAX: u64 = 5;
 
+/// How long a quick restart takes. The tool that stops a server may count whole seconds, and take
+/// zero for no limit.
+const QUICK_DOWNTIME: Duration = Duration::from_secs(1);
+
 /// After an outage longer than a session, the same connection works again, nothing acknowledged is
 /// lost, and positions, tokens and epochs continue to grow. The session may have survived or not.
 ///
@@ -70,7 +74,7 @@ fn check_quick_restart(subject: &Subject) {
     for _ in 0..STEPS_PER_TTL / 10 {
         silent.step(&[]);
     }
-    restart(subject, Duration::ZERO);
+    restart(subject, QUICK_DOWNTIME.min(subject.registry.ttl() / 2));
 
     // The restart may end the session, as long as a takeover waits for its lease.
     let check = |listed: &_| silent.expect_no_early_takeover(rules::RESTART_KEEPS_LEASES, listed);
@@ -116,7 +120,7 @@ fn compact_all(subject: &Subject) -> (Lease<'_>, Position) {
 
 /// Stops the server for a while, and waits until it answers again.
 fn restart(subject: &Subject, downtime: Duration) {
-    (subject.outage)(downtime);
+    subject.stop_for(downtime);
     // An engine may back off for several TTLs of its own clock. Small steps leave most of a lease
     // to be checked if it does not.
     for _ in 0..10 * STEPS_PER_TTL {

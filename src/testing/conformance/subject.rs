@@ -29,12 +29,12 @@ pub struct Subject {
     /// The connection of a second process, which is opened at its first read.
     other: OnceCell<Arc<dyn EventLog>>,
     advance_time: Rc<dyn Fn(Duration)>,
-    /// The sum of all times that `advance_time` was asked for.
+    /// The sum of all times that `advance_time` and `outage` were asked for.
     advanced: Cell<Duration>,
-    /// Whether `advance_time` has ever returned early, and so sets a clock forward.
+    /// Whether one of them has ever returned early, and so sets a clock forward.
     skips_time: Cell<bool>,
     pub(super) connect: Box<dyn Fn() -> Arc<dyn EventLog>>,
-    pub(super) outage: Rc<dyn Fn(Duration)>,
+    outage: Rc<dyn Fn(Duration)>,
 }
 
 impl fmt::Debug for Subject {
@@ -77,8 +77,9 @@ impl Subject {
         self
     }
 
-    /// Sets how to stop the server for a duration and start it again. The duration may be zero.
-    /// Default: time passes without an outage.
+    /// Sets how to stop the server for a duration and start it again. One test calls it twice:
+    /// for longer than a TTL, and then for a second, or half a TTL if that is less. Default: time
+    /// passes without an outage.
     #[must_use]
     pub fn with_outages(mut self, outage: impl Fn(Duration) + 'static) -> Self {
         self.outage = Rc::new(outage);
@@ -93,8 +94,17 @@ impl Subject {
     }
 
     pub(super) fn advance(&self, time: Duration) {
+        self.pass_time(&*self.advance_time, time);
+    }
+
+    /// Stops the server for this long, and starts it again.
+    pub(super) fn stop_for(&self, time: Duration) {
+        self.pass_time(&*self.outage, time);
+    }
+
+    fn pass_time(&self, pass: &dyn Fn(Duration), time: Duration) {
         let due = BootClock.now().after(time);
-        (self.advance_time)(time);
+        pass(time);
         self.advanced.set(self.advanced.get() + time);
         if BootClock.now() < due {
             self.skips_time.set(true);

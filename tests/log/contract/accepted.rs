@@ -56,6 +56,21 @@ fn restart_that_ends_sessions_without_an_early_takeover_passes() {
 }
 
 #[test]
+fn outage_for_which_zero_seconds_mean_forever_passes() {
+    let engine = Arc::new(Engine::new(Fault::Correct, Duration::from_secs(3)));
+    let clock = engine.clock.clone();
+    let subject = Subject::new(engine.clone(), engine.clone(), move |time| {
+        clock.advance(time)
+    })
+    .with_outages(move |time| {
+        // Tools such as `timeout` take zero for no limit.
+        assert_ne!(time.as_secs(), 0, "the server stays down");
+        engine.restart(time);
+    });
+    conformance::an_outage_longer_than_a_session_loses_nothing(&subject);
+}
+
+#[test]
 fn clock_that_runs_while_it_is_set_forward_passes() {
     let engine = Arc::new(Engine::new(Fault::Correct, Duration::from_secs(1)));
     let delay = Duration::from_millis(5);
