@@ -9,6 +9,7 @@ mod registry;
 mod store;
 
 use deedbook::balance::remote_loads::RemoteLoads;
+use deedbook::channel::Follower;
 use deedbook::clock::{BootClock, Clock};
 use deedbook::compactor::Policy;
 use deedbook::log::{EventLog, ReadError};
@@ -64,12 +65,16 @@ pub(crate) fn run(out: &mut impl Write) -> Result<()> {
             blue.served().len()
         )
     };
-    // The `deedbook` command cannot reach this store, so an operator's tool joins as a guest.
+    // The `deedbook` command cannot reach this store. An operator's tool reads the table with a
+    // follower, and gives commands as a guest.
+    let follower = Follower::open(&cluster(store.connect()))?;
+    follower.ready().wait()?;
+    let bundle = follower.read(|table| table.rows().next().map(|(bundle, _)| bundle.clone()));
+    let bundle = bundle.ok_or("the table has no bundle")?;
     let operator = Channel::guest(cluster(store.connect()), "operator".parse()?)
         .witness_dir(None)
         .start()?;
     operator.ready().wait()?;
-    let bundle = red.owned().pop().ok_or("the broker has no bundle")?;
     operator
         .transfer(&bundle, &BrokerId::new("blue")?)
         .wait_result()?;

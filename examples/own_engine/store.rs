@@ -98,6 +98,18 @@ impl Store {
             is_cut: Arc::default(),
         })
     }
+
+    /// Simulates a restart. No transaction runs during `downtime`.
+    #[cfg(test)]
+    pub(super) fn restart(&self, downtime: impl FnOnce()) {
+        let mut data = self.data.lock();
+        downtime();
+        // A real store's clock starts anew, so it cannot tell how much of a lease is left.
+        let expires_at = self.clock.now().after(self.ttl);
+        for lease in data.leases.values_mut() {
+            lease.expires_at = expires_at;
+        }
+    }
 }
 
 impl Data {
