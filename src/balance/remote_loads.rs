@@ -27,6 +27,7 @@ pub trait Transport: Debug + Send + Sync + 'static {
     /// Writes reports in the background. One that fails is not retried: the next one replaces it.
     ///
     /// Store both [`LoadReport::load`] and [`LoadReport::profile`], which implement serde's traits.
+    /// If the format cannot hold NaN or infinity, as with JSON, a report with such a number is lost.
     /// Give each write a new stamp, even if the report is unchanged, or it will count as outdated.
     ///
     /// This must not block. Complete or abandon the result within a timeout, because nothing more is
