@@ -8,7 +8,8 @@
 //!
 //! Two losses look like a healthy log from here, so the engine has to report them:
 //!
-//! - The first records are gone, there is no snapshot, and nothing refers to them.
+//! - The first records are gone, there is no snapshot, and neither a record nor a live session refers
+//!   to them. Only a broker knows the live sessions.
 //! - The last records are gone. A tail may start beyond the end of a log, or read a replica that lags.
 //!
 //! A restore or a repair skips positions, but publishes a snapshot at the first new one. Each tail is

@@ -10,7 +10,7 @@ use super::error::Error;
 use super::fold::{OnChange, ReplayState, Table, Tally};
 use super::rows::SlotHints;
 use crate::clock::{BootClock, Clock, Tick};
-use crate::ids::{BundleId, Position};
+use crate::ids::{BundleId, Position, SessionToken};
 use crate::log::{
     EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotError, SnapshotSink, Tail,
     TailItem,
@@ -126,6 +126,7 @@ pub struct Feed {
     /// None until it is opened, and after it fell behind.
     tail: Option<Box<dyn Tail>>,
     continuity: Continuity,
+    sessions: Option<Box<dyn LiveSessions>>,
     /// Present while the existing entries must still be gathered into one table.
     gathering: Option<Box<Gathering>>,
     /// The gathered items that were not returned yet.
@@ -135,6 +136,11 @@ pub struct Feed {
     /// How many CPUs a replay leaves to other work.
     pub(crate) reserved_cpus: usize,
     tally: Tally,
+}
+
+/// The sessions of a cluster, as its registry lists them.
+pub(crate) trait LiveSessions: std::fmt::Debug + Send {
+    fn oldest(&self) -> Result<Option<SessionToken>, ReadError>;
 }
 
 /// The result of [`Feed::replay`].
@@ -182,6 +188,7 @@ impl Feed {
             next,
             tail: None,
             continuity: Continuity::default(),
+            sessions: None,
             gathering: None,
             gathered: VecDeque::new(),
             hints: SlotHints::default(),
@@ -205,6 +212,12 @@ impl Feed {
             gathering: Some(Box::default()),
             ..Self::new(log, Position::ZERO.next())
         }
+    }
+
+    /// Also finds lost first records if only a live session refers to them, as in a quiet cluster.
+    pub(crate) fn with_sessions(mut self, sessions: impl LiveSessions + 'static) -> Self {
+        self.sessions = Some(Box::new(sessions));
+        self
     }
 
     /// Returns the next item, if one is available.
@@ -510,11 +523,27 @@ impl Feed {
                 let table = self.open_tail()?;
                 if table.is_none() {
                     // Without a snapshot nothing was trimmed, so the log begins above position 1.
+                    self.check_sessions(start)?;
                     self.continuity.allow_start(start, self.log.limits());
                 }
                 Ok(table)
             }
         }
+    }
+
+    /// Fails if a live session has joined before the start of the log.
+    fn check_sessions(&self, start: Position) -> Result<(), ReadError> {
+        if self.log.limits().members_in_order
+            && let Some(sessions) = &self.sessions
+            && let Some(oldest) = sessions.oldest()?
+            && oldest < SessionToken::at(start)
+        {
+            return Err(ReadError::Gap {
+                expected: Position::new(oldest.get()),
+                found: start,
+            });
+        }
+        Ok(())
     }
 
     /// Opens the tail, or returns the table of a snapshot from which to continue.

@@ -64,6 +64,7 @@ pub(crate) use attempts::is_stopped;
 pub use destination::Destination;
 pub use digest::Digest;
 pub use error::Error;
+pub(crate) use feed::LiveSessions;
 pub use feed::{Feed, FeedItem, Replay};
 pub use fold::{Applied, RowChange, Table, Tally};
 #[doc(hidden)]

@@ -8,13 +8,16 @@
 use super::core::Core;
 use super::progress::STOP_CHECK_INTERVAL;
 use super::queue::Message;
-use crate::log::{EventLog, TailItem};
+use crate::ids::SessionToken;
+use crate::log::{EventLog, ReadError, TailItem};
 use crate::protocol::Event;
+use crate::registry::Registry;
 use crate::sync::mpsc::{Receiver, Sender};
 use crate::sync::{self, Mutex, thread};
-use crate::table::{Error, Feed, FeedItem};
+use crate::table::{Error, Feed, FeedItem, LiveSessions};
+use std::io::ErrorKind;
 use std::mem;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::task::{Poll, Wake, Waker};
 
 /// How many items go into the queue at once.
@@ -41,12 +44,13 @@ struct Reader {
 /// The tail thread: reads until the broker ends or the log can't be read. A message wakes it.
 pub(crate) fn run(
     log: Arc<dyn EventLog>,
+    registry: Weak<dyn Registry>,
     core: &Arc<Core>,
     (wake_thread, woken): (Sender<()>, Receiver<()>),
 ) {
     let reader = Mutex::new(Some(Reader {
         core: Arc::clone(core),
-        feed: Feed::gathered(log),
+        feed: Feed::gathered(log).with_sessions(registry),
         batch: Vec::new(),
         is_at_end: false,
         has_caught_up: false,
@@ -76,6 +80,18 @@ pub(crate) fn run(
         }
     }
     let _reader = shared.reader.lock().take();
+}
+
+// The registry ends with its own threads, before this one.
+impl LiveSessions for Weak<dyn Registry> {
+    fn oldest(&self) -> Result<Option<SessionToken>, ReadError> {
+        let members = self.upgrade().and_then(|registry| registry.members().ok());
+        let members = members.ok_or_else(|| ReadError::Unavailable {
+            path: "the member list".into(),
+            kind: ErrorKind::NotConnected,
+        })?;
+        Ok(members.sessions().keys().next().copied())
+    }
 }
 
 impl Wake for SharedReader {

@@ -63,8 +63,9 @@ impl Threads {
 
         let (wake_tail, woken) = mpsc::channel();
         let wake = wake_tail.clone();
+        let registry = Arc::downgrade(&self.registry);
         let tail = spawn("deedbook-tail", core, move |core| {
-            tail::run(self.log, core, (wake, woken))
+            tail::run(self.log, registry, core, (wake, woken))
         })?;
 
         let own = Arc::clone(driver);

@@ -398,6 +398,14 @@ fn new_broker_and_compactor_stop_if_retention_has_dropped_the_first_records() {
     }
 }
 
+#[test]
+fn new_broker_stops_if_retention_has_emptied_the_log_of_a_quiet_cluster() {
+    let store = Store::new(false);
+    store.registry.register(&broker(1)).unwrap();
+    store.lose(1..2);
+    expect_stop(&store.start_broker(2), gap(1, 2));
+}
+
 #[track_caller]
 fn expect_stop(new: &Channel, error: Error) {
     until("it has read the log", || {
