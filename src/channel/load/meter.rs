@@ -85,16 +85,7 @@ impl Meter {
         open: &dyn Ownerships,
         log_use: LogUse,
     ) -> io::Result<Self> {
-        let counters = Arc::new(TrafficCounters::new(Arc::clone(&core.clock)));
-        open.count_traffic(&counters);
-        let mut sampler = TrafficSampler::new(counters);
-        let cpu = process_cpu(log_use);
-        let report = move |core: &Arc<Core>, reporter: &Reporter| {
-            sample(&mut sampler, cpu.as_ref(), core, reporter);
-            core.failures.set(Source::Meter, None);
-        };
-        let subject = "the measurement of traffic";
-        Self::start(core, reporter, schedule, subject, report).map(Self::reporting_early)
+        Self::for_counters(core, reporter, schedule, open, log_use, false)
     }
 
     /// Starts the thread for [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu).
@@ -105,36 +96,51 @@ impl Meter {
         open: &dyn Ownerships,
         log_use: LogUse,
     ) -> io::Result<Self> {
-        let counters = Arc::new(TrafficCounters::with_work(Arc::clone(&core.clock)));
+        Self::for_counters(core, reporter, schedule, open, log_use, true)
+    }
+
+    fn for_counters(
+        core: &Arc<Core>,
+        reporter: &Arc<Reporter>,
+        schedule: &Schedule,
+        open: &dyn Ownerships,
+        log_use: LogUse,
+        measures_cpu: bool,
+    ) -> io::Result<Self> {
+        let clock = Arc::clone(&core.clock);
+        let (counters, subject) = match measures_cpu {
+            true => (
+                TrafficCounters::with_work(clock),
+                "the measurement of CPU time",
+            ),
+            false => (TrafficCounters::new(clock), "the measurement of traffic"),
+        };
+        let counters = Arc::new(counters);
         open.count_traffic(&counters);
         let mut sampler = TrafficSampler::new(counters);
-        // Without that meter, the sampler reports the requests as traffic.
-        sampler.cpu_meter = ThreadCpuClock::current().map(|_| CpuMeter::default());
-        let cpu = process_cpu(log_use);
-        let mut has_baseline = false;
+        if measures_cpu {
+            // Without that meter, the sampler reports the requests as traffic.
+            sampler.cpu_meter = ThreadCpuClock::current().map(|_| CpuMeter::default());
+        }
+        // If only this process can write the log, all brokers of the cluster share its CPU clock.
+        let cpu = (log_use == LogUse::Shared).then(ProcessCpu::new);
+        let mut needs_peers = measures_cpu;
         let mut has_missed = false;
         let report = move |core: &Arc<Core>, reporter: &Reporter| {
-            if let Some(meter) = &mut sampler.cpu_meter {
-                meter.peers = costs_of_peers(core, reporter);
-                meter.limit = reporter.cpu_limit();
-            }
             sample(&mut sampler, cpu.as_ref(), core, reporter);
-            if !mem::replace(&mut has_baseline, true) {
+            if mem::take(&mut needs_peers) {
                 // The first report needs the costs of the others most. Later, placement reads them.
                 reporter.load_reports.store.collect_uncached();
             }
             // The first request may have been routed just now, so one miss is no problem.
-            let had_missed = mem::replace(&mut has_missed, sampler.misses_requests());
-            let problem = (had_missed && has_missed).then(|| NOTHING_MEASURED.to_owned());
+            let misses = measures_cpu && sampler.misses_requests();
+            let had_missed = mem::replace(&mut has_missed, misses);
+            let problem = (had_missed && misses).then(|| NOTHING_MEASURED.to_owned());
             core.failures.set(Source::Meter, problem);
         };
-        let subject = "the measurement of CPU time";
-        Self::start(core, reporter, schedule, subject, report).map(Self::reporting_early)
-    }
-
-    fn reporting_early(mut self) -> Self {
-        self.first_interval = self.interval.min(FIRST_TRAFFIC_INTERVAL);
-        self
+        let mut meter = Self::start(core, reporter, schedule, subject, report)?;
+        meter.first_interval = meter.interval.min(FIRST_TRAFFIC_INTERVAL);
+        Ok(meter)
     }
 
     fn start(
@@ -209,11 +215,6 @@ pub(super) fn measuring_interval(schedule: &Schedule) -> Duration {
     (schedule.interval.min(schedule.report_ttl) / 2).max(INTERVAL_MIN)
 }
 
-/// If only this process can write the log, all brokers of the cluster share its CPU clock.
-fn process_cpu(log_use: LogUse) -> Option<ProcessCpu> {
-    (log_use == LogUse::Shared).then(ProcessCpu::new)
-}
-
 /// Ends an interval, and publishes its report.
 fn sample(
     sampler: &mut TrafficSampler,
@@ -221,6 +222,10 @@ fn sample(
     core: &Arc<Core>,
     reporter: &Reporter,
 ) {
+    if let Some(meter) = &mut sampler.cpu_meter {
+        meter.peers = costs_of_peers(core, reporter);
+        meter.limit = reporter.cpu_limit();
+    }
     let cpu = cpu.and_then(ProcessCpu::sample);
     let is_served = |bundle: &BundleId, fence| core.is_mine(bundle) == Mine::Yes { fence };
     if let Some(measurement) = sampler.measure(core.clock.now(), cpu, is_served) {
