@@ -6,8 +6,9 @@ use crate::setup::*;
 use deedbook::balance::Splitter;
 use deedbook::channel::{Builder, StartError};
 use deedbook::planner::{LoadReport, split};
-use deedbook::{Channel, Served};
+use deedbook::{Channel, Served, Strategy};
 use deedbook_test_support::use_cpu;
+use std::cell::Cell;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
@@ -56,6 +57,12 @@ impl Measured {
             (cores * (2 * INTERVAL).div_duration_f64(UNIT)).round() as u32
         })
     }
+
+    /// The messages in the last report.
+    fn messages(&self) -> u32 {
+        let load = self.cluster.last_report(&self.broker).unwrap().load;
+        (load.traffic.messages() * (2 * INTERVAL).as_secs_f64()).round() as u32
+    }
 }
 
 fn poll_once<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
@@ -75,8 +82,20 @@ fn nested_measurements_count_once_for_the_innermost_bundle() {
     assert_eq!(poll_once(pin!(request)), Poll::Ready(7));
     use_cpu(UNIT);
     assert_eq!(measured.units(), [2, 3]);
-    let [load] = measured.cluster.measure_after(INTERVAL, [&measured.broker]);
-    assert_eq!((load.traffic.messages() * 60.0).round(), 2.0);
+    assert_eq!(measured.messages(), 2);
+}
+
+#[test]
+fn future_that_moves_between_threads_is_one_request() {
+    let measured = Measured::start();
+    let mut request = pin!(measured.bundles[0].measure_cpu(poll_fn(|_| {
+        use_cpu(UNIT);
+        Poll::<()>::Pending
+    })));
+    for _ in 0..3 {
+        std::thread::scope(|scope| _ = scope.spawn(|| poll_once(request.as_mut())));
+    }
+    assert_eq!((measured.units(), measured.messages()), ([3, 0], 1));
 }
 
 #[test]
@@ -148,6 +167,79 @@ fn long_closure_counts_as_it_goes_and_only_once() {
 }
 
 #[test]
+fn requests_inside_a_long_task_count_once_each_whether_they_finish_or_hang() {
+    let measured = Measured::start();
+    let bundle = &measured.bundles[0];
+    let handler: Cell<fn(&Served)> = Cell::new(|_| ());
+    let mut connection = pin!(bundle.measure_cpu(poll_fn(|_| {
+        handler.get()(bundle);
+        Poll::<()>::Pending
+    })));
+    let mut window_after = |requests, handle| {
+        handler.set(handle);
+        (0..requests).for_each(|_| _ = poll_once(connection.as_mut()));
+        measured.units();
+        (measured.units(), measured.messages())
+    };
+    assert_eq!(window_after(1, |_| ()), ([0, 0], 1));
+
+    let finishes = |bundle: &Served| {
+        let part = || bundle.measure_cpu_sync(|| use_cpu(UNIT / 2));
+        bundle.measure_cpu_sync(|| [part(), part()]);
+    };
+    assert_eq!(window_after(2, finishes), ([2, 0], 2));
+
+    let hangs = |bundle: &Served| {
+        let part = bundle.measure_cpu(pending::<()>());
+        let _ = poll_once(pin!(bundle.measure_cpu(part)));
+    };
+    assert_eq!(window_after(3, hangs), ([3, 0], 3));
+}
+
+#[test]
+fn part_of_a_request_stays_a_part_however_long_it_hangs() {
+    let measured = Measured::start();
+    let bundle = &measured.bundles[0];
+    let mut request = pin!(bundle.measure_cpu(bundle.measure_cpu(pending::<()>())));
+    for expected in [1, 1, 0, 0] {
+        let _ = poll_once(request.as_mut());
+        measured.units();
+        assert_eq!(measured.messages(), expected);
+    }
+}
+
+/// A thread for each connection is nearly always inside a request when the meter looks.
+#[test]
+fn long_closure_counts_its_requests_and_the_time_between_them() {
+    let measured = Measured::start();
+    let bundle = measured.bundles[0].clone();
+    let (orders, ordered) = mpsc::channel();
+    let (done, results) = mpsc::channel();
+    let worker = std::thread::spawn(move || {
+        let wait = || done.send(()).is_ok() && ordered.recv().is_ok();
+        bundle.measure_cpu_sync(|| {
+            let mut is_open = wait();
+            while is_open {
+                use_cpu(UNIT);
+                is_open = bundle.measure_cpu_sync(wait);
+            }
+        });
+    });
+    results.recv_timeout(LIMIT).unwrap();
+    for _ in 0..2 {
+        measured.units();
+    }
+    for expected in [1, 2, 2] {
+        orders.send(()).unwrap();
+        results.recv_timeout(LIMIT).unwrap();
+        assert_eq!(measured.units(), [expected, 0]);
+        assert_eq!(measured.messages(), expected);
+    }
+    drop(orders);
+    worker.join().unwrap();
+}
+
+#[test]
 fn requests_that_are_dropped_hang_or_panic_count_with_the_last_known_cost() {
     let measured = Measured::start();
     let bundle = &measured.bundles[0];
@@ -181,16 +273,34 @@ fn limit(time: Duration) -> LoadReport {
     LoadReport::new().limit("cpu", time.div_duration_f64(INTERVAL))
 }
 
-/// Two of the 24 bundles have one request each and nearly all the work.
+#[test]
+fn stated_capacity_is_the_limit_of_the_cpu_and_of_the_metric() {
+    let measured = Measured::start();
+    measured.broker.report(LoadReport::new().limit("cpu", 0.5));
+    let [load] = measured.cluster.measure_after(INTERVAL, [&measured.broker]);
+    let metrics = &measured.cluster.cluster.loads().profiles()[&name("a")].metrics;
+    assert_eq!(load.cpu.unwrap().limit, 0.5);
+    assert_eq!(metrics["load"].limit, Some(0.5));
+    assert!(!metrics.contains_key("cpu"));
+}
+
 #[test]
 fn costly_bundles_are_separated_and_the_cheap_ones_stay() {
-    let Measured {
-        cluster,
-        broker: a,
-        bundles,
-    } = Measured::start();
-    let costly = bundles.map(|served| served.bundle().clone());
-    let b = cluster.start_by_cpu(cluster.join("b"));
+    assert_costly_bundles_are_separated(|builder| builder);
+}
+
+#[test]
+fn payback_separates_costly_bundles() {
+    assert_costly_bundles_are_separated(|builder| builder.balance(Strategy::Payback));
+}
+
+/// Two of the 24 bundles have one request each and nearly all the work.
+fn assert_costly_bundles_are_separated(strategy: fn(Builder) -> Builder) {
+    let cluster = TestCluster::new();
+    let a = cluster.start_by_cpu(strategy(cluster.join("a")));
+    fill(&a);
+    let costly = [0, 1].map(|index| a.owned().remove(index));
+    let b = cluster.start_by_cpu(strategy(cluster.join("b")));
     until(|| {
         for broker in [&a, &b] {
             broker.report(limit(2 * UNIT));
@@ -226,6 +336,28 @@ fn bundle_is_split_for_its_requests_or_its_time_but_not_for_an_outage() {
             for _ in 0..dropped {
                 let _ = poll_once(pin!(here(&a, 2).measure_cpu(pending::<()>())));
             }
+            cluster.measure_after(INTERVAL, [&a]);
+            until(|| a.splitting().unwrap().under_way.is_empty());
+        }
+        assert_eq!(!a.splitting().unwrap().reports.is_empty(), is_split);
+    }
+}
+
+#[test]
+fn bundle_with_only_a_long_task_is_split_for_its_time() {
+    for (tenths, is_split) in [(8, true), (2, false)] {
+        let cluster = TestCluster::new();
+        let splitter = Splitter::new(split::Config::default()).unwrap();
+        let a = cluster.start_by_cpu(cluster.join("a").split(splitter));
+        a.report(limit(UNIT));
+        // A bundle with a single key is never split.
+        drop(here(&a, 2));
+        let mut task = pin!(here(&a, 1).measure_cpu(poll_fn(|_| {
+            use_cpu(UNIT * tenths / 10);
+            Poll::<()>::Pending
+        })));
+        for _ in 0..12 {
+            let _ = poll_once(task.as_mut());
             cluster.measure_after(INTERVAL, [&a]);
             until(|| a.splitting().unwrap().under_way.is_empty());
         }

@@ -49,7 +49,7 @@ impl TestCluster {
         broker
     }
 
-    fn last_report(&self, broker: &Channel) -> Option<balance::Reported> {
+    pub(crate) fn last_report(&self, broker: &Channel) -> Option<balance::Reported> {
         let name = broker.status().broker;
         let mut reports = self.cluster.loads().collect().into_iter();
         reports.find(|report| report.broker == name)

@@ -122,9 +122,7 @@ impl TrafficSampler {
         }
         let works = self.counters.iter();
         let works = works.filter_map(|tracked| tracked.counter.work.as_deref());
-        if self.cpu_meter.is_some() {
-            WorkCounter::collect_running(works.clone());
-        }
+        WorkCounter::collect_running(works.clone());
         let ended = self.baseline.replace(Baseline { at: now, cpu });
         let Some(ended) = ended.filter(|baseline| baseline.at < now) else {
             for tracked in &self.counters {

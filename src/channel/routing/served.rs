@@ -136,8 +136,8 @@ impl<T> Served<T> {
     ///
     /// - Wrap each request, and each task that you spawn for the bundle. `deedbook-tower` wraps its
     ///   requests itself. A long task, such as a WebSocket or a job, counts as it goes.
-    /// - If measurements are nested, the time counts once, for the innermost bundle. Within one bundle,
-    ///   only the outermost is a request. So wrap the requests of a connection, and not also its task.
+    /// - If measurements are nested, the time counts once, for the innermost bundle. You can wrap a
+    ///   connection, its requests and their parts.
     /// - A request that is dropped, panics or hangs counts with at least the cost of a finished one,
     ///   so that a stalled broker does not look idle. One that returns has finished, whatever its
     ///   result. So put a timeout around this future, and not inside it. Such requests raise a bundle

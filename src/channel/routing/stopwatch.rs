@@ -2,9 +2,11 @@
 //!
 //! A thread publishes whom it works for, and since which reading of its CPU clock. Whoever replaces
 //! that reading gets the time in between: the thread when it stops, or the meter while it still runs.
-//! So a closure that runs for hours is in every report, and no time counts twice.
+//! So a closure that runs for hours is in every report, and no time counts twice. While a thread
+//! works for another bundle inside such a closure, the closure's own time waits for a later report.
 
 use crate::clock::{FastCpuClock, ThreadCpuClock};
+use std::cell::Cell;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, LazyLock};
@@ -17,7 +19,8 @@ const NO_ACCOUNT: Account = 0;
 /// In place of a reading. It is later than any, so no time has passed since.
 const STOPPED: u64 = u64::MAX;
 
-/// The threads that have measured something, by the address of their state.
+/// The threads that have measured something, by the address of their state. A thread adds itself
+/// once, which can wait for the map to grow, and [`collect_running`] removes those that have ended.
 static THREADS: LazyLock<papaya::HashMap<usize, Arc<ThreadState>>> =
     LazyLock::new(papaya::HashMap::new);
 
@@ -37,6 +40,8 @@ struct ThreadState {
 struct Stopwatch {
     clock: FastCpuClock,
     state: Arc<ThreadState>,
+    /// [`Lap::began`] of the running lap.
+    began: Cell<u64>,
 }
 
 /// The time that a thread has spent for an account, and that the meter has not taken.
@@ -44,6 +49,8 @@ struct Stopwatch {
 pub(super) struct Lap {
     pub(super) account: Account,
     pub(super) nanos: u64,
+    /// The interval of the meter in which its work began.
+    pub(super) began: u64,
 }
 
 impl Stopwatch {
@@ -56,19 +63,24 @@ impl Stopwatch {
         });
         let key = Arc::as_ptr(&state).addr();
         THREADS.pin().insert(key, Arc::clone(&state));
-        let clock = FastCpuClock::new(clock);
-        Self { clock, state }
+        Self {
+            clock: FastCpuClock::new(clock),
+            state,
+            began: Cell::new(0),
+        }
     }
 
     fn switch(&self, next: Lap) -> Lap {
         let ThreadState { account, since, .. } = &*self.state;
         let now = self.clock.now();
+        let began = self.began.replace(next.began);
         let ended = match account.load(Relaxed) {
             NO_ACCOUNT => Lap::default(),
-            account => {
-                let nanos = now.saturating_sub(since.swap(STOPPED, AcqRel));
-                Lap { account, nanos }
-            }
+            account => Lap {
+                account,
+                nanos: now.saturating_sub(since.swap(STOPPED, AcqRel)),
+                began,
+            },
         };
         account.store(next.account, Release);
         if next.account == NO_ACCOUNT {
@@ -81,11 +93,12 @@ impl Stopwatch {
 }
 
 /// Starts a lap on this thread, and returns the one that it interrupts. Returns `None`, and starts
-/// nothing, if the thread already works for this account or is exiting.
-pub(super) fn start(account: Account) -> Option<Lap> {
+/// nothing, if the thread is exiting, or if it already works for this account and `is_part_of` holds
+/// for the interval in which that work began.
+pub(super) fn start(lap: Lap, is_part_of: impl FnOnce(u64) -> bool) -> Option<Lap> {
     let start = |watch: &Stopwatch| {
-        let is_nested = watch.state.account.load(Relaxed) == account;
-        (!is_nested).then(|| watch.switch(Lap { account, nanos: 0 }))
+        let is_nested = watch.state.account.load(Relaxed) == lap.account;
+        (!is_nested || !is_part_of(watch.began.get())).then(|| watch.switch(lap))
     };
     STOPWATCH.try_with(start).ok()?
 }

@@ -1,9 +1,19 @@
 //! Counts the requests and the CPU time of one ownership of a bundle.
+//!
+//! A measurement is a *request* at first, and a *long task* once it began before the window of the
+//! next report. One that runs inside a request of its bundle is only a part of that request. One that
+//! runs inside a long task, such as a connection, is a request of its own.
+//!
+//! Nothing tells a new connection from a slow request. So for its first 30 to 60 seconds, it counts
+//! as one request with all their time. Without the tower layer, a part that runs on another thread
+//! counts as a request.
 
 use super::stopwatch::{self, Account, Lap};
+use std::collections::BTreeMap;
+use std::mem;
 use std::ops::Add;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The totals since the last measurement. [`Work`] describes them; here, times are nanoseconds.
@@ -15,7 +25,8 @@ pub(crate) struct WorkCounter {
     /// part of a request, or background work. As a request of its own, it would lower their cost.
     has_layer: AtomicBool,
     requests: AtomicU64,
-    finished: AtomicU64,
+    /// It is negative if more responses of the last interval have broken off than new ones began.
+    finished: AtomicI64,
     steps: AtomicU64,
     time: AtomicU64,
     finished_time: AtomicU64,
@@ -43,9 +54,10 @@ pub(crate) struct Work {
 pub struct CpuMeasurement {
     counter: Arc<WorkCounter>,
     is_request: bool,
-    /// The interval in which it first ran outside any other measurement of its bundle.
+    /// The interval in which it first ran, other than as a part of a request.
     began: Option<u64>,
     is_finished: bool,
+    is_incomplete: bool,
     nanos: u64,
 }
 
@@ -61,18 +73,18 @@ impl WorkCounter {
     }
 
     /// Adds the time that threads have spent in polls and closures that have not returned yet.
-    pub(crate) fn collect_running<'a>(counters: impl Iterator<Item = &'a Self> + Clone) {
-        stopwatch::collect_running(|account| {
-            let counter = counters.clone().find(|it| it.account() == account)?;
-            Some(&counter.time)
-        });
+    pub(crate) fn collect_running<'a>(counters: impl Iterator<Item = &'a Self>) {
+        let totals = BTreeMap::from_iter(counters.map(|it| (it.account(), &it.time)));
+        if !totals.is_empty() {
+            stopwatch::collect_running(|account| totals.get(&account).copied());
+        }
     }
 
     /// Records finished requests that took this much virtual time together.
     #[cfg(feature = "sim")]
     pub(crate) fn record(&self, requests: u64, time: Duration) {
         self.requests.fetch_add(requests, Relaxed);
-        self.finished.fetch_add(requests, Relaxed);
+        self.finished.fetch_add(requests as i64, Relaxed);
         for total in [&self.time, &self.finished_time] {
             total.fetch_add(time.as_nanos() as u64, Relaxed);
         }
@@ -85,7 +97,7 @@ impl WorkCounter {
         self.interval.fetch_add(1, Relaxed);
         Work {
             requests: count(&self.requests),
-            finished: count(&self.finished),
+            finished: self.finished.swap(0, Relaxed) as f64,
             steps: count(&self.steps),
             time: time(&self.time),
             finished_time: time(&self.finished_time),
@@ -144,15 +156,16 @@ impl CpuMeasurement {
             is_request,
             began: None,
             is_finished: false,
+            is_incomplete: false,
             nanos: 0,
         }
     }
 
-    /// Whether it began within the window of the next report. Anything older is a long task, such
-    /// as a connection, whose total says nothing about the cost of a request.
+    /// Whether it has begun, and is not a long task, whose total says nothing about the cost of a
+    /// request.
     fn is_recent(&self) -> bool {
         let interval = self.counter.interval.load(Relaxed);
-        self.began.is_some_and(|began| interval <= began + 1)
+        self.began.is_some_and(|began| !is_long(began, interval))
     }
 
     /// Runs a part of the work, such as one poll, and charges its CPU time to the bundle.
@@ -164,13 +177,29 @@ impl CpuMeasurement {
 
     fn resume(&mut self) -> Option<Running<'_>> {
         let counter = &*self.counter;
-        let interrupted = stopwatch::start(counter.account())?;
+        let interval = counter.interval.load(Relaxed);
+        let lap = Lap {
+            account: counter.account(),
+            nanos: 0,
+            began: self.began.unwrap_or(interval),
+        };
+        let is_part_of = |outer| !self.is_request || !is_long(outer, interval);
+        let Some(mut interrupted) = stopwatch::start(lap, is_part_of) else {
+            // A part stays one, or a request that hangs for long would count again with each part.
+            self.is_request &= self.began.is_some();
+            return None;
+        };
+        if interrupted.account == lap.account {
+            // The meter cannot take the time of an interrupted lap, and may never find it running.
+            let nanos = mem::take(&mut interrupted.nanos);
+            counter.time.fetch_add(nanos, Relaxed);
+        }
         if self.began.is_none() && self.is_request {
             counter.requests.fetch_add(1, Relaxed);
-        } else if !self.is_request || !self.is_recent() {
+        } else if !self.is_request || is_long(lap.began, interval) {
             counter.steps.fetch_add(1, Relaxed);
         }
-        self.began.get_or_insert(counter.interval.load(Relaxed));
+        self.began = Some(lap.began);
         Some(Running {
             measurement: self,
             interrupted,
@@ -184,12 +213,27 @@ impl CpuMeasurement {
             self.counter.finished.fetch_add(1, Relaxed);
         }
     }
+
+    /// Sets whether the work that follows [`finish`](Self::finish) has failed or is waiting. If it
+    /// is dropped in that state, the request has failed after all.
+    #[inline]
+    pub const fn set_incomplete(&mut self, is_incomplete: bool) {
+        self.is_incomplete = is_incomplete;
+    }
+}
+
+/// Whether work began before the window of the report that ends this interval.
+const fn is_long(began: u64, interval: u64) -> bool {
+    began + 1 < interval
 }
 
 impl Drop for CpuMeasurement {
     fn drop(&mut self) {
         if self.is_recent() {
-            let total = match self.is_finished {
+            if self.is_request && self.is_finished && self.is_incomplete {
+                self.counter.finished.fetch_sub(1, Relaxed);
+            }
+            let total = match self.is_finished && !self.is_incomplete {
                 true => &self.counter.finished_time,
                 false => &self.counter.failed_time,
             };
