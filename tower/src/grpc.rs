@@ -15,9 +15,9 @@ const STATUS_TRAILERS: &str = "grpc-status, grpc-message, grpc-status-details-bi
 const INVALID_ARGUMENT: u16 = 3;
 const UNAVAILABLE: u16 = 14;
 
-/// The statuses that correspond to HTTP's 5xx: `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`,
-/// `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
-const SERVER_ERRORS: [&str; 6] = ["2", "4", "12", "13", "14", "15"];
+/// `CANCELLED`, with which tonic reports a timeout, and the statuses that correspond to HTTP's 5xx:
+/// `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
+const SERVER_ERRORS: [&str; 7] = ["1", "2", "4", "12", "13", "14", "15"];
 
 const ESCAPED_IN_MESSAGE: &AsciiSet = &CONTROLS.add(b'%');
 
@@ -73,7 +73,7 @@ fn set_status(headers: &mut HeaderMap, code: u16, reason: &str) {
     }
 }
 
-/// Whether a call has failed at the server before any message. Its HTTP status is 200 all the same.
+/// Whether these headers or trailers say that the server has failed. The HTTP status is still 200.
 pub(crate) fn is_server_error(headers: &HeaderMap) -> bool {
     const STATUS: HeaderName = HeaderName::from_static("grpc-status");
     let status = headers.get(STATUS);

@@ -5,7 +5,7 @@ use crate::grpc;
 use bytes::Bytes;
 use deedbook::Served;
 use deedbook::internal::{CpuMeasurement, Ownership};
-use http::Response;
+use http::{Response, StatusCode};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -20,6 +20,7 @@ pin_project_lite::pin_project! {
         #[pin]
         body: B,
         measurement: CpuMeasurement,
+        has_failed: bool,
     }
 }
 
@@ -35,7 +36,8 @@ impl MeasuredRequest {
         }
     }
 
-    /// Records the outcome, and goes on to measure the body.
+    /// Records the outcome, and goes on to measure the body. The request counts as finished from
+    /// here on, or all subscribers that reconnect after a move would count as hanging requests.
     pub(crate) fn respond<B>(self, response: Response<B>) -> Response<Body>
     where
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
@@ -43,10 +45,20 @@ impl MeasuredRequest {
         let Some(mut measurement) = self.0 else {
             return response.map(Body::new);
         };
-        if !response.status().is_server_error() && !grpc::is_server_error(response.headers()) {
+        // Timeout middleware, such as that of tower-http, answers for a slow handler with 408.
+        let has_failed = response.status().is_server_error()
+            || response.status() == StatusCode::REQUEST_TIMEOUT
+            || grpc::is_server_error(response.headers());
+        if !has_failed {
             measurement.finish();
         }
-        response.map(|body| Body::new(MeasuredBody { body, measurement }))
+        response.map(|body| {
+            Body::new(MeasuredBody {
+                body,
+                measurement,
+                has_failed,
+            })
+        })
     }
 }
 
@@ -59,7 +71,16 @@ impl<B: HttpBody> HttpBody for MeasuredBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let this = self.project();
-        this.measurement.run(|| this.body.poll_frame(context))
+        let frame = this.measurement.run(|| this.body.poll_frame(context));
+        *this.has_failed |= match &frame {
+            Poll::Ready(Some(Ok(frame))) => frame.trailers_ref().is_some_and(grpc::is_server_error),
+            Poll::Ready(Some(Err(_))) => true,
+            Poll::Ready(None) | Poll::Pending => false,
+        };
+        // A server may drop a body that is complete without polling it to its end.
+        let is_incomplete = *this.has_failed || frame.is_pending();
+        this.measurement.set_incomplete(is_incomplete);
+        frame
     }
 
     fn is_end_stream(&self) -> bool {

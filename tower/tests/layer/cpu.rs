@@ -1,19 +1,26 @@
 //! What the layer measures for `balance_by_cpu`.
 
 use crate::setup::{bundle, namespace, until};
-use axum::body::{Body, to_bytes};
+use crate::websockets::{connect, next_text};
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::WebSocketUpgrade;
+use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
 use deedbook::clock::{Clock, ManualClock};
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::{Channel, Cluster, Served};
-use deedbook_test_support::use_cpu;
+use deedbook_test_support::{LOOPBACK, use_cpu};
 use deedbook_tower::{RoutingLayer, topic_from_path};
 use futures_util::{FutureExt, stream};
-use http::{Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::net::TcpListener;
 use tower::ServiceExt;
 
 /// The default time between two reports. Each covers two of these.
@@ -37,8 +44,38 @@ async fn work(Extension(served): Extension<Served>) -> Body {
     part.await.unwrap();
     Body::from_stream(stream::once(async {
         use_cpu(UNIT);
-        std::io::Result::Ok("done")
+        io::Result::Ok("done")
     }))
+}
+
+/// Works for two units after the upgrade.
+async fn chat(Extension(served): Extension<Served>, upgrade: WebSocketUpgrade) -> Response {
+    upgrade.on_upgrade(move |mut socket| {
+        served.measure_cpu(async move {
+            use_cpu(2 * UNIT);
+            socket.send("done".into()).await.unwrap();
+            socket.recv().await;
+        })
+    })
+}
+
+/// A gRPC stream, which has its status in the trailers.
+fn stream_with_status(code: u16) -> Body {
+    let mut trailers = HeaderMap::new();
+    trailers.insert("grpc-status", code.into());
+    let end = io::Result::Ok(Frame::<Bytes>::trailers(trailers));
+    Body::new(StreamBody::new(stream::iter([end])))
+}
+
+async fn broken_stream() -> Body {
+    Body::from_stream(stream::iter([
+        Ok("first"),
+        Err(io::Error::other("storage")),
+    ]))
+}
+
+async fn silent_stream() -> Body {
+    Body::from_stream(stream::pending::<io::Result<Bytes>>())
 }
 
 impl Service {
@@ -57,9 +94,16 @@ impl Service {
             .route("/carts/works", get(work))
             .route("/carts/hangs", get(std::future::pending::<()>))
             .route("/carts/503", get(async || StatusCode::SERVICE_UNAVAILABLE))
+            .route("/carts/408", get(async || StatusCode::REQUEST_TIMEOUT))
             .route("/carts/404", get(async || StatusCode::NOT_FOUND))
             .route("/carts/unavailable", get(async || [("grpc-status", "14")]))
             .route("/carts/not-found", get(async || [("grpc-status", "5")]))
+            .route("/carts/cancelled", get(async || [("grpc-status", "1")]))
+            .route("/carts/stream-ok", get(async || stream_with_status(0)))
+            .route("/carts/stream-14", get(async || stream_with_status(14)))
+            .route("/carts/broken", get(broken_stream))
+            .route("/carts/silent", get(silent_stream))
+            .route("/carts/chat", get(chat))
             .layer(RoutingLayer::new(channel.clone(), topics));
         let service = Self {
             clock,
@@ -83,10 +127,15 @@ impl Service {
         self.channel.constrain(Default::default());
     }
 
-    async fn request(&self, name: &str) {
+    async fn open(&self, name: &str) -> Body {
         let request = Request::get(format!("/carts/{name}")).body(Body::empty());
         let response = self.app.clone().oneshot(request.unwrap()).await.unwrap();
-        to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        response.into_body()
+    }
+
+    async fn request(&self, name: &str) {
+        let body = to_bytes(self.open(name).await, usize::MAX).await;
+        assert_eq!(body.is_err(), name == "broken");
     }
 
     /// Returns the bundle's load since the last call.
@@ -120,10 +169,57 @@ async fn request_that_fails_or_is_dropped_counts_like_a_whole_finished_one() {
     assert_eq!(service.units().await, 0.0);
 }
 
+/// Returns the units of one request, on a bundle whose finished requests have three.
+async fn units_of(name: &str) -> f64 {
+    let service = Service::start().await;
+    service.request("works").await;
+    let _ = service.request(name).now_or_never();
+    service.units().await - 3.0
+}
+
+/// The timeouts of tower-http answer with 408.
+#[tokio::test]
+async fn timeout_inside_the_layer_counts_like_a_finished_request() {
+    for name in ["408", "cancelled"] {
+        assert_eq!(units_of(name).await, 3.0, "{name}");
+    }
+}
+
+#[tokio::test]
+async fn stream_that_fails_or_is_dropped_while_it_waits_counts_like_a_finished_request() {
+    for name in ["stream-14", "broken", "silent"] {
+        assert_eq!(units_of(name).await, 3.0, "{name}");
+    }
+}
+
+/// Otherwise the subscribers that reconnect after a move would make the new owner look busy.
+#[tokio::test]
+async fn open_stream_counts_with_its_own_time_however_it_ends_later() {
+    let service = Service::start().await;
+    service.request("works").await;
+    let mut stream = service.open("silent").await;
+    assert!(stream.frame().now_or_never().is_none());
+    assert_eq!(service.units().await, 3.0);
+    drop(stream);
+    service.request("works").await;
+    assert_eq!(service.units().await, 3.0);
+}
+
+#[tokio::test]
+async fn wrapped_websocket_counts_while_it_is_open() {
+    let service = Service::start().await;
+    let listener = TcpListener::bind((LOOPBACK, 0)).await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(axum::serve(listener, service.app.clone()).into_future());
+    let mut socket = connect(address, "/carts/chat").await.unwrap();
+    assert_eq!(next_text(&mut socket).await.unwrap(), "done");
+    assert_eq!(service.units().await, 2.0);
+}
+
 #[tokio::test]
 async fn error_of_the_client_counts_with_its_own_time() {
     let service = Service::start().await;
-    for name in ["works", "404", "not-found"] {
+    for name in ["works", "404", "not-found", "stream-ok"] {
         service.request(name).await;
     }
     assert_eq!(service.units().await, 3.0);
