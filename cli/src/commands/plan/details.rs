@@ -75,13 +75,11 @@ pub(super) fn broker(
 ) -> fmt::Result {
     let mut line = |label, text: &str| statement(f, label, text);
     line("broker", broker_output.broker.as_str())?;
-    let resource = broker_output
-        .resource
-        .as_deref()
-        .unwrap_or("no resource in use");
-    match broker_output.score {
-        Some(score) => line("score", &format!("{score:.1} points ({resource})"))?,
-        None => line("score", "unknown")?,
+    match (broker_output.score, &broker_output.resource) {
+        (Some(score), Some(resource)) => line("score", &format!("{score:.1} points ({resource})"))?,
+        // A score from a metric, or from measured CPU time, names no resource.
+        (Some(score), None) => line("score", &format!("{score:.1} points"))?,
+        (None, _) => line("score", "unknown")?,
     }
     if !broker_output.unknown_resources.is_empty() {
         line("unknown", &broker_output.unknown_resources.join(", "))?;

@@ -78,6 +78,9 @@ fn operator_sees_the_cpu_time_of_each_bundle() {
     let json = succeeds(&["cluster", &url, "who", &name, "--json"]);
     let json: Value = serde_json::from_str(&json).unwrap();
     assert_eq!(json["bundles"][0]["load"], 0.25);
+    let owner = owner.status().broker;
+    let plan = succeeds(&["cluster", &url, "plan", "--explain", owner.as_str()]);
+    assert!(plan.contains(" 25.0 points\n"), "{plan}");
 }
 
 #[test]
