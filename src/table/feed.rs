@@ -5,12 +5,12 @@
 //! simulations stay deterministic. A broker's compactor does not use it on a machine with two
 //! cores, where it would delay appends.
 
-use super::continuity::Continuity;
+use super::continuity::{Break, Continuity};
 use super::error::Error;
 use super::fold::{OnChange, ReplayState, Table, Tally};
 use super::rows::SlotHints;
 use crate::clock::{BootClock, Clock, Tick};
-use crate::ids::{BundleId, Position};
+use crate::ids::{BundleId, Position, SessionToken};
 use crate::log::{
     EventLog, Member, Payload, ReadAhead, ReadError, Replayed, SnapshotError, SnapshotSink, Tail,
     TailItem,
@@ -126,6 +126,7 @@ pub struct Feed {
     /// None until it is opened, and after it fell behind.
     tail: Option<Box<dyn Tail>>,
     continuity: Continuity,
+    sessions: Option<Box<dyn LiveSessions>>,
     /// Present while the existing entries must still be gathered into one table.
     gathering: Option<Box<Gathering>>,
     /// The gathered items that were not returned yet.
@@ -135,6 +136,11 @@ pub struct Feed {
     /// How many CPUs a replay leaves to other work.
     pub(crate) reserved_cpus: usize,
     tally: Tally,
+}
+
+/// The sessions of a cluster, as its registry lists them.
+pub(crate) trait LiveSessions: std::fmt::Debug + Send {
+    fn oldest(&self) -> Result<Option<SessionToken>, ReadError>;
 }
 
 /// The result of [`Feed::replay`].
@@ -181,7 +187,8 @@ impl Feed {
             log,
             next,
             tail: None,
-            continuity: Continuity::Unchecked,
+            continuity: Continuity::default(),
+            sessions: None,
             gathering: None,
             gathered: VecDeque::new(),
             hints: SlotHints::default(),
@@ -205,6 +212,12 @@ impl Feed {
             gathering: Some(Box::default()),
             ..Self::new(log, Position::ZERO.next())
         }
+    }
+
+    /// Also finds lost first records if only a live session refers to them, as in a quiet cluster.
+    pub(crate) fn with_sessions(mut self, sessions: impl LiveSessions + 'static) -> Self {
+        self.sessions = Some(Box::new(sessions));
+        self
     }
 
     /// Returns the next item, if one is available.
@@ -325,7 +338,7 @@ impl Feed {
         };
         let read = self.read(|tail, continuity| {
             let mut visit_until_gap = |position, replayed: Replayed<'_>| {
-                if continuity.admit(position, replayed.end(position)) {
+                if continuity.admit(position, replayed) {
                     visit(position, replayed);
                 }
             };
@@ -467,8 +480,8 @@ impl Feed {
         &mut self,
         read_next: impl FnOnce(&mut dyn Tail, &mut Continuity) -> Result<T, ReadError>,
     ) -> Result<ReadOutcome<T>, Error> {
-        if let Continuity::Broken { expected, found } = self.continuity
-            && let Some(table) = self.cross_gap(expected, found)?
+        if let Some(cause) = self.continuity.take_break()
+            && let Some(table) = self.cross_gap(cause)?
         {
             return Ok(ReadOutcome::Jump(table));
         }
@@ -494,28 +507,43 @@ impl Feed {
     /// Replaces a tail that has skipped records, or returns the table of a snapshot from which to
     /// continue. After an error, the next read opens a new tail, and finds the gap again.
     #[cold]
-    fn cross_gap(
-        &mut self,
-        expected: Position,
-        found: Position,
-    ) -> Result<Option<Box<Table>>, Error> {
-        self.continuity = Continuity::Unchecked;
+    fn cross_gap(&mut self, cause: Break) -> Result<Option<Box<Table>>, Error> {
         if self.tail.take().is_none() {
             // A replay has read ahead, and records before the gap are still to be applied.
             return Ok(None);
         }
-        if expected > Position::ZERO.next() {
-            // A snapshot is published before its entries are trimmed. If it covers only some of the
-            // missing ones, the next tail finds the others.
-            let table = self.load_newer_snapshot()?;
-            return Ok(Some(table.ok_or(ReadError::Gap { expected, found })?));
+        match cause {
+            Break::Gap { expected, found } => {
+                // A snapshot is published before its entries are trimmed. If it covers only some of
+                // the missing ones, the next tail finds the others.
+                let table = self.load_newer_snapshot()?;
+                Ok(Some(table.ok_or(ReadError::Gap { expected, found })?))
+            }
+            Break::LateStart(start) => {
+                let table = self.open_tail()?;
+                if table.is_none() {
+                    // Without a snapshot nothing was trimmed, so the log begins above position 1.
+                    self.check_sessions(start)?;
+                    self.continuity.allow_start(start, self.log.limits());
+                }
+                Ok(table)
+            }
         }
-        let table = self.open_tail()?;
-        if table.is_none() {
-            // Without a snapshot nothing was trimmed, so the log begins above position 1.
-            self.continuity = Continuity::AnyStart;
+    }
+
+    /// Fails if a live session has joined before the start of the log.
+    fn check_sessions(&self, start: Position) -> Result<(), ReadError> {
+        if self.log.limits().members_in_order
+            && let Some(sessions) = &self.sessions
+            && let Some(oldest) = sessions.oldest()?
+            && oldest < SessionToken::at(start)
+        {
+            return Err(ReadError::Gap {
+                expected: Position::new(oldest.get()),
+                found: start,
+            });
         }
-        Ok(table)
+        Ok(())
     }
 
     /// Opens the tail, or returns the table of a snapshot from which to continue.
@@ -530,7 +558,7 @@ impl Feed {
             Ok(tail) => {
                 self.tail = Some(tail);
                 if self.log.limits().contiguous {
-                    self.continuity = Continuity::Expects(self.next.max(Position::ZERO.next()));
+                    self.continuity.open_at(self.next);
                 }
                 Ok(None)
             }
@@ -562,6 +590,7 @@ impl Feed {
             {
                 Ok(table) => {
                     self.next = table.next();
+                    self.continuity = Continuity::default();
                     return Ok(Some(Box::new(table)));
                 }
                 Err(error) if may_be_replaced(&error) => result = Err(error),
