@@ -174,11 +174,11 @@ fn established_broker_that_has_background_load_is_avoided() {
     }
 }
 
-/// It gets a few bundles of the first broker. With 400 messages of background load, an even score leaves it 250 of the 900.
+/// It gets a few bundles of the first broker. With 500 messages of background load, an even score leaves it 200 of the 900.
 #[test]
 fn background_load_still_counts_after_a_few_bundles_have_arrived() {
     for strategy in BY_LOAD {
-        let mut cluster = beside_background_load(strategy, 400.0);
+        let mut cluster = beside_background_load(strategy, 500.0);
         assert!(cluster.loads()[2] > 0.0);
         cluster.report();
         cluster.remove(1);
