@@ -76,7 +76,7 @@ fn empty_broker_that_gets_short_lived_bundles_is_filled() {
         round(&mut cluster, &mut balancer, Vec::new());
         let has_moves = (0..4).any(|index| {
             cluster.advance(seconds(60)).unwrap();
-            let namespace = Namespace::new(&format!("rooms/{index}")).unwrap();
+            let namespace = Namespace::new(format!("rooms/{index}")).unwrap();
             let room = BundleId::new(namespace.clone(), KeyRange::FULL);
             let create = Request::CreateNamespace {
                 namespace: namespace.clone(),
