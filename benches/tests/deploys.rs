@@ -71,6 +71,21 @@ fn brokers_that_close_in_the_same_instant_choose_different_successors() {
     assert_eq!(uneven, []);
 }
 
+/// Some brokers have read a report with the bundles of another one, and some have not. So they
+/// disagree on who has a successor, and two of them could fill the same new broker.
+#[test]
+fn brokers_that_have_read_different_reports_do_not_fill_one_successor_twice() {
+    let options = Options {
+        has_slow_server: true,
+        begins_early: true,
+        ..brokers(6)
+    };
+    assert_eq!(
+        runs_above(1.5, "fullest", Event::BlueGreen, "equal", options),
+        []
+    );
+}
+
 /// In a light cluster, a broker beside other programs is at the mean without any bundle. As a
 /// successor, it would end at over 1.5 times the mean.
 #[test]

@@ -24,6 +24,8 @@ benches/deploys/summary compares files of such lines. Lists are separated by com
   --minutes N       keep balancing for 3, 10 or 30 minutes after the event
   --busy-log        keep changing the log before the event
   --lagging-log     pods close in the same instant without a drain, and member lists are ahead of the log
+  --slow-server     from the event on, each pod reads the log and the member list 0.1 to 1 s late
+  --early           the event begins in the first minute of the bundles, while some reports lack them
   --cold            balance from the first second
   --gathered        one pod has all bundles before the event, as after a release that crashed in acquire
   --meter NAME      traffic (the default) or cpu; with to-cpu and to-traffic, new pods have the other one
@@ -36,7 +38,8 @@ These figures are the busiest broker's true load over the mean, for the next fiv
   forced, repacked      if all bundles were packed by their true cost: with foresight, or by the last minute
 
 `points` is the busiest broker's score, and `fullest` the most bundles over the share.
-`moves` and `later` count the moves for each bundle, during the event and in the 30 minutes after it.";
+`moves` and `later` count the moves for each bundle, during the event and in the 30 minutes after it.
+`drain` is the mean duration of a drain, in seconds.";
 
 fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
@@ -88,6 +91,8 @@ fn options(arguments: &[String]) -> Result<(Options, Traces), String> {
             "--minutes" => options.minutes = number(value()?)?,
             "--busy-log" => options.has_busy_log = true,
             "--lagging-log" => options.has_lagging_log = true,
+            "--slow-server" => options.has_slow_server = true,
+            "--early" => options.begins_early = true,
             "--cold" => options.starts_cold = true,
             "--gathered" => options.starts_gathered = true,
             "--meter" => options.measures_cpu = meters(value()?)?,

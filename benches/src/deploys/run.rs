@@ -19,6 +19,7 @@ pub fn run(scene: &Scene, strategy: Strategy) -> Figures {
     let world = &mut balanced_cluster(scene, strategy);
     let first = world.layout();
     world.moves = 0;
+    world.is_server_slow = scene.options.has_slow_server;
     let peak = play(scene, world);
 
     let (last, now, count) = (world.layout(), world.now(), world.assigned);
@@ -42,6 +43,10 @@ pub fn run(scene: &Scene, strategy: Strategy) -> Figures {
     ]);
     if scene.event != Event::ScaleOut {
         figures.insert("peak", peak / mean);
+    }
+    if !world.drains.is_empty() {
+        let total: f64 = world.drains.iter().sum();
+        figures.insert("drain", total / world.drains.len() as f64);
     }
     for (name, minute) in [("after3", 3), ("after10", 10), ("after30", 30)] {
         if minute > scene.options.minutes {
@@ -92,6 +97,7 @@ fn balanced_cluster(scene: &Scene, strategy: Strategy) -> World<'_> {
         world.advance(CHANGE_INTERVAL);
         world.ask(0, creation(&format!("shop/n{:.0}", world.now()), None));
     }
-    world.advance(scene.begins_at - world.now());
+    // An early event may already be due, but the bundles must be served first.
+    world.advance((scene.begins_at - world.now()).max(TICK));
     world
 }

@@ -11,6 +11,9 @@ const FULL_RATE: f64 = 20_000.0;
 /// The true load of a broker is its mean over this long.
 pub(super) const WINDOW: f64 = 300.0;
 
+/// An early event begins after 30 to 90 s. The brokers take about 30 s to start.
+const EARLY_BY: f64 = 150.0;
+
 /// What happens to the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -51,6 +54,8 @@ pub struct Options {
     pub minutes: usize,
     pub has_busy_log: bool,
     pub has_lagging_log: bool,
+    pub has_slow_server: bool,
+    pub begins_early: bool,
     pub starts_cold: bool,
     pub starts_gathered: bool,
     pub is_verbose: bool,
@@ -136,6 +141,9 @@ impl Scene {
             costs: Vec::new(),
             sums: Vec::new(),
         };
+        if options.begins_early {
+            scene.begins_at -= EARLY_BY;
+        }
         scene.draw_traffic(rng, traces);
         scene
     }

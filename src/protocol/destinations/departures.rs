@@ -5,12 +5,25 @@
 //! Instead, each broker first places the bundles of the earlier ones in its own placement, as they
 //! probably will. Their real offers then replace that guess.
 //!
-//! A broker whose drain was cancelled keeps its place in the order. If it later leaves just after
-//! another one, both can choose the same successor, and the balancer has to correct that.
+//! A guess is wrong if the two brokers have read different load reports or member lists. So a broker
+//! that does not leave alone offers its bundles in a few *batches*. It reads each batch back from the
+//! log, and with it the offers of the others, and then guesses again. That adds at most three round
+//! trips, during which the first bundles already move.
+//!
+//! # Limits
+//!
+//! - Wrong guesses can still give a broker one batch too many from each leaving broker.
+//! - A broker whose drain was cancelled keeps its place in the order. If it later leaves just after
+//!   another one, neither anticipates the other.
 
 use crate::ids::{BundleId, Holder, Position, SessionToken};
+use crate::protocol::appends::Appends;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeMap;
+
+/// In how many batches a broker offers its bundles. A successor is recognised as taken once it has
+/// a quarter of another broker's bundles, so smaller batches would only add round trips.
+const BATCHES: usize = 4;
 
 /// The order in which brokers leave, and their bundles whose moves are not anticipated yet.
 #[derive(Debug, Default)]
@@ -20,6 +33,27 @@ pub(crate) struct Departures {
     /// The earlier brokers; `None` until this one hands over.
     earlier: Option<Vec<Holder>>,
     pending: Vec<BundleId>,
+    /// `None` if no other broker was leaving when this one began to hand over.
+    batch: Option<Batch>,
+}
+
+/// The offers that rest on one guess.
+#[derive(Debug)]
+struct Batch {
+    size: usize,
+    offers: usize,
+    /// The bundle whose offer has filled it.
+    last: Option<BundleId>,
+}
+
+impl Batch {
+    const fn new(size: usize) -> Self {
+        Self {
+            size,
+            offers: 0,
+            last: None,
+        }
+    }
 }
 
 impl Departures {
@@ -36,6 +70,7 @@ impl Departures {
         if !view.leaving.hands_over() || held.is_none() {
             self.earlier = None;
             self.pending = Vec::new();
+            self.batch = None;
         }
     }
 
@@ -46,10 +81,32 @@ impl Departures {
         }
     }
 
+    /// Counts an offer of this broker.
+    pub(crate) fn on_offer(&mut self, bundle: &BundleId) {
+        if let Some(batch) = &mut self.batch {
+            batch.offers += 1;
+            batch.last = (batch.offers >= batch.size).then(|| bundle.clone());
+        }
+    }
+
+    /// Whether the next offer has to wait for the log.
+    ///
+    /// A destination is chosen only when the log can take the offer. If all were chosen at once,
+    /// all offers would have to be written and withdrawn when the other brokers close too.
+    pub(crate) fn awaits_log(&self, view: &BrokerView, appends: &Appends) -> bool {
+        appends.is_backlogged() || self.awaits_batch(view, appends) || self.awaits_order(view)
+    }
+
+    fn awaits_batch(&self, view: &BrokerView, appends: &Appends) -> bool {
+        let last = self.batch.as_ref().and_then(|batch| batch.last.as_ref());
+        let last = last.and_then(|bundle| Some((bundle, view.table.get(bundle)?)));
+        last.is_some_and(|(bundle, row)| appends.has_step(bundle, row))
+    }
+
     /// Whether the member list shows another broker leaving, and the log is yet to show which of
     /// the two was first. If both guessed, they could choose the same successor. Waiting costs
     /// little, because a broker has to read that far before any of its offers takes effect.
-    pub(crate) fn awaits_order(&self, view: &BrokerView) -> bool {
+    fn awaits_order(&self, view: &BrokerView) -> bool {
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
             return false;
         };
@@ -69,15 +126,24 @@ impl Departures {
     /// Returns the bundles to anticipate, in the order in which their brokers hand them over.
     pub(super) fn take_pending(&mut self, view: &BrokerView) -> Vec<BundleId> {
         if self.earlier.is_none() {
-            let earlier = self.find_earlier(view);
-            for holder in &earlier {
-                let mut held = Vec::from_iter(view.table.held_by(holder).map(|(bundle, _)| bundle));
-                held.sort_unstable();
-                self.pending.extend(held.into_iter().cloned());
-            }
-            self.earlier = Some(earlier);
+            self.earlier = Some(self.find_earlier(view));
+            self.batch = first_batch(view);
+            self.pending = self.held_by_earlier(view);
+        } else if let Some(full) = self.batch.take_if(|batch| batch.last.is_some()) {
+            self.batch = Some(Batch::new(full.size));
+            self.pending = self.held_by_earlier(view);
         }
         std::mem::take(&mut self.pending)
+    }
+
+    fn held_by_earlier(&self, view: &BrokerView) -> Vec<BundleId> {
+        let mut bundles = Vec::new();
+        for holder in self.earlier.iter().flatten() {
+            let mut held = Vec::from_iter(view.table.held_by(holder).map(|(bundle, _)| bundle));
+            held.sort_unstable();
+            bundles.extend(held.into_iter().cloned());
+        }
+        bundles
     }
 
     /// If the order is unknown, as on an engine without membership records, this broker takes
@@ -95,4 +161,12 @@ impl Departures {
         holders.sort_by_key(|holder| order(holder.session));
         holders
     }
+}
+
+/// Returns `None` if only this broker's bundles need new owners.
+fn first_batch(view: &BrokerView) -> Option<Batch> {
+    let mut others = view.table.holders().filter(|it| it.broker != view.me);
+    others.find(|it| !view.is_destination(&it.broker))?;
+    let held = view.table.held_by(view.holder()?).count();
+    Some(Batch::new(held.div_ceil(BATCHES)))
 }

@@ -255,10 +255,8 @@ impl Machine {
             .or_else(|| self.preparations.pace.next_waiting())
             .or_else(|| {
                 let offers = &mut self.bundles.awaiting_log;
-                if offers.is_empty()
-                    || self.appends.is_backlogged()
-                    || self.destinations.departures.awaits_order(&self.view)
-                {
+                let departures = &self.destinations.departures;
+                if offers.is_empty() || departures.awaits_log(&self.view, &self.appends) {
                     return None;
                 }
                 offers.pop()

@@ -41,10 +41,7 @@ impl Ownership<'_> {
         if is_served && (is_unannounced || (prepares || may_keep) && !self.may_retry(bundle)) {
             return;
         }
-        // A destination is chosen only when the log can take the offer. If all were chosen at once,
-        // all offers would have to be written and withdrawn when the other brokers close too.
-        let departures = &self.destinations.departures;
-        if prepares && (self.appends.is_backlogged() || departures.awaits_order(view)) {
+        if prepares && self.destinations.departures.awaits_log(view, self.appends) {
             return self.bundles.awaiting_log.push(bundle);
         }
         // Without an offer, the pause begins here.
@@ -69,6 +66,7 @@ impl Ownership<'_> {
             Some(destination) => {
                 self.delay_next_attempt(bundle, 1..=OFFER_INTERVALS_MAX);
                 if prepares {
+                    self.destinations.departures.on_offer(bundle);
                     self.append_step(bundle, row, assigning(Some(destination)))
                 } else {
                     self.move_unprepared(bundle, row, Some(destination))

@@ -10,8 +10,6 @@
 //! # Limits
 //!
 //! - A deploy keeps a moderate imbalance, and surplus new brokers wait for the balancer.
-//! - In a deploy of 50 real brokers (`benches/fleet/run`), one can end with twice its share. The
-//!   benchmark `deploys` does not show that.
 //! - A round just before the first departure can give a new broker too much load to be a successor.
 //! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.
 //! - If new reports show a handover that is only partly offered, the rest is a cohort of its own.
