@@ -1,19 +1,18 @@
 //! Compares the layer with bare axum, HAProxy and a minimal proxy, and forwards a large body. It also
-//! measures the latency of responses that are written in several pieces, and the cost of
-//! `balance_by_cpu`.
+//! measures the latency of responses that are written in several pieces.
 //!
-//! Run it on Linux with `cargo bench -p deedbook-tower`. It needs wrk and haproxy. Every server
-//! and wrk get one thread each. The handler does nothing, which is the worst case for the layer.
+//! Run it on Linux with `cargo bench -p deedbook-tower --bench forwarding`. It needs wrk and haproxy.
+//! Every server and wrk get one thread each. The handler does nothing, which is the worst case for the layer.
 //! Under `cargo test` it only checks that everything runs.
+
+mod support;
 
 use axum::body::{Body, Bytes};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
-use axum::serve::ListenerExt;
 use axum::{BoxError, Router};
-use deedbook::{Channel, Cluster, Cuts, KeyRange, Namespace, Topic};
-use deedbook_test_support::{Process, TIMEOUT, free_address, output, until};
-use deedbook_tower::{RoutingLayer, topic_from_path};
+use deedbook::Cluster;
+use deedbook_test_support::{Process, free_address, until};
 use http::uri::{Authority, Scheme};
 use http::{HeaderMap, Request, StatusCode};
 use http_body_util::BodyExt;
@@ -24,11 +23,10 @@ use std::future::ready;
 use std::net::TcpStream;
 use std::process::Command;
 use std::sync::Arc;
-use std::{env, fs, io, iter, thread};
-use tokio::runtime::{Builder, Runtime};
+use std::{env, fs, io, iter};
+use support::{CONNECTIONS, join, print_row, rate, runtime, serve, url};
 use tokio::time::Instant;
 
-const CONNECTIONS: usize = 64;
 const MIB: usize = 1024 * 1024;
 
 /// A gRPC message of five bytes.
@@ -52,14 +50,12 @@ fn main() -> Result<(), BoxError> {
     let is_full = env::args().any(|argument| argument == "--bench");
     let (rounds, seconds, mib) = if is_full { (9, 3, 1024) } else { (1, 1, 32) };
 
-    let [bare, owner, proxy, minimal, other, measuring] = [(); 6].map(|()| free_address());
+    let [bare, owner, proxy, minimal, other] = [(); 5].map(|()| free_address());
     let cluster = Cluster::memory();
     serve(&bare, app())?;
     serve(&minimal, minimal_proxy(bare.parse()?))?;
     serve(&owner, app().layer(join(&cluster, &owner, false)?))?;
     serve(&other, app().layer(join(&cluster, &other, false)?))?;
-    let layer = join(&Cluster::memory(), &measuring, true)?;
-    serve(&measuring, app().layer(layer))?;
     let config = tempfile::NamedTempFile::new()?;
     fs::write(&config, HAPROXY)?;
     let mut haproxy = Command::new("haproxy");
@@ -89,9 +85,6 @@ fn main() -> Result<(), BoxError> {
     );
     let own = ("at the owner", &*owner);
     compare(own, &[("bare axum", &bare)], rounds, seconds)?;
-    // The difference is smaller than the noise of a few rounds, so this has many short ones.
-    let many_rounds = if is_full { 41 } else { 1 };
-    compare(("balance_by_cpu", &measuring), &[own], many_rounds, 1)?;
     let proxies = [("HAProxy", &*proxy), ("minimal proxy", &minimal)];
     compare(("forwarded", &other), &proxies, rounds, seconds)?;
     Ok(())
@@ -168,56 +161,6 @@ async fn grpc_reply(_request: Bytes) -> impl IntoResponse {
     ([("content-type", "application/grpc")], Body::new(body))
 }
 
-fn url(address: &str) -> String {
-    format!("http://{address}/carts/ann")
-}
-
-/// The first broker to join becomes the owner.
-fn join(cluster: &Cluster, address: &str, measures_cpu: bool) -> Result<RoutingLayer, BoxError> {
-    let builder = Channel::join(cluster.clone(), address.parse()?);
-    let channel = match measures_cpu {
-        true => builder.balance_by_cpu().start()?,
-        false => builder.start()?,
-    };
-    channel.ready().wait()?;
-    let carts = Namespace::new("shop/carts")?;
-    let cuts = Cuts::even(KeyRange::FULL, 64);
-    channel.ensure_namespace(&carts, cuts).wait_result()?;
-    let key = Topic::in_namespace(&carts, "ann")?.key();
-    channel.find_owner(&carts, key, TIMEOUT).wait_result()?;
-    Ok(RoutingLayer::new(channel, topic_from_path(carts, "/carts")))
-}
-
-fn runtime() -> io::Result<Runtime> {
-    Builder::new_current_thread().enable_all().build()
-}
-
-fn serve(address: &str, app: Router) -> io::Result<()> {
-    let runtime = runtime()?;
-    let listener = runtime.block_on(tokio::net::TcpListener::bind(address))?;
-    let listener = listener.tap_io(|socket| _ = socket.set_nodelay(true));
-    thread::spawn(move || runtime.block_on(axum::serve(listener, app).into_future()));
-    Ok(())
-}
-
-fn rate(address: &str, seconds: u32) -> Result<f64, BoxError> {
-    let flags = [format!("-c{CONNECTIONS}"), format!("-d{seconds}s")];
-    let report = output(
-        Command::new("wrk")
-            .args(["-t1", "--timeout=60s"])
-            .args(flags)
-            .arg(url(address)),
-    );
-    let has_errors = report.contains("Non-2xx") || report.contains("Socket errors");
-    match report
-        .lines()
-        .find_map(|line| line.strip_prefix("Requests/sec:"))
-    {
-        Some(rate) if !has_errors => Ok(rate.trim().parse()?),
-        _ => Err(report.into()),
-    }
-}
-
 /// Sends requests one after another on one connection, and returns the milliseconds of each.
 async fn latencies(address: &str, is_grpc: bool, calls: usize) -> Result<Vec<f64>, BoxError> {
     let mut connector = HttpConnector::new();
@@ -265,12 +208,4 @@ fn peak_memory() -> Result<String, BoxError> {
     let status = fs::read_to_string("/proc/self/status")?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
     Ok(peak.ok_or("the kernel reports no peak")?.trim().to_owned())
-}
-
-fn print_row(name: &str, decimals: usize, values: impl Iterator<Item = f64>) {
-    let mut values = Vec::from_iter(values);
-    values.sort_by(f64::total_cmp);
-    let [min, median, max] = [0, values.len() / 2, values.len() - 1]
-        .map(|index| values.get(index).copied().unwrap_or(f64::NAN));
-    println!("{name:<16}{median:>8.decimals$} ({min:.decimals$} to {max:.decimals$})");
 }
