@@ -189,3 +189,23 @@ fn closing_together_adds_at_most_four_round_trips() {
         );
     }
 }
+
+/// `a` begins to drain with two bundles, and then gets 400 more as the last resort.
+#[test]
+fn small_first_batches_do_not_slow_down_a_later_handover() {
+    let mut cluster = holding(steady(1), 2, 400);
+    cluster.crash(&broker("c"));
+    for name in ["b", "a"] {
+        drain(&mut cluster, name);
+    }
+    cluster.advance(seconds(30)).unwrap();
+    cluster.close(&broker("b"), seconds(30));
+    cluster.advance(seconds(120)).unwrap();
+    assert_eq!(served_by(&cluster, "a"), 402);
+    cluster.add_broker(&broker("d"));
+    let took = (1..100).find(|_| {
+        cluster.advance(seconds(1)).unwrap();
+        served_by(&cluster, "d") >= 400
+    });
+    assert!(took.is_some_and(|it| it <= 5), "{took:?} s");
+}

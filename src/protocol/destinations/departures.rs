@@ -6,16 +6,18 @@
 //! probably will. Their real offers then replace that guess.
 //!
 //! A guess is wrong if the two brokers have read different load reports or member lists. So a broker
-//! that does not leave alone offers its bundles in a few *batches*. It reads each batch back from the
-//! log, and with it the offers of the others, and then guesses again. That adds at most three round
+//! that does not leave alone offers its bundles in a few *batches*. It reads the last offer of each back
+//! from the log, and with it the offers of the others, and then guesses again. That adds a few round
 //! trips, during which the first bundles already move.
 //!
 //! # Limits
 //!
-//! - Wrong guesses can still give a broker one batch too many from each leaving broker.
+//! - Wrong guesses can still give a broker one batch too many from each leaving broker. If a round trip
+//!   takes seconds, the time for batches runs out, and the remaining offers rest on one guess.
 //! - A broker whose drain was cancelled keeps its place in the order. If it later leaves just after
 //!   another one, neither anticipates the other.
 
+use crate::clock::Tick;
 use crate::ids::{BundleId, Holder, Position, SessionToken};
 use crate::protocol::appends::Appends;
 use crate::protocol::session::view::BrokerView;
@@ -25,6 +27,10 @@ use std::collections::BTreeMap;
 /// a quarter of another broker's bundles, so smaller batches would only add round trips.
 const BATCHES: usize = 4;
 
+/// After this many retry intervals, the next step offers all remaining bundles. On a log that is slow
+/// or loses appends, closing in time matters more than balance.
+const BATCHING_INTERVALS_MAX: u32 = 3;
+
 /// The order in which brokers leave, and their bundles whose moves are not anticipated yet.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
@@ -33,7 +39,7 @@ pub(crate) struct Departures {
     /// The earlier brokers; `None` until this one hands over.
     earlier: Option<Vec<Holder>>,
     pending: Vec<BundleId>,
-    /// `None` if no other broker was leaving when this one began to hand over.
+    /// `None` if it makes all its offers at once.
     batch: Option<Batch>,
 }
 
@@ -44,16 +50,8 @@ struct Batch {
     offers: usize,
     /// The bundle whose offer has filled it.
     last: Option<BundleId>,
-}
-
-impl Batch {
-    const fn new(size: usize) -> Self {
-        Self {
-            size,
-            offers: 0,
-            last: None,
-        }
-    }
+    /// When the time for all batches ends.
+    deadline: Tick,
 }
 
 impl Departures {
@@ -98,7 +96,8 @@ impl Departures {
     }
 
     fn awaits_batch(&self, view: &BrokerView, appends: &Appends) -> bool {
-        let last = self.batch.as_ref().and_then(|batch| batch.last.as_ref());
+        let batch = self.batch.as_ref().filter(|it| view.now < it.deadline);
+        let last = batch.and_then(|batch| batch.last.as_ref());
         let last = last.and_then(|bundle| Some((bundle, view.table.get(bundle)?)));
         last.is_some_and(|(bundle, row)| appends.has_step(bundle, row))
     }
@@ -130,7 +129,11 @@ impl Departures {
             self.batch = first_batch(view);
             self.pending = self.held_by_earlier(view);
         } else if let Some(full) = self.batch.take_if(|batch| batch.last.is_some()) {
-            self.batch = Some(Batch::new(full.size));
+            self.batch = (view.now < full.deadline).then_some(Batch {
+                offers: 0,
+                last: None,
+                ..full
+            });
             self.pending = self.held_by_earlier(view);
         }
         std::mem::take(&mut self.pending)
@@ -168,5 +171,14 @@ fn first_batch(view: &BrokerView) -> Option<Batch> {
     let mut others = view.table.holders().filter(|it| it.broker != view.me);
     others.find(|it| !view.is_destination(&it.broker))?;
     let held = view.table.held_by(view.holder()?).count();
-    Some(Batch::new(held.div_ceil(BATCHES)))
+    let interval = view.config.retry_interval;
+    let deadline = view
+        .now
+        .after(interval.saturating_mul(BATCHING_INTERVALS_MAX));
+    Some(Batch {
+        size: held.div_ceil(BATCHES),
+        offers: 0,
+        last: None,
+        deadline,
+    })
 }
