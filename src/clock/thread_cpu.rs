@@ -46,7 +46,11 @@ impl ThreadCpuClock {
 ///
 /// A real reading is a system call, which takes over a microsecond in some virtual machines. For
 /// 0.1 ms after each one, this assumes that the thread keeps running, and adds the time of the
-/// monotonic clock. So it is at most that far ahead, and can step back by as much.
+/// monotonic clock. So it is at most that far ahead, and can step back by as much. Work loses the time
+/// of such a step, so in a strictly periodic pattern, one very short piece can always seem too cheap.
+///
+/// A period of 1 ms would save an empty HTTP handler only about 1 % of its time. Short sleeps would
+/// add up in it, and could halve the time of the longer work that follows them.
 #[derive(Debug)]
 pub(crate) struct FastCpuClock {
     clock: Option<ThreadCpuClock>,

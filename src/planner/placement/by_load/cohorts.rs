@@ -13,6 +13,8 @@
 //! - A round just before the first departure can give a new broker too much load to be a successor.
 //! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.
 //! - If new reports show a handover that is only partly offered, the rest is a cohort of its own.
+//! - In the first minute of a cluster's traffic, some brokers still hold reports without it, and see no
+//!   cohorts. If several leave together then, they mispredict each other, and the result is less even.
 //! - An outlier is compared with all brokers. If the bundles of one service have gathered on a broker
 //!   that is not twice as busy as those of another, they stay together until the balancer acts.
 //! - The bundles that a report omits go by load. Many of them prevent a cohort, but even a few can
