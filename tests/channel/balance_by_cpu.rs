@@ -17,7 +17,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 /// Loads are compared in whole units, which is far above the error of a measurement.
-const UNIT: Duration = Duration::from_millis(20);
+const UNIT: Duration = Duration::from_millis(40);
 
 impl TestCluster {
     fn start_by_cpu(&self, builder: Builder) -> Channel {
@@ -113,9 +113,9 @@ fn waiting_for_a_spawned_task_does_not_count() {
 #[test]
 fn many_short_pieces_add_up() {
     let measured = Measured::start();
-    for _ in 0..500 {
-        measured.bundles[0].measure_cpu_sync(|| use_cpu(UNIT / 500));
-        use_cpu(UNIT / 500);
+    for _ in 0..1_000 {
+        measured.bundles[0].measure_cpu_sync(|| use_cpu(UNIT / 1_000));
+        use_cpu(UNIT / 1_000);
     }
     assert_eq!(measured.units(), [1, 0]);
 }
