@@ -71,6 +71,8 @@ impl<B: HttpBody> HttpBody for MeasuredBody<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<B::Data>, B::Error>>> {
         let this = self.project();
+        // This stays set if the body panics.
+        this.measurement.set_incomplete(true);
         let frame = this.measurement.run(|| this.body.poll_frame(context));
         *this.has_failed |= match &frame {
             Poll::Ready(Some(Ok(frame))) => frame.trailers_ref().is_some_and(grpc::is_server_error),

@@ -4,9 +4,9 @@
 //! next report. One that runs inside a request of its bundle is only a part of that request. One that
 //! runs inside a long task, such as a connection, is a request of its own.
 //!
-//! Nothing tells a new connection from a slow request. So for its first 30 to 60 seconds, it counts
-//! as one request with all their time. Without the tower layer, a part that runs on another thread
-//! counts as a request.
+//! Nothing tells a new connection from a slow request. So for its first 30 to 60 seconds, a wrapped
+//! connection counts as one request with all their time: it hangs while it is open, and succeeds when
+//! it is closed. Without the tower layer, a part that runs on another thread counts as a request.
 
 use super::stopwatch::{self, Account, Lap};
 use std::collections::BTreeMap;
@@ -26,10 +26,13 @@ pub(crate) struct WorkCounter {
     has_layer: AtomicBool,
     requests: AtomicU64,
     /// It is negative if more responses of the last interval have broken off than new ones began.
-    finished: AtomicI64,
+    answered: AtomicI64,
+    finished: AtomicU64,
+    parts: AtomicU64,
     steps: AtomicU64,
     time: AtomicU64,
     finished_time: AtomicU64,
+    part_time: AtomicU64,
     failed_time: AtomicU64,
 }
 
@@ -38,13 +41,18 @@ pub(crate) struct WorkCounter {
 pub(crate) struct Work {
     /// The requests that began. Counting them then also covers those that hang forever.
     pub(crate) requests: f64,
-    /// The requests that succeeded.
+    /// The responses that began with success, less those that broke off. Their bodies may be open.
+    pub(crate) answered: f64,
+    /// The requests that ended with success.
     pub(crate) finished: f64,
+    /// The parts that finished outside their request. It is not known whose parts they were.
+    pub(crate) parts: f64,
     /// How often other work, or a request that has become a long task, was resumed.
     pub(crate) steps: f64,
     pub(crate) time: f64,
-    /// The whole time of the requests that succeeded, and of those that failed or were dropped.
+    /// The whole time of the finished requests, of those parts, and of all that failed or was dropped.
     pub(crate) finished_time: f64,
+    pub(crate) part_time: f64,
     pub(crate) failed_time: f64,
 }
 
@@ -84,7 +92,7 @@ impl WorkCounter {
     #[cfg(feature = "sim")]
     pub(crate) fn record(&self, requests: u64, time: Duration) {
         self.requests.fetch_add(requests, Relaxed);
-        self.finished.fetch_add(requests as i64, Relaxed);
+        self.finished.fetch_add(requests, Relaxed);
         for total in [&self.time, &self.finished_time] {
             total.fetch_add(time.as_nanos() as u64, Relaxed);
         }
@@ -97,10 +105,13 @@ impl WorkCounter {
         self.interval.fetch_add(1, Relaxed);
         Work {
             requests: count(&self.requests),
-            finished: self.finished.swap(0, Relaxed) as f64,
+            answered: self.answered.swap(0, Relaxed) as f64,
+            finished: count(&self.finished),
+            parts: count(&self.parts),
             steps: count(&self.steps),
             time: time(&self.time),
             finished_time: time(&self.finished_time),
+            part_time: time(&self.part_time),
             failed_time: time(&self.failed_time),
         }
     }
@@ -109,6 +120,21 @@ impl WorkCounter {
 impl Work {
     pub(crate) const fn requests(&self) -> u64 {
         self.requests as u64
+    }
+
+    /// The requests that have finished, or whose response is still streaming. Streams of an earlier
+    /// window that break off must not cancel out finished requests.
+    pub(crate) const fn succeeded(&self) -> f64 {
+        self.answered.max(self.finished)
+    }
+
+    /// The average time of a request that succeeds, with its parts, if one has succeeded.
+    pub(crate) fn request_time(&self) -> Option<f64> {
+        let succeeded = self.succeeded();
+        // A request can fail before its part or after it. This is exact if each has one part, and
+        // otherwise errs on the high side.
+        let with_parts = self.parts.min(self.requests).max(succeeded);
+        (succeeded > 0.0).then(|| self.finished_time / succeeded + self.part_time / with_parts)
     }
 
     pub(crate) fn is_zero(&self) -> bool {
@@ -123,10 +149,13 @@ impl Work {
     fn combine(self, other: Self, with: impl Fn(f64, f64) -> f64) -> Self {
         Self {
             requests: with(self.requests, other.requests),
+            answered: with(self.answered, other.answered),
             finished: with(self.finished, other.finished),
+            parts: with(self.parts, other.parts),
             steps: with(self.steps, other.steps),
             time: with(self.time, other.time),
             finished_time: with(self.finished_time, other.finished_time),
+            part_time: with(self.part_time, other.part_time),
             failed_time: with(self.failed_time, other.failed_time),
         }
     }
@@ -210,7 +239,7 @@ impl CpuMeasurement {
     pub fn finish(&mut self) {
         self.is_finished = true;
         if self.is_request && self.is_recent() {
-            self.counter.finished.fetch_add(1, Relaxed);
+            self.counter.answered.fetch_add(1, Relaxed);
         }
     }
 
@@ -229,16 +258,23 @@ const fn is_long(began: u64, interval: u64) -> bool {
 
 impl Drop for CpuMeasurement {
     fn drop(&mut self) {
-        if self.is_recent() {
-            if self.is_request && self.is_finished && self.is_incomplete {
-                self.counter.finished.fetch_sub(1, Relaxed);
-            }
-            let total = match self.is_finished && !self.is_incomplete {
-                true => &self.counter.finished_time,
-                false => &self.counter.failed_time,
-            };
-            total.fetch_add(self.nanos, Relaxed);
+        if !self.is_recent() {
+            return;
         }
+        let counter = &*self.counter;
+        if self.is_request && self.is_finished && self.is_incomplete {
+            counter.answered.fetch_sub(1, Relaxed);
+        }
+        let total = if !self.is_finished || self.is_incomplete {
+            &counter.failed_time
+        } else if self.is_request {
+            counter.finished.fetch_add(1, Relaxed);
+            &counter.finished_time
+        } else {
+            counter.parts.fetch_add(1, Relaxed);
+            &counter.part_time
+        };
+        total.fetch_add(self.nanos, Relaxed);
     }
 }
 

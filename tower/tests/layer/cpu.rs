@@ -13,12 +13,15 @@ use deedbook::log::MemoryLog;
 use deedbook::{Channel, Cluster, Served};
 use deedbook_test_support::{LOOPBACK, use_cpu};
 use deedbook_tower::{RoutingLayer, topic_from_path};
+use futures_util::future::join_all;
 use futures_util::{FutureExt, stream};
 use http::{HeaderMap, Request, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use std::io;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tokio::net::TcpListener;
 use tower::ServiceExt;
@@ -46,6 +49,13 @@ async fn work(Extension(served): Extension<Served>) -> Body {
         use_cpu(UNIT);
         io::Result::Ok("done")
     }))
+}
+
+/// Works for one unit on another thread, and then fails like a write to storage.
+async fn fail_after_part(Extension(served): Extension<Served>) -> StatusCode {
+    let part = tokio::task::spawn_blocking(move || served.measure_cpu_sync(|| use_cpu(UNIT)));
+    part.await.unwrap();
+    StatusCode::SERVICE_UNAVAILABLE
 }
 
 /// Works for two units after the upgrade.
@@ -78,6 +88,12 @@ async fn silent_stream() -> Body {
     Body::from_stream(stream::pending::<io::Result<Bytes>>())
 }
 
+async fn panicking_stream() -> Body {
+    Body::from_stream(stream::poll_fn(|_| -> Poll<Option<io::Result<Bytes>>> {
+        resume_unwind(Box::new(()))
+    }))
+}
+
 impl Service {
     async fn start() -> Self {
         let clock = Arc::new(ManualClock::default());
@@ -92,6 +108,7 @@ impl Service {
         let topics = topic_from_path(namespace(), "/carts");
         let app = Router::new()
             .route("/carts/works", get(work))
+            .route("/carts/part-503", get(fail_after_part))
             .route("/carts/hangs", get(std::future::pending::<()>))
             .route("/carts/503", get(async || StatusCode::SERVICE_UNAVAILABLE))
             .route("/carts/408", get(async || StatusCode::REQUEST_TIMEOUT))
@@ -103,6 +120,7 @@ impl Service {
             .route("/carts/stream-14", get(async || stream_with_status(14)))
             .route("/carts/broken", get(broken_stream))
             .route("/carts/silent", get(silent_stream))
+            .route("/carts/panics", get(panicking_stream))
             .route("/carts/chat", get(chat))
             .layer(RoutingLayer::new(channel.clone(), topics));
         let service = Self {
@@ -138,18 +156,29 @@ impl Service {
         assert_eq!(body.is_err(), name == "broken");
     }
 
+    /// Opens a stream, and reads until it waits.
+    async fn subscribe(&self) -> Body {
+        let mut stream = self.open("silent").await;
+        assert!(stream.frame().now_or_never().is_none());
+        stream
+    }
+
     /// Returns the bundle's load since the last call.
     async fn units(&self) -> f64 {
+        self.end_interval().await;
+        self.end_interval().await
+    }
+
+    /// Returns the bundle's load in this interval and the one before.
+    async fn end_interval(&self) -> f64 {
         let (loads, broker) = (self.cluster.loads(), self.channel.status().broker);
-        for _ in 0..2 {
-            self.clock.advance(INTERVAL);
-            until(|| {
-                self.wake();
-                let mut reports = loads.collect().into_iter();
-                reports.any(|it| it.broker == broker && it.at == self.clock.now())
-            })
-            .await;
-        }
+        self.clock.advance(INTERVAL);
+        until(|| {
+            self.wake();
+            let mut reports = loads.collect().into_iter();
+            reports.any(|it| it.broker == broker && it.at == self.clock.now())
+        })
+        .await;
         let cores = loads.profiles()[&broker].metrics["load"].bundles[&bundle()];
         (cores * (2 * INTERVAL).div_duration_f64(UNIT)).round()
     }
@@ -173,7 +202,8 @@ async fn request_that_fails_or_is_dropped_counts_like_a_whole_finished_one() {
 async fn units_of(name: &str) -> f64 {
     let service = Service::start().await;
     service.request("works").await;
-    let _ = service.request(name).now_or_never();
+    let request = AssertUnwindSafe(service.request(name));
+    let _ = request.catch_unwind().now_or_never();
     service.units().await - 3.0
 }
 
@@ -187,7 +217,7 @@ async fn timeout_inside_the_layer_counts_like_a_finished_request() {
 
 #[tokio::test]
 async fn stream_that_fails_or_is_dropped_while_it_waits_counts_like_a_finished_request() {
-    for name in ["stream-14", "broken", "silent"] {
+    for name in ["stream-14", "broken", "panics", "silent"] {
         assert_eq!(units_of(name).await, 3.0, "{name}");
     }
 }
@@ -197,12 +227,43 @@ async fn stream_that_fails_or_is_dropped_while_it_waits_counts_like_a_finished_r
 async fn open_stream_counts_with_its_own_time_however_it_ends_later() {
     let service = Service::start().await;
     service.request("works").await;
-    let mut stream = service.open("silent").await;
-    assert!(stream.frame().now_or_never().is_none());
+    let stream = service.subscribe().await;
     assert_eq!(service.units().await, 3.0);
     drop(stream);
     service.request("works").await;
     assert_eq!(service.units().await, 3.0);
+}
+
+#[tokio::test]
+async fn subscribers_that_leave_do_not_raise_the_cost_of_later_requests() {
+    let service = Service::start().await;
+    let stream = service.subscribe().await;
+    service.end_interval().await;
+    drop(stream);
+    service.end_interval().await;
+    for _ in 0..2 {
+        service.request("works").await;
+    }
+    assert_eq!(service.end_interval().await, 6.0);
+}
+
+#[tokio::test]
+async fn subscriber_that_leaves_early_costs_as_much_as_those_that_stay() {
+    let service = Service::start().await;
+    service.request("works").await;
+    service.units().await;
+    let _staying = join_all((0..10).map(|_| service.subscribe())).await;
+    drop(service.subscribe().await);
+    assert_eq!(service.units().await, 0.0);
+}
+
+#[tokio::test]
+async fn parts_of_failed_requests_do_not_raise_the_cost_of_the_others() {
+    let service = Service::start().await;
+    for name in ["works", "part-503", "part-503"] {
+        service.request(name).await;
+    }
+    assert_eq!(service.units().await, 9.0);
 }
 
 #[tokio::test]

@@ -7,6 +7,10 @@
 //! response, the bundle looks lighter. So does one that has failed ever since it was opened, except
 //! for some cheap requests. Short background tasks cannot be told from the parts of a request, so
 //! they raise its cost.
+//!
+//! An open stream has succeeded, and adds nothing to the cost. So subscribers that leave early are
+//! cheap among others that stay. But a bundle looks lighter in an outage if its downloads stall after
+//! their head, or if most of its requests are subscriptions.
 
 use crate::channel::routing::work::Work;
 
@@ -52,11 +56,11 @@ impl Demand {
         let Conditions { overhead, .. } = conditions;
         let Work { requests, .. } = work;
         let used = work.time + overhead * (requests + work.steps);
-        if work.finished > 0.0 {
-            self.cost = Some(work.finished_time / work.finished + overhead);
+        if let Some(time) = work.request_time() {
+            self.cost = Some(time + overhead);
         }
         let cost = self.cost.unwrap_or(conditions.usual_cost);
-        if requests > 0.0 && work.finished >= HEALTHY_SHARE * requests {
+        if requests > 0.0 && work.succeeded() >= HEALTHY_SHARE * requests {
             self.healthy = Healthy {
                 requests,
                 cost,
@@ -67,7 +71,7 @@ impl Demand {
         // The healthy cost may be long out of date, so it can keep the load but not raise it.
         let as_before = requests.min(self.healthy.requests) * self.healthy.cost;
         let needed = (requests * cost).max(as_before);
-        let spent = work.finished_time + work.failed_time + overhead * requests;
+        let spent = work.finished_time + work.part_time + work.failed_time + overhead * requests;
         let ceiling = (ESTIMATE_SHARE_MAX * conditions.capacity).max(self.healthy.used);
         (used + needed - spent).min(ceiling).max(used)
     }

@@ -120,8 +120,8 @@ impl CpuMeter {
             0.0 => own_overhead,
             usual => own_overhead.clamp(extrapolated.min(usual), OVERHEAD_FACTOR_MAX * usual),
         };
-        if handled.finished > 0.0 {
-            self.request_cost = Some(handled.finished_time / handled.finished + overhead);
+        if let Some(time) = handled.request_time() {
+            self.request_cost = Some(time + overhead);
         }
         let conditions = Conditions {
             overhead,
