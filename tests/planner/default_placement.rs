@@ -1,6 +1,8 @@
 //! The default placement measures brokers and bundles as the strategy beside it does.
 
-use crate::placed_cluster::{BY_LOAD, Cluster, Source, node, placement_of};
+use crate::placed_cluster::{
+    BY_LOAD, Cluster, Source, node, placement_of, placement_outside_a_broker,
+};
 use crate::support::bundle_of;
 use deedbook::internal::placement_for;
 use deedbook::planner::avg::{self, AvgShedder};
@@ -171,6 +173,22 @@ fn established_broker_that_has_background_load_is_avoided() {
     for strategy in BY_LOAD {
         let cluster = beside_background_load(strategy, 600.0);
         assert_eq!(cluster.loads(), [450.0, 450.0, 0.0], "{strategy}");
+    }
+}
+
+/// Programs that call a placement themselves rely on these assumptions, which earlier releases made
+/// for brokers of any age.
+#[test]
+fn without_ages_usage_is_a_startup_for_avg_and_background_load_for_payback() {
+    for (strategy, load) in [(Strategy::Avg, 300.0), (Strategy::Payback, 0.0)] {
+        let bundles = (0..90).map(|n| (10.0, n % 3));
+        let mut cluster =
+            Cluster::with_bundles(placement_outside_a_broker(strategy), 3, 1, bundles);
+        cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, 600.0]).collect();
+        cluster.capacities.insert(node(3), 1_000.0);
+        cluster.report();
+        cluster.remove(0);
+        assert_eq!(cluster.loads()[2], load, "{strategy}");
     }
 }
 

@@ -66,7 +66,15 @@ pub(crate) fn node(number: u32) -> BrokerId {
     broker(&format!("node-{number:02}"))
 }
 
+/// The placement of a broker in a cluster that has just started.
 pub(crate) fn placement_of(strategy: Strategy) -> Box<dyn Placement> {
+    let mut placement = placement_outside_a_broker(strategy);
+    placement.observe_established(&[]);
+    placement
+}
+
+/// Nothing tells it the age of brokers.
+pub(crate) fn placement_outside_a_broker(strategy: Strategy) -> Box<dyn Placement> {
     placement_for(&*strategy.settings(Mode::Safe).build().unwrap(), None).unwrap()
 }
 

@@ -38,8 +38,8 @@ pub(in crate::planner) struct Ledger {
     pub(super) is_mostly_idle: bool,
     /// Whether it follows the table, which is more current than any report.
     pub(super) follows_table: bool,
-    /// The brokers that are known to be past their startup.
-    pub(super) established: BTreeSet<BrokerId>,
+    /// The brokers that are past their startup. `None` stands for all.
+    pub(super) established: Option<BTreeSet<BrokerId>>,
 }
 
 #[derive(Debug)]
@@ -95,7 +95,7 @@ impl Ledger {
             lacks_traffic: false,
             is_mostly_idle: false,
             follows_table: false,
-            established: BTreeSet::new(),
+            established: Some(BTreeSet::new()),
         }
     }
 
@@ -284,8 +284,8 @@ impl Ledger {
                     continue;
                 };
                 let is_nearly_empty = sum < EMPTY_SHARE * typical * account.size;
-                // Without a table, there are no deploys to follow, as in a forecast.
-                let may_be_starting = self.follows_table && !self.established.contains(report.id);
+                let established = self.established.as_ref();
+                let may_be_starting = established.is_some_and(|it| !it.contains(report.id));
                 let phase = match (is_nearly_empty, is_settled) {
                     (true, true) if may_be_starting => Phase::Starting,
                     (true, _) => Phase::NearlyEmpty,

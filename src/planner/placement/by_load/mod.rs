@@ -38,6 +38,13 @@ impl ByLoad {
         }
     }
 
+    /// Takes all brokers to be past their startup, instead of none, until it learns their age. A
+    /// forecast never does, and nor does a program that calls a placement itself.
+    pub(in crate::planner) fn assume_established(mut self) -> Self {
+        self.ledger.established = None;
+        self
+    }
+
     /// Returns the broker for a bundle, without counting it there. For a preferred broker,
     /// `preference` gives the points by which it may be hotter than the others.
     pub(in crate::planner) fn choose(
@@ -72,7 +79,7 @@ impl Placement for ByLoad {
     }
 
     fn observe_established(&mut self, brokers: &[BrokerId]) {
-        self.ledger.established = brokers.iter().cloned().collect();
+        self.ledger.established = Some(brokers.iter().cloned().collect());
     }
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {

@@ -19,7 +19,7 @@ pub(super) struct ByPlaces {
 impl ByPlaces {
     pub(super) fn new(config: Config, inner: Option<Box<dyn Placement>>) -> Self {
         Self {
-            by_load: ByLoad::new(config.scoring()),
+            by_load: ByLoad::new(config.scoring()).assume_established(),
             config,
             inner,
         }
