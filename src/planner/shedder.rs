@@ -91,11 +91,12 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         self.placement(None).is_some()
     }
 
-    /// Returns the placement that measures load as this strategy does. A safe strategy uses it if
-    /// [`placement`](Self::placement) returns none, so a broker needs no call of this method.
+    /// Returns the placement by load that a safe strategy uses if [`placement`](Self::placement)
+    /// returns none. A broker needs no call of this method.
     ///
     /// A program without brokers passes it the reports with [`Placement::observe`]. It then places
-    /// a busy bundle where the score is lowest afterwards, and spreads idle ones by count.
+    /// a busy bundle where the score is lowest afterwards, and spreads idle ones by count. It takes
+    /// the usage of a nearly empty broker for a startup, which counts only against the limit.
     fn default_placement(&self) -> Box<dyn Placement> {
         Box::new(ByLoad::new(Scoring::by_resources(Weights::default())))
     }

@@ -139,7 +139,7 @@ impl<T> Served<T> {
     /// - If measurements are nested, the time counts once, for the innermost bundle.
     /// - If you wrap the requests of a connection, do not wrap the connection too: in its first
     ///   minute, it would look like one slow request. The time outside all measurements is divided
-    ///   among the bundles by their requests.
+    ///   among the bundles by their requests or messages.
     /// - A request that is dropped, panics or hangs counts with at least the cost of a finished one,
     ///   so that a stalled broker does not look idle. One that returns has finished, whatever its
     ///   result. So put a timeout around this future, and not inside it. Such requests raise a bundle

@@ -131,8 +131,8 @@ impl Work {
     /// The average time of a request that succeeds, with its parts, if one has succeeded.
     pub(crate) fn request_time(&self) -> Option<f64> {
         let succeeded = self.succeeded();
-        // A request can fail before its part or after it. This is exact if each has one part, and
-        // otherwise errs on the high side.
+        // A request can fail before its part or after it. This is exact if each has one part. If
+        // they have several and fail before them, the cost is too low.
         let with_parts = self.parts.min(self.requests).max(succeeded);
         (succeeded > 0.0).then(|| self.finished_time / succeeded + self.part_time / with_parts)
     }
