@@ -136,6 +136,13 @@ fn order_ends_when_an_older_broker_reclaims_the_bundle() {
         registry.leave(session).unwrap();
     }
     let guest = start(Channel::guest(cluster.clone(), name("operator")));
+    // With a member list that is older than the row, the command would begin a release, which no
+    // broker reclaims. The list that shows this departure is newer.
+    let is_listed = || guest.members().session_of(&name("b")).is_some();
+    let visitor = registry.register_with(&name("b"), Registration::knowing(2));
+    advance_until(&clock, &[&guest], is_listed);
+    registry.leave(visitor.unwrap()).unwrap();
+    advance_until(&clock, &[&guest], || !is_listed());
     let suspended = guest.on(&whole()).within(100 * LIMIT).suspend();
     advance_until(&clock, &[&guest], || suspended.get().is_some());
     suspended.wait_result().unwrap();
