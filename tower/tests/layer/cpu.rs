@@ -203,7 +203,8 @@ async fn units_of(name: &str) -> f64 {
     let service = Service::start().await;
     service.request("works").await;
     let request = AssertUnwindSafe(service.request(name));
-    let _ = request.catch_unwind().now_or_never();
+    let outcome = request.catch_unwind().now_or_never();
+    assert_eq!(matches!(outcome, Some(Err(_))), name == "panics", "{name}");
     service.units().await - 3.0
 }
 
@@ -257,6 +258,7 @@ async fn subscriber_that_leaves_early_costs_as_much_as_those_that_stay() {
     assert_eq!(service.units().await, 0.0);
 }
 
+/// Each of the three requests counts like the one that finishes, which has three units.
 #[tokio::test]
 async fn parts_of_failed_requests_do_not_raise_the_cost_of_the_others() {
     let service = Service::start().await;
