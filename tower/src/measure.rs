@@ -1,4 +1,7 @@
 //! Measures the CPU time of the requests that run here, for `Builder::balance_by_cpu`.
+//!
+//! Over HTTP/2, a response counts as failed if its body still waits when the client has all that it
+//! expects, as after a 304 or the last byte of a `Content-Length`.
 
 use crate::body::Body;
 use crate::grpc;

@@ -5,8 +5,9 @@
 //! runs inside a long task, such as a connection, is a request of its own.
 //!
 //! Nothing tells a new connection from a slow request. So for its first 30 to 60 seconds, a wrapped
-//! connection counts as one request with all their time: it hangs while it is open, and succeeds when
-//! it is closed. Without the tower layer, a part that runs on another thread counts as a request.
+//! connection counts as one request, with the time of all requests inside it. It hangs while it is
+//! open, and succeeds when it is closed. Without the tower layer, a part that runs on another thread
+//! counts as a request.
 
 use super::stopwatch::{self, Account, Lap};
 use std::collections::BTreeMap;
@@ -131,8 +132,8 @@ impl Work {
     /// The average time of a request that succeeds, with its parts, if one has succeeded.
     pub(crate) fn request_time(&self) -> Option<f64> {
         let succeeded = self.succeeded();
-        // A request can fail before its part or after it. This is exact if each has one part. If
-        // they have several and fail before them, the cost is too low.
+        // A request can fail before its part or after it. This is exact if each request has one
+        // part. If requests have several parts and fail before those, the cost is too low.
         let with_parts = self.parts.min(self.requests).max(succeeded);
         (succeeded > 0.0).then(|| self.finished_time / succeeded + self.part_time / with_parts)
     }

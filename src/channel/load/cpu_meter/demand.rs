@@ -9,8 +9,9 @@
 //! they raise its cost.
 //!
 //! An open stream has succeeded, and adds nothing to the cost. So subscribers that leave early are
-//! cheap among others that stay. But a bundle looks lighter in an outage if its downloads stall after
-//! their head, or if most of its requests are subscriptions.
+//! cheap among others that stay. If all leave early, each counts like a failed request. A bundle looks
+//! lighter in an outage if its downloads stall after their head, or if most of its requests are
+//! subscriptions.
 
 use crate::channel::routing::work::Work;
 

@@ -38,8 +38,9 @@ impl ByLoad {
         }
     }
 
-    /// Takes all brokers to be past their startup, instead of none, until it learns their age. A
-    /// forecast never does, and nor does a program that calls a placement itself.
+    /// Assumes that all brokers are past their startup, until `observe_established` is called. By
+    /// default, any broker may be starting. Forecasts and programs that use a placement directly
+    /// never make that call.
     pub(in crate::planner) fn assume_established(mut self) -> Self {
         self.ledger.established = None;
         self
