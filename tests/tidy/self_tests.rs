@@ -50,6 +50,32 @@ fn imports_outside_the_layer_table_are_found() {
 }
 
 #[test]
+fn imports_of_later_parts_are_found() {
+    let finding_lines = |path, text| finding_lines(layers::parts_are_ordered, path, text);
+    let channel = "use crate::channel::{\n    hooks::A,\n    core::B,\n    runtime::C,\n};";
+    assert_eq!(finding_lines("src/channel/core/queue.rs", channel), [4]);
+    let protocol = "use crate::protocol::io::A;\nfn f() { crate::protocol::machine::g() }";
+    assert_eq!(finding_lines("src/protocol/leader/mod.rs", protocol), [2]);
+    // One `super` leaves the part from its `mod.rs`, but not from another of its files.
+    let climbing = "use super::load::A;\nuse super::super::load::B;";
+    assert_eq!(finding_lines("src/channel/core/queue.rs", climbing), [2]);
+    assert_eq!(
+        finding_lines("src/channel/core/mod.rs", "use super::load::A;"),
+        [1]
+    );
+}
+
+#[test]
+fn imports_that_hide_their_part_and_unlisted_parts_are_found() {
+    let finding_lines = |path, text| finding_lines(layers::parts_are_ordered, path, text);
+    let re_export = "use crate::channel::Channel;";
+    assert_eq!(finding_lines("src/channel/core/mod.rs", re_export), [1]);
+    assert_eq!(finding_lines("src/channel/core/tests.rs", re_export), []);
+    assert_eq!(finding_lines("src/channel/novel/mod.rs", ""), [1]);
+    assert_eq!(finding_lines("src/planner/novel/mod.rs", ""), []);
+}
+
+#[test]
 fn missing_module_docs_are_found() {
     let finding_lines = |text| finding_lines(rules::files_have_module_docs, "src/a.rs", text);
     assert_eq!(finding_lines("// none\n"), [1]);

@@ -3,13 +3,11 @@
 //! A scope is current while a hook is called, and whenever its future is polled. It does not extend
 //! to the tasks and threads that the hook starts.
 
+use crate::channel::served::Attachment;
 use crate::ids::{BundleId, Fence};
 use crate::sync::thread_local;
 use std::cell::RefCell;
 use std::mem;
-
-/// A value of a store that is dropped together with an ownership.
-pub(crate) type Attachment = Box<dyn Send + Sync>;
 
 /// The attachments of one ownership, by how long they live.
 #[derive(Default)]

@@ -8,7 +8,7 @@
 use super::{Destinations, Rank};
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId};
-use crate::protocol::Refused;
+use crate::protocol::io::answer::Refused;
 use crate::protocol::session::view::BrokerView;
 use crate::state::State;
 use crate::table::{Destination, RowChange};

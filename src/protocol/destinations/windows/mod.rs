@@ -9,8 +9,8 @@ mod failures;
 
 pub(crate) use failures::{TimedStreak, Windows};
 
+use super::history::STABLE_AFTER;
 use crate::clock::Tick;
-use crate::protocol::STABLE_AFTER;
 use std::time::Duration;
 
 /// The first wait after failures, in retry intervals.

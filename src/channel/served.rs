@@ -1,8 +1,7 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
-use super::counters::{TrafficCounter, TrafficCounters};
-use super::work::{CpuMeasurement, WorkCounter};
-use crate::channel::hooks::scope::Attachment;
+use crate::channel::measure::counters::{TrafficCounter, TrafficCounters};
+use crate::channel::measure::work::{CpuMeasurement, WorkCounter};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
@@ -14,6 +13,9 @@ use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
+
+/// A value of a store that is dropped together with an ownership.
+pub(crate) type Attachment = Box<dyn Send + Sync>;
 
 /// A bundle that this broker serves, with its fencing token. It dereferences to the value that
 /// [`acquire`](crate::channel::AsyncHandler::acquire) returned. Cheap to clone.
