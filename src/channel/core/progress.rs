@@ -2,9 +2,9 @@
 
 use crate::clock::Tick;
 use crate::ids::Position;
-use crate::sync::Mutex;
 use crate::sync::atomic::{AtomicU64, Ordering};
 use crate::table::Error;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 /// How often a reader of the log checks for shutdown, or retries a failed read.
@@ -18,8 +18,8 @@ pub(crate) struct Progress {
     records: AtomicU64,
     /// In nanoseconds of the log's clock; 0 before the first time.
     at_end: AtomicU64,
-    /// Guards the error. Held to copy it.
-    error: Mutex<Option<Error>>,
+    /// The error that stopped the reader. A reader never resumes, so there is at most one.
+    error: OnceLock<Error>,
 }
 
 impl Progress {
@@ -42,7 +42,7 @@ impl Progress {
 
     /// The error that stopped the reader.
     pub(crate) fn error(&self) -> Option<Error> {
-        self.error.lock().clone()
+        self.error.get().cloned()
     }
 
     pub(crate) fn record_next(&self, next: Position) {
@@ -59,6 +59,6 @@ impl Progress {
     }
 
     pub(crate) fn fail(&self, error: Error) {
-        *self.error.lock() = Some(error);
+        let _ = self.error.set(error);
     }
 }
