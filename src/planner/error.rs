@@ -61,3 +61,24 @@ impl Error {
         }
     }
 }
+
+/// Generates `check` for settings: every listed number must be finite and not negative.
+macro_rules! check_numbers {
+    ($config:ty: $($number:ident),+ $(; $weights:ident)?) => {
+        impl $config {
+            /// Validates the settings.
+            ///
+            /// # Errors
+            ///
+            /// [`Error::OutOfRange`](crate::planner::Error::OutOfRange) for the first number that
+            /// is negative or not finite.
+            pub fn check(&self) -> Result<(), $crate::planner::Error> {
+                let numbers = [$((stringify!($number), self.$number)),+];
+                $(let numbers = numbers.into_iter().chain(self.$weights.settings());)?
+                $crate::planner::Error::check_non_negative(numbers)
+            }
+        }
+    };
+}
+
+pub(super) use check_numbers;

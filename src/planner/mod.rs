@@ -89,8 +89,9 @@ pub(crate) use input::constraints::heartbeat_of;
 pub use input::constraints::{Allowed, Constraints, Version};
 pub use input::context::{Budget, Context};
 pub use input::load::{BrokerLoad, BundleLoad, ClusterLoad, Resource, ResourceKind, Smoothed};
+pub use input::mode::Mode;
 pub(crate) use input::newcomers::Newcomers;
-pub(crate) use input::profile::CPU_METER_LABEL;
+pub(crate) use input::profile::{CPU_METER_LABEL, MEASURED_METRIC};
 pub use input::profile::{Labels, LoadReport, Metric, Profile, Profiles};
 pub use input::score::Weights;
 pub(crate) use input::score::score;
@@ -111,7 +112,6 @@ pub use placement::{
 };
 pub(crate) use round::plan_round;
 pub use shedder::{BoxedClone, Shedder};
-pub use strategies::mode::Mode;
 #[doc(hidden)]
 pub use strategies::modular::ModularLeader;
 pub use strategies::settings::Settings;

@@ -4,8 +4,9 @@ use super::peers::Peers;
 use crate::balance::{LeaderBalancer, Reported, Round};
 use crate::channel::observe::health::Health;
 use crate::ids::{BrokerId, BundleId, Epoch};
-use crate::planner::avg::MEASURED_METRIC;
-use crate::planner::{BrokerVerdict, KeepReason, Plan, Profile, Profiles, StopReason, Traffic};
+use crate::planner::{
+    BrokerVerdict, KeepReason, MEASURED_METRIC, Plan, Profile, Profiles, StopReason, Traffic,
+};
 use std::collections::BTreeMap;
 
 /// An imbalance is a problem after this many rounds without a move.

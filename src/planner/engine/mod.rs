@@ -13,6 +13,5 @@ pub(super) mod projection;
 pub(super) mod rebalancer;
 pub(super) mod rules;
 pub(super) mod thresholds;
-pub(super) mod two_modes;
 pub(super) mod unsettled;
 pub(super) mod worth;

@@ -1,11 +1,13 @@
 //! The input of a round besides the load and the constraints.
 
 use crate::ids::{BrokerId, BundleId, Namespace};
-use crate::planner::engine::model::REPORT_INTERVAL;
 use crate::planner::{Avoided, ClusterLoad, LoadReport, Newcomers, Profiles};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The usual time between two reports, and between two rounds unless the context gives it.
+pub(in crate::planner) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The input of a round besides the load and the constraints. The balancer fills it in.
 #[derive(Clone, Debug, Default, PartialEq)]

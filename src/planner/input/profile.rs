@@ -3,11 +3,13 @@
 
 use crate::ids::{BrokerId, BundleId, deserialize_bundle_map};
 use crate::planner::BrokerLoad;
-use crate::planner::avg::MEASURED_METRIC;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The metric of [`balance_by`](crate::channel::Builder::balance_by).
+pub(crate) const MEASURED_METRIC: &str = "load";
 
 /// Marks a report of [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu), whose metric `load`
 /// divides its CPU usage among its bundles. Stored; keep stable.

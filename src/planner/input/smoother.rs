@@ -1,7 +1,7 @@
 //! Smooths the load of a broker, as a part of its report.
 
 use crate::ids::BundleId;
-use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::error::check_numbers;
 use crate::planner::input::score;
 use crate::planner::{BrokerLoad, BundleLoad, Constraints, Error, Mode, Score, Smoothed, Weights};
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 use super::below_average::well_below_average;
 use super::{AtRandom, Placement};
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::error::check_numbers;
 use crate::planner::input::score;
 use crate::planner::{BrokerLoad, ClusterLoad, Error, Mode, Weights};
 use serde::{Deserialize, Serialize};

@@ -5,7 +5,7 @@ use super::{
     cut_in_the_middle,
 };
 use crate::ids::{Cuts, KeyRange};
-use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::error::check_numbers;
 use serde::{Deserialize, Serialize};
 
 /// When a bundle is too big, and how to cut it. The defaults are those of Apache Pulsar 5.

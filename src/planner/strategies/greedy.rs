@@ -2,8 +2,9 @@
 
 use super::seconds;
 use crate::planner::engine::model::{Item, Model, Observer, Scoring, Smoothing, Step};
-use crate::planner::engine::two_modes::{check_numbers, with_settings};
+use crate::planner::error::check_numbers;
 use crate::planner::placement::ByLoad;
+use crate::planner::strategies::two_modes::with_settings;
 use crate::planner::{
     ClusterLoad, Constraints, Context, Placement, Plan, Shedder, StopReason, Weights,
 };

@@ -1,10 +1,10 @@
 //! One number to balance by: a resource, a metric of the application, or the count of bundles.
 
-use super::scoring::MEASURED_METRIC;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::input::score;
 use crate::planner::{
-    BrokerLoad, ClusterLoad, Metric, Profile, Profiles, ResourceKind, Traffic, Weights,
+    BrokerLoad, ClusterLoad, MEASURED_METRIC, Metric, Profile, Profiles, ResourceKind, Traffic,
+    Weights,
 };
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,11 +1,11 @@
 //! The part of a broker's report that moves with one bundle.
 
 use super::dimension::{Dimension, Report};
-use super::scoring::MEASURED_METRIC;
 use super::series::INFERENCE_FACTOR_MAX;
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{
-    BrokerLoad, BundleLoad, ClusterLoad, Profile, Profiles, ResourceKind, Traffic, Weights,
+    BrokerLoad, BundleLoad, ClusterLoad, MEASURED_METRIC, Profile, Profiles, ResourceKind, Traffic,
+    Weights,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;

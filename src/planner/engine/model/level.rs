@@ -1,6 +1,7 @@
 //! The lasting part of one amount: a moving average that restarts at a step.
 
 use super::dimension::AMOUNT_MAX;
+use crate::planner::input::context::REPORT_INTERVAL;
 use std::time::Duration;
 
 /// The time constant of the moving averages of load and noise.
@@ -9,9 +10,6 @@ pub(super) const MEMORY: Duration = Duration::from_secs(20 * 60);
 /// The time constant of the second average, which reveals steps that single samples hide.
 /// Without it, a step in heavy noise would take about [`MEMORY`] to show.
 pub(super) const SHORT_MEMORY: Duration = Duration::from_secs(3 * 60);
-
-/// The usual time between two reports, and between two rounds unless the context gives it.
-pub(in crate::planner) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Levels have single precision. An estimate within this share of a report is that report.
 pub(super) const ROUNDING: f64 = 1e-5;

@@ -1,7 +1,8 @@
 //! Measures how far samples stray from their estimate, in order to tell steps from noise.
 
 use super::background::BURST_MEMORY;
-use super::level::{MEMORY, REPORT_INTERVAL, SHORT_MEMORY, Smoothing, is_jump};
+use super::level::{MEMORY, SHORT_MEMORY, Smoothing, is_jump};
+use crate::planner::input::context::REPORT_INTERVAL;
 
 /// A residual or a drift of this many standard deviations is not noise.
 const OUTLIER_DEVIATIONS: f64 = 4.0;

@@ -1,11 +1,8 @@
 //! What a strategy balances, so that its placement can measure load in the same way.
 
 use super::dimension::{Dimension, Report};
-use crate::planner::{Mode, Traffic, Weights, score};
+use crate::planner::{MEASURED_METRIC, Mode, Traffic, Weights, score};
 use std::collections::BTreeMap;
-
-/// The metric of [`balance_by`](crate::channel::Builder::balance_by).
-pub(crate) const MEASURED_METRIC: &str = "load";
 
 /// The score of a broker that has exhausted a resource.
 pub(super) const FULL_POINTS: f64 = 100.0;

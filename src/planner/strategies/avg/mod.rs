@@ -12,7 +12,6 @@ mod reference;
 mod safe;
 mod select;
 
-pub(crate) use crate::planner::engine::model::MEASURED_METRIC;
 pub use crate::planner::{Mode, Weights};
 pub use config::Config;
 pub use hits::HitCounts;
@@ -21,9 +20,9 @@ pub(in crate::planner) use safe::Basis;
 use crate::ids::BrokerId;
 use crate::planner::engine::metric_load::MetricLoad;
 use crate::planner::engine::model::{Estimator, LastingLoad, Scoring};
-use crate::planner::engine::two_modes::with_settings;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::placement::ByLoad;
+use crate::planner::strategies::two_modes::with_settings;
 use crate::planner::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder};
 use hits::HitCounter;
 use safe::Round;

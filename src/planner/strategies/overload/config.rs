@@ -1,6 +1,6 @@
 //! The settings of the overload strategy.
 
-use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::error::check_numbers;
 use crate::planner::{Mode, Weights};
 use serde::{Deserialize, Serialize};
 

@@ -9,9 +9,9 @@ use crate::planner::engine::demand::Demand;
 use crate::planner::engine::draft::{Draft, until};
 use crate::planner::engine::model::{Estimator, Scoring};
 use crate::planner::engine::rebalancer::Rebalancer;
-use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
 use crate::planner::input::score;
+use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{BrokerLoad, Measure, Mode, Score, StopReason, Trigger, Weights};
 
 /// How far below the limit a broker is brought, as a ratio.

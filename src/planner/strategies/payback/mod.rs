@@ -22,7 +22,7 @@ pub use places::{Places, Selector};
 
 use crate::ids::BrokerId;
 use crate::planner::engine::model::Observer;
-use crate::planner::engine::two_modes::with_settings;
+use crate::planner::strategies::two_modes::with_settings;
 use crate::planner::{
     ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason,
 };

@@ -14,8 +14,8 @@ pub use statistics::Statistics;
 
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::model::{Estimator, Scoring};
-use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{Hits, StopReason, Trigger};
 use exchange::Exchange;
 use ranking::{Ranking, ReportedBroker};

@@ -1,7 +1,7 @@
 //! The settings of the uniform strategy.
 
 use crate::planner::Mode;
-use crate::planner::engine::two_modes::check_numbers;
+use crate::planner::error::check_numbers;
 use serde::{Deserialize, Serialize};
 
 /// The settings of the uniform strategy. The defaults are those of Apache Pulsar 5.

@@ -9,8 +9,8 @@ pub use config::Config;
 use crate::ids::BrokerId;
 use crate::planner::engine::draft::Draft;
 use crate::planner::engine::model::{Estimator, Scoring};
-use crate::planner::engine::two_modes::two_modes;
 use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{BrokerLoad, KeepReason, Measure, StopReason, Trigger, Wanted, Weights};
 use extremes::Extremes;
 

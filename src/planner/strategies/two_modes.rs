@@ -1,23 +1,4 @@
-//! Code that the strategies share: checks of their settings, constructors, and rounds in two modes.
-
-/// Generates `check` for settings: every listed number must be finite and not negative.
-macro_rules! check_numbers {
-    ($config:ty: $($number:ident),+ $(; $weights:ident)?) => {
-        impl $config {
-            /// Validates the settings.
-            ///
-            /// # Errors
-            ///
-            /// [`Error::OutOfRange`](crate::planner::Error::OutOfRange) for the first number that
-            /// is negative or not finite.
-            pub fn check(&self) -> Result<(), $crate::planner::Error> {
-                let numbers = [$((stringify!($number), self.$number)),+];
-                $(let numbers = numbers.into_iter().chain(self.$weights.settings());)?
-                $crate::planner::Error::check_non_negative(numbers)
-            }
-        }
-    };
-}
+//! Macros that generate a strategy's constructor, and its rounds in safe and reference mode.
 
 /// Generates the constructor of a strategy and the access to its settings.
 macro_rules! with_settings {
@@ -54,7 +35,7 @@ macro_rules! with_settings {
 /// [`Shedder`]: crate::planner::Shedder
 macro_rules! two_modes {
     ($shedder:ident as $variant:ident, $config:pat => $scoring:expr) => {
-        $crate::planner::engine::two_modes::with_settings!($shedder);
+        $crate::planner::strategies::two_modes::with_settings!($shedder);
 
         impl $crate::planner::Shedder for $shedder {
             fn plan(
@@ -132,4 +113,4 @@ macro_rules! two_modes {
     };
 }
 
-pub(crate) use {check_numbers, two_modes, with_settings};
+pub(crate) use {two_modes, with_settings};
