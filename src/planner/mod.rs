@@ -41,7 +41,7 @@
 // round.rs     the one call through which the balancer and dry runs plan
 // input/       load reports, constraints and the context of a round
 // strategies/  the shedders, and how to build one from its name and settings
-// engine/      what the strategies share: legality, projections and safety rules
+// common/      what the strategies share: legality, projections and safety rules
 // output/      plans, findings and the reasons in them
 // placement/   where a bundle without a destination goes
 // split/       which bundles to split, and where
@@ -52,22 +52,22 @@
 // | answer                       | used by                                                         |
 // | ---------------------------- | --------------------------------------------------------------- |
 // | **What does a moved bundle add to a broker?**                                                  |
-// | engine/projection.rs         | the safe modes of Pulsar's shedders, `global`, a plan's effect  |
-// | engine/model/node.rs         | `payback`, and the check whether a move is worthwhile           |
-// | engine/model/footprint.rs    | the balancer, to correct reports for the moves in flight        |
+// | common/projection.rs         | the safe modes of Pulsar's shedders, `global`, a plan's effect  |
+// | common/model/node.rs         | `payback`, and the check whether a move is worthwhile           |
+// | common/model/footprint.rs    | the balancer, to correct reports for the moves in flight        |
 // | placement/by_load/account.rs | the default placement, and `Forecast`                           |
 // | placement/expected_loads.rs  | `LeastLoaded` and `ByPlan`                                      |
 // | **What usage do the bundles not explain?**                                                     |
-// | engine/model/background.rs   | the estimate of lasting load, from a series of reports          |
+// | common/model/background.rs   | the estimate of lasting load, from a series of reports          |
 // | placement/by_load/account.rs | the default placement, from single reports                      |
 // | **When does a broker lack work?**                                                              |
-// | engine/model/shortfall.rs    | the estimator: at a tenth of the median score                   |
+// | common/model/shortfall.rs    | the estimator: at a tenth of the median score                   |
 // | placement/by_load/account.rs | the default placement: at a quarter of the usual load           |
 // | strategies/avg/pair.rs       | `avg`: at half of the mean traffic                              |
 // | strategies/payback/config.rs | `payback`: at three quarters of the hottest broker's work       |
 
+mod common;
 mod dry_run;
-mod engine;
 mod error;
 pub(crate) mod input;
 mod output;
@@ -79,9 +79,9 @@ mod shedder;
 pub mod split;
 mod strategies;
 
+pub(crate) use common::model::{AverageTraffic, Estimator, Footprint};
+pub(crate) use common::rules::Rules;
 pub use dry_run::{DryRun, DryRunResult, compare};
-pub(crate) use engine::model::{AverageTraffic, Estimator, Footprint};
-pub(crate) use engine::rules::Rules;
 pub use error::Error;
 pub(crate) use input::avoided::Stall;
 pub use input::avoided::{AvoidReason, Avoided};

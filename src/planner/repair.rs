@@ -1,6 +1,6 @@
 //! Moves bundles away from brokers that the constraints no longer allow for them.
 
-use super::engine::legality::{Legality, ProposedMove};
+use super::common::legality::{Legality, ProposedMove};
 use super::payback::{self, Forecast};
 use super::{ClusterLoad, Constraints, Context, Move, Placement, Plan, Trigger};
 use crate::ids::{BrokerId, BundleId};

@@ -1,7 +1,7 @@
 //! The one planning call, with the rules that hold for every strategy.
 
-use super::engine::legality::{Legality, ProposedMove};
-use super::engine::rules::Rules;
+use super::common::legality::{Legality, ProposedMove};
+use super::common::rules::Rules;
 use super::payback::{self, Forecast};
 use super::repair::repair;
 use super::restrict::restrict_namespace;

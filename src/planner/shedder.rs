@@ -1,6 +1,6 @@
 //! The interface of every strategy.
 
-use super::engine::model::Scoring;
+use super::common::model::Scoring;
 use super::placement::ByLoad;
 use super::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Strategy, Weights};
 use std::fmt::Debug;

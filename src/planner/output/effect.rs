@@ -1,6 +1,6 @@
 //! Measures what a plan achieves, in the same way for every strategy.
 
-use crate::planner::engine::projection::{Imbalance, Projection};
+use crate::planner::common::projection::{Imbalance, Projection};
 use crate::planner::input::score;
 use crate::planner::{ClusterLoad, Measure, Plan, Weights};
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 
 use super::Placement;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::rules::{BrokerCounts, Rules};
+use crate::planner::common::rules::{BrokerCounts, Rules};
 use crate::planner::{ClusterLoad, Constraints, DenyReason, Plan, Profiles};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -2,8 +2,8 @@
 
 use super::{Constrained, Placement};
 use crate::ids::BrokerId;
-use crate::planner::engine::guard::{AfterMove, BrokerState};
-use crate::planner::engine::projection::Projection;
+use crate::planner::common::guard::{AfterMove, BrokerState};
+use crate::planner::common::projection::Projection;
 use crate::planner::{
     ClusterLoad, DenyReason, KeepReason, Move, Plan, StopReason, Unload, Weights,
 };

@@ -21,7 +21,7 @@ pub use reason::NoSplitReason as Whole;
 
 use super::{BundleLoad, ClusterLoad, Error, Profile, Profiles};
 use crate::ids::{BrokerId, BundleId, Cuts, Namespace};
-use crate::planner::engine::model::Estimator;
+use crate::planner::common::model::Estimator;
 use crate::state::PARTS_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 

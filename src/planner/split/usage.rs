@@ -2,7 +2,7 @@
 
 use super::{METRIC_SHARE_MAX, SplitReason};
 use crate::ids::BundleId;
-use crate::planner::engine::model::{Dimension, Report};
+use crate::planner::common::model::{Dimension, Report};
 use crate::planner::{BundleLoad, ClusterLoad, Profiles, Traffic, Weights};
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
 //! The greedy balancer of Uber's shard manager, written from its public description.
 
 use super::seconds;
-use crate::planner::engine::model::{Item, Model, Observer, Scoring, Smoothing, Step};
+use crate::planner::common::model::{Item, Model, Observer, Scoring, Smoothing, Step};
 use crate::planner::error::check_numbers;
 use crate::planner::placement::ByLoad;
 use crate::planner::strategies::two_modes::with_settings;

@@ -2,8 +2,8 @@
 
 use super::settings::Settings;
 use crate::ids::{BrokerId, BundleId, Namespace, key_of};
-use crate::planner::engine::guard::{AfterMove, BrokerState};
-use crate::planner::engine::legality::{Legality, ProposedMove};
+use crate::planner::common::guard::{AfterMove, BrokerState};
+use crate::planner::common::legality::{Legality, ProposedMove};
 use crate::planner::{
     ClusterLoad, Constraints, DenyReason, DryRun, DryRunResult, Error, KeepReason,
     LeastLongTermMessageRate, LeastResourceUsage, Mode, Move, Placement, PlacementKind, Plan,

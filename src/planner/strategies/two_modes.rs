@@ -52,9 +52,9 @@ macro_rules! two_modes {
                 constraints: &$crate::planner::Constraints,
                 context: &$crate::planner::Context,
             ) -> $crate::planner::Plan {
-                use $crate::planner::engine::metric_load::MetricLoad;
-                use $crate::planner::engine::model::LastingLoad;
-                use $crate::planner::engine::{draft::Draft, rebalancer::Rebalancer};
+                use $crate::planner::common::metric_load::MetricLoad;
+                use $crate::planner::common::model::LastingLoad;
+                use $crate::planner::common::{draft::Draft, rebalancer::Rebalancer};
                 use $crate::planner::{Mode, Strategy, score};
                 let $config = &self.config;
                 let scoring = $scoring;

@@ -8,7 +8,7 @@
 //!   background load of any nearly empty broker for a startup.
 
 use crate::ids::{IdMap, Namespace};
-use crate::planner::engine::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report};
+use crate::planner::common::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report};
 
 /// The most points that are taken for the base load of a process. It is below the 15 points at which
 /// strategies act, so a wrong guess causes no move by itself.

@@ -8,7 +8,7 @@ use super::account::Account;
 use super::ledger::{Expected, Ledger};
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::AtRandom;
-use crate::planner::engine::model::Activity;
+use crate::planner::common::model::Activity;
 
 /// Bundles of unknown load may all be busy, so they are spread only up to this share of a limit.
 const UNKNOWN_UTILISATION_MAX: f64 = 0.5;

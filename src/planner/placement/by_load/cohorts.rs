@@ -22,7 +22,7 @@
 
 use super::account::{Account, EMPTY_SHARE};
 use crate::ids::{BrokerId, IdMap};
-use crate::planner::engine::model::{Amounts, Report};
+use crate::planner::common::model::{Amounts, Report};
 use siphasher::sip::SipHasher13;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;

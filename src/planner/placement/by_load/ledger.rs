@@ -10,7 +10,7 @@ use super::account::{Account, EMPTY_SHARE, Phase};
 use super::cohorts::{Cohort, Cohorts};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::Traffic;
-use crate::planner::engine::model::{Activity, Amounts, Dimension, Report, Scoring};
+use crate::planner::common::model::{Activity, Amounts, Dimension, Report, Scoring};
 use crate::planner::input::score;
 use std::collections::BTreeSet;
 

@@ -14,7 +14,7 @@ pub(in crate::planner) use account::Account;
 
 use super::Placement;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::model::{Report, Scoring};
+use crate::planner::common::model::{Report, Scoring};
 use crate::planner::{ClusterLoad, Profiles};
 use choice::Choice;
 use ledger::Ledger;

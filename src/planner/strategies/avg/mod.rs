@@ -18,9 +18,9 @@ pub use hits::HitCounts;
 pub(in crate::planner) use safe::Basis;
 
 use crate::ids::BrokerId;
-use crate::planner::engine::metric_load::MetricLoad;
-use crate::planner::engine::model::{Estimator, LastingLoad, Scoring};
-use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::common::metric_load::MetricLoad;
+use crate::planner::common::model::{Estimator, LastingLoad, Scoring};
+use crate::planner::common::unsettled::UnreportedMoves;
 use crate::planner::placement::ByLoad;
 use crate::planner::strategies::two_modes::with_settings;
 use crate::planner::{ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder};

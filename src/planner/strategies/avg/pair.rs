@@ -3,10 +3,10 @@
 use super::config::Config;
 use super::select::Chosen;
 use crate::ids::BrokerId;
-use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::BrokerState;
-use crate::planner::engine::kept_bundles::KeptBundles;
-use crate::planner::engine::thresholds;
+use crate::planner::common::draft::Draft;
+use crate::planner::common::guard::BrokerState;
+use crate::planner::common::kept_bundles::KeptBundles;
+use crate::planner::common::thresholds;
 use crate::planner::{Measure, Mode, PairVerdict, Plan, StopReason, Weights, score};
 use std::collections::BTreeSet;
 

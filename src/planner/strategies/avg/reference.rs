@@ -3,7 +3,7 @@
 use super::config::Config;
 use super::hits::HitCounter;
 use super::pair::{Decision, Pair, RankedBroker, check_due, rank};
-use crate::planner::engine::draft::Draft;
+use crate::planner::common::draft::Draft;
 use crate::planner::{BrokerLoad, ClusterLoad, Constraints, Mode, Plan, Score, StopReason, score};
 use std::collections::BTreeSet;
 

@@ -10,10 +10,10 @@ use super::pair::{
 };
 use super::select::Chosen;
 use super::{AvgShedder, Config};
-use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::{BrokerState, OVERSHOOT_MAX};
-use crate::planner::engine::model::LastingLoad;
-use crate::planner::engine::rebalancer::Rebalancer;
+use crate::planner::common::draft::Draft;
+use crate::planner::common::guard::{BrokerState, OVERSHOOT_MAX};
+use crate::planner::common::model::LastingLoad;
+use crate::planner::common::rebalancer::Rebalancer;
 use crate::planner::{
     Constraints, Measure, Mode, Newcomers, Plan, StopReason, Wanted, Weights, score,
 };

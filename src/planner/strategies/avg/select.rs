@@ -1,10 +1,10 @@
 //! Chooses which bundles of the hotter broker go to the colder one.
 
 use super::pair::Pair;
-use crate::planner::engine::candidates::{Candidate, Candidates};
-use crate::planner::engine::draft::Draft;
-use crate::planner::engine::guard::{AfterMove, MovableBundle, by};
-use crate::planner::engine::kept_bundles::KeptBundles;
+use crate::planner::common::candidates::{Candidate, Candidates};
+use crate::planner::common::draft::Draft;
+use crate::planner::common::guard::{AfterMove, MovableBundle, by};
+use crate::planner::common::kept_bundles::KeptBundles;
 use crate::planner::{Amount, KeepReason, Mode, Wanted};
 
 impl<'a> Pair<'a> {

@@ -5,7 +5,7 @@
 
 use super::reported;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::legality::{Legality, ProposedMove};
+use crate::planner::common::legality::{Legality, ProposedMove};
 use crate::planner::{ClusterLoad, Constraints};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

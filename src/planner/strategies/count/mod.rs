@@ -3,8 +3,8 @@
 mod jobs;
 
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace};
-use crate::planner::engine::draft::Draft;
-use crate::planner::engine::legality::{Legality, ProposedMove};
+use crate::planner::common::draft::Draft;
+use crate::planner::common::legality::{Legality, ProposedMove};
 use crate::planner::placement::Emptiest;
 use crate::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Constraints, Move, Placement, Plan, Score, Shedder,

@@ -4,8 +4,8 @@ use super::Config;
 use super::source::Item;
 use super::state::{SearchMove, SearchState};
 use crate::ids::BundleId;
-use crate::planner::engine::guard::AfterMove;
-use crate::planner::engine::projection::Scores;
+use crate::planner::common::guard::AfterMove;
+use crate::planner::common::projection::Scores;
 use crate::planner::{KeepReason, Move, StopReason};
 
 impl<'a> SearchState<'a> {

@@ -10,8 +10,8 @@ pub use config::Config;
 
 use crate::planner::avg::AvgShedder;
 use crate::planner::avg::Basis;
-use crate::planner::engine::metric_load::MetricLoad;
-use crate::planner::engine::model::LastingLoad;
+use crate::planner::common::metric_load::MetricLoad;
+use crate::planner::common::model::LastingLoad;
 use crate::planner::{
     ClusterLoad, Constraints, Context, Error, Mode, PairVerdict, Placement, Plan, SearchVerdict,
     Shedder, StopReason,

@@ -4,7 +4,7 @@ use super::source::Item;
 use super::state::{Outcome, SearchMove, SearchState};
 use crate::ids::BundleId;
 use crate::planner::Move;
-use crate::planner::engine::projection::Imbalance;
+use crate::planner::common::projection::Imbalance;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Tries this many bundles of about the right size.

@@ -1,9 +1,9 @@
 //! The bundles of one broker, for the search.
 
 use crate::ids::BundleId;
-use crate::planner::engine::candidates::biggest_first;
-use crate::planner::engine::guard::{Guard, MovableBundle};
-use crate::planner::engine::projection::Projection;
+use crate::planner::common::candidates::biggest_first;
+use crate::planner::common::guard::{Guard, MovableBundle};
+use crate::planner::common::projection::Projection;
 use crate::planner::{BrokerLoad, KeepReason, Traffic};
 
 /// A bundle that may move.

@@ -3,8 +3,8 @@
 use super::Config;
 use super::source::{Item, SourceBundles};
 use crate::ids::BrokerId;
-use crate::planner::engine::guard::{BrokerState, Guard};
-use crate::planner::engine::projection::{Imbalance, Projection};
+use crate::planner::common::guard::{BrokerState, Guard};
+use crate::planner::common::projection::{Imbalance, Projection};
 use crate::planner::{ClusterLoad, Constraints, Traffic};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

@@ -5,11 +5,11 @@ mod config;
 
 pub use config::Config;
 
-use crate::planner::engine::demand::Demand;
-use crate::planner::engine::draft::{Draft, until};
-use crate::planner::engine::model::{Estimator, Scoring};
-use crate::planner::engine::rebalancer::Rebalancer;
-use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::common::demand::Demand;
+use crate::planner::common::draft::{Draft, until};
+use crate::planner::common::model::{Estimator, Scoring};
+use crate::planner::common::rebalancer::Rebalancer;
+use crate::planner::common::unsettled::UnreportedMoves;
 use crate::planner::input::score;
 use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{BrokerLoad, Measure, Mode, Score, StopReason, Trigger, Weights};

@@ -2,8 +2,8 @@
 
 use super::places::Places;
 use crate::ids::Namespace;
-use crate::planner::engine::model::{Model, Scoring, Smoothing};
-use crate::planner::engine::thresholds;
+use crate::planner::common::model::{Model, Scoring, Smoothing};
+use crate::planner::common::thresholds;
 use crate::planner::strategies::seconds;
 use crate::planner::{Context, Error, Weights};
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use super::round::{CHECKS_MAX, Round};
 use crate::planner::Trigger;
-use crate::planner::engine::model::Step;
+use crate::planner::common::model::Step;
 
 /// How many of the hottest and of the coldest brokers in a surge are tried for a move.
 const ENDS_TRIED: usize = 8;

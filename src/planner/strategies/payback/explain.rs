@@ -4,7 +4,7 @@ use super::headroom::Pool;
 use super::layout::Layout;
 use super::round::{CHECKS_MAX, Round};
 use crate::ids::{BundleId, Namespace};
-use crate::planner::engine::model::Step;
+use crate::planner::common::model::Step;
 use crate::planner::{Headroom, KeepReason, Plan, StopReason};
 
 impl Round<'_> {

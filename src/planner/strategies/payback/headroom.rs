@@ -5,7 +5,7 @@ use super::layout::Layout;
 use super::places::selects;
 use crate::ids::Namespace;
 use crate::planner::Headroom;
-use crate::planner::engine::model::{Item, Model};
+use crate::planner::common::model::{Item, Model};
 use std::collections::BTreeMap;
 
 /// Brokers that must take over from each other: all, or those that some namespaces require.

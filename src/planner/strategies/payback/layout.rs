@@ -3,7 +3,7 @@
 use super::places::{Places, selects};
 use crate::ids::Namespace;
 use crate::planner::DenyReason;
-use crate::planner::engine::model::{Item, Model, Node};
+use crate::planner::common::model::{Item, Model, Node};
 use std::collections::BTreeMap;
 
 /// The bundles of a namespace that has placement rules, after the moves so far.

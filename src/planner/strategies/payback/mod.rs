@@ -21,7 +21,7 @@ pub use forecast::Forecast;
 pub use places::{Places, Selector};
 
 use crate::ids::BrokerId;
-use crate::planner::engine::model::Observer;
+use crate::planner::common::model::Observer;
 use crate::planner::strategies::two_modes::with_settings;
 use crate::planner::{
     ClusterLoad, Constraints, Context, Findings, Placement, Plan, Shedder, StopReason,

@@ -2,7 +2,7 @@
 
 use super::config::Config;
 use crate::ids::{BundleId, Namespace};
-use crate::planner::engine::model::Report;
+use crate::planner::common::model::Report;
 use crate::planner::{Context, KeepReason};
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use super::layout::Layout;
 use super::round::Round;
 use crate::ids::Namespace;
 use crate::planner::Trigger;
-use crate::planner::engine::model::{Item, Node, Step};
+use crate::planner::common::model::{Item, Node, Step};
 
 /// Chooses brokers by the layout of a namespace.
 type Filter<'a> = fn(&Layout<'a>, &Node<'a>) -> bool;

@@ -7,7 +7,7 @@ use super::price::Prices;
 use super::surge::{Peaks, Surge};
 use super::targets::Targets;
 use crate::ids::Namespace;
-use crate::planner::engine::model::{Model, Step};
+use crate::planner::common::model::{Model, Step};
 use crate::planner::{Context, DenyReason, KeepReason, Trigger};
 use std::collections::{BTreeMap, BTreeSet};
 

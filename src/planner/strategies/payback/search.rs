@@ -2,7 +2,7 @@
 
 use super::round::{CHECKS_MAX, Round};
 use crate::planner::Trigger;
-use crate::planner::engine::model::{Item, Step};
+use crate::planner::common::model::{Item, Step};
 use std::collections::BTreeSet;
 
 /// The maximum number of checks for one move, so that a broker with immovable bundles cannot use

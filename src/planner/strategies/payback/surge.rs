@@ -4,7 +4,7 @@
 //! (`bundles_that_burst_together_are_distributed`).
 
 use crate::ids::{BundleId, IdMap};
-use crate::planner::engine::model::{BURST_MEMORY, Item, Model, Node, Smoothing, Step};
+use crate::planner::common::model::{BURST_MEMORY, Item, Model, Node, Smoothing, Step};
 
 /// A burst that lifts no broker by this many points is not remembered.
 const POINTS_MIN: f64 = 6.0;

@@ -1,8 +1,8 @@
 //! The target score of the brokers, and its tolerances.
 
 use super::config::Config;
-use crate::planner::engine::model::{Model, Node};
-use crate::planner::engine::worth::ERRORS_DEDUCTED;
+use crate::planner::common::model::{Model, Node};
+use crate::planner::common::worth::ERRORS_DEDUCTED;
 use crate::planner::input::score;
 
 /// The share of a background burst for which a broker reserves headroom. With half, it would be as

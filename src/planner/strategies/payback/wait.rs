@@ -1,7 +1,7 @@
 //! Decides when a round waits instead of balancing load.
 
 use super::round::Round;
-use crate::planner::engine::model::Node;
+use crate::planner::common::model::Node;
 use crate::planner::input::score;
 use crate::planner::{Context, StopReason};
 

@@ -1,8 +1,8 @@
 //! The decisions of the safe mode.
 
 use super::{LOWER_BOUNDARY_SHARE, MARGIN, ThresholdShedder};
-use crate::planner::engine::demand::Demand;
-use crate::planner::engine::rebalancer::{Participant, Rebalancer};
+use crate::planner::common::demand::Demand;
+use crate::planner::common::rebalancer::{Participant, Rebalancer};
 use crate::planner::input::score;
 use crate::planner::{Measure, StopReason, Trigger};
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 use super::config::Config;
 use super::ranking::ReportedBroker;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::draft::{Destination, Draft};
+use crate::planner::common::draft::{Destination, Draft};
 use crate::planner::{Amount, BundleLoad, KeepReason, Measure, Trigger};
 
 /// After a swap, the source must have less than this share of its bytes.

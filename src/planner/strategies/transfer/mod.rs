@@ -12,9 +12,9 @@ pub use config::Config;
 pub use reason::{Skip, Uneven};
 pub use statistics::Statistics;
 
-use crate::planner::engine::draft::Draft;
-use crate::planner::engine::model::{Estimator, Scoring};
-use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::common::draft::Draft;
+use crate::planner::common::model::{Estimator, Scoring};
+use crate::planner::common::unsettled::UnreportedMoves;
 use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{Hits, StopReason, Trigger};
 use exchange::Exchange;

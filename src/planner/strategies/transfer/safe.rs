@@ -2,7 +2,7 @@
 
 use super::statistics::{Extreme, Statistics};
 use super::{Skip, TransferShedder, Uneven};
-use crate::planner::engine::rebalancer::{Participant, Rebalancer};
+use crate::planner::common::rebalancer::{Participant, Rebalancer};
 use crate::planner::{StopReason, Trigger};
 
 /// The least difference between two scores that is worth a move, in points. Being underloaded is

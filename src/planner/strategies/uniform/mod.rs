@@ -7,9 +7,9 @@ mod safe;
 pub use config::Config;
 
 use crate::ids::BrokerId;
-use crate::planner::engine::draft::Draft;
-use crate::planner::engine::model::{Estimator, Scoring};
-use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::common::draft::Draft;
+use crate::planner::common::model::{Estimator, Scoring};
+use crate::planner::common::unsettled::UnreportedMoves;
 use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{BrokerLoad, KeepReason, Measure, StopReason, Trigger, Wanted, Weights};
 use extremes::Extremes;

@@ -1,8 +1,8 @@
 //! The decisions of the safe mode.
 
 use super::UniformShedder;
-use crate::planner::engine::demand::Demand;
-use crate::planner::engine::rebalancer::{Participant, Rank, Rebalancer};
+use crate::planner::common::demand::Demand;
+use crate::planner::common::rebalancer::{Participant, Rank, Rebalancer};
 use crate::planner::{Measure, StopReason, Trigger};
 
 /// The most and the least traffic of all participants, in exact numbers; ties are broken by name.

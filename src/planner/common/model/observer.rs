@@ -5,7 +5,7 @@ use super::dimension::Report;
 use super::estimator::Estimator;
 use super::level::Smoothing;
 use super::scoring::Scoring;
-use crate::planner::engine::unsettled::UnreportedMoves;
+use crate::planner::common::unsettled::UnreportedMoves;
 use crate::planner::{ClusterLoad, Constraints, Context, Plan, StopReason};
 
 /// What a strategy remembers of loads and of its own moves.

@@ -3,7 +3,7 @@
 //!
 //! The number replaces both: it scores the brokers, and it sizes the bundles.
 
-use crate::planner::engine::model::{Dimension, Report, substitute_metric};
+use crate::planner::common::model::{Dimension, Report, substitute_metric};
 use crate::planner::{
     BrokerLoad, BrokerVerdict, BundleLoad, ClusterLoad, Findings, KeepReason, Plan, Profiles,
     Resource, Score, StopReason, Traffic, Weights,

@@ -4,9 +4,9 @@ use super::amounts::Amounts;
 use super::dimension::{Dimension, Report};
 use super::node::{Gauge, Item, Node};
 use crate::ids::{BrokerId, BundleId, IdMap};
-use crate::planner::engine::idle_spread::IdleSpread;
-use crate::planner::engine::legality::{Legality, ProposedMove};
-use crate::planner::engine::worth::{self, RelativeSize};
+use crate::planner::common::idle_spread::IdleSpread;
+use crate::planner::common::legality::{Legality, ProposedMove};
+use crate::planner::common::worth::{self, RelativeSize};
 use crate::planner::{
     BrokerVerdict, Budget, ClusterLoad, Constraints, KeepReason, Move, Newcomers, Plan, Score,
     StopReason, Trigger,

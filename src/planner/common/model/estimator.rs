@@ -8,7 +8,7 @@ use super::shortfall::{Shortfall, median_score};
 use super::trend::{Growth, Trend};
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::planner::ClusterLoad;
-use crate::planner::engine::thresholds::is_saturated;
+use crate::planner::common::thresholds::is_saturated;
 use crate::planner::input::score;
 use std::collections::BTreeMap;
 use std::sync::Arc;

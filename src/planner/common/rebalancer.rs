@@ -1,7 +1,7 @@
 //! Moves bundles from loaded brokers to brokers with spare capacity, in one round of a safe mode.
 //!
 //! The strategy decides which broker sheds how much. The rebalancer finds a destination for each
-//! bundle before any leaves, by the rules of the [guard](crate::planner::engine::guard). It
+//! bundle before any leaves, by the rules of the [guard](crate::planner::common::guard). It
 //! considers each bundle of a shedding broker once.
 
 use super::candidates::{Candidate, Candidates};

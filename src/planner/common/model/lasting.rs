@@ -7,8 +7,8 @@ use super::level::{ROUNDING, Smoothing};
 use super::node::Node;
 use super::scoring::FULL_POINTS;
 use crate::ids::{BrokerId, BundleId};
-use crate::planner::engine::idle_spread::IdleSpread;
-use crate::planner::engine::worth::Uncertainty;
+use crate::planner::common::idle_spread::IdleSpread;
+use crate::planner::common::worth::Uncertainty;
 use crate::planner::{
     BrokerLoad, ClusterLoad, Context, Mode, Plan, Profiles, Traffic, Weights, score,
 };

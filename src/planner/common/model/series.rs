@@ -7,8 +7,8 @@ use super::node::Gauge;
 use super::noise::Noise;
 use super::scaling::Scaling;
 use super::trend::Trend;
-use crate::planner::engine::thresholds::is_saturated;
-use crate::planner::engine::worth::Uncertainty;
+use crate::planner::common::thresholds::is_saturated;
+use crate::planner::common::worth::Uncertainty;
 use std::time::Duration;
 
 /// A bundle takes along at most this many times its inferred amount.

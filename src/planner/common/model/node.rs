@@ -4,7 +4,7 @@ use super::dimension::Report;
 use super::level::Level;
 use crate::ids::BundleId;
 use crate::planner::BundleLoad;
-use crate::planner::engine::worth::Uncertainty;
+use crate::planner::common::worth::Uncertainty;
 
 /// A broker that takes part, after the moves so far.
 #[derive(Debug)]
