@@ -25,6 +25,7 @@ RELEASES=(
     9fc36b17 # 0.8.0
     0cc50089 # 0.9.0
     9a9c262d # 0.10.0
+    f2eb298b # 0.11.0
 )
 
 # require_commit COMMIT: fails, and says what to do, if this copy of the sources lacks a released commit.
