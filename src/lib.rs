@@ -163,17 +163,14 @@ mod manual {
     #[doc = include_str!("../docs/jobs.md")]
     struct Jobs;
 
-    #[doc = include_str!("../docs/gateways.md")]
-    struct Gateways;
-
     #[doc = include_str!("../docs/table-view.md")]
     struct TableView;
 
-    #[doc = include_str!("../docs/receiver-queue.md")]
+    #[doc = include_str!("receive/README.md")]
     struct ReceiverQueue;
 
-    #[doc = include_str!("../docs/outages.md")]
-    struct Outages;
+    #[doc = include_str!("../docs/failures.md")]
+    struct Failures;
 
     #[doc = include_str!("../docs/planner.md")]
     struct Balancing;

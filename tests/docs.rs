@@ -50,11 +50,13 @@ fn read(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
-/// The Markdown files at the top of the repository and of its packages, and all below docs.
+/// The Markdown files at the top of the repository and of its packages, and those of the manual, the
+/// design decisions and the reference.
 fn documents() -> Vec<PathBuf> {
     let mut found = Vec::new();
     for package in [
         "",
+        "benches",
         "cli",
         "engines/etcd",
         "engines/postgres",
@@ -64,7 +66,9 @@ fn documents() -> Vec<PathBuf> {
     ] {
         collect(&root().join(package), false, &mut found);
     }
-    collect(&root().join("docs"), true, &mut found);
+    for directory in ["design", "docs", "scenarios", "src"] {
+        collect(&root().join(directory), true, &mut found);
+    }
     assert!(found.contains(&root().join("README.md")));
     found
 }
@@ -235,6 +239,7 @@ fn links_resolve() {
 #[test]
 fn every_page_is_in_the_book() {
     let directory = root().join("docs");
+    let book = read(&root().join("book.toml"));
     let summary = read(&directory.join("SUMMARY.md"));
     let mut pages = Vec::new();
     collect(&directory, true, &mut pages);
@@ -243,7 +248,8 @@ fn every_page_is_in_the_book() {
         let name = page.strip_prefix(&directory).unwrap().with_extension("");
         let name = name.to_str().unwrap().replace('\\', "/");
         let is_listed = summary.contains(&format!("]({name}.md)"));
-        assert!(is_listed, "SUMMARY.md lacks {name}.md");
+        let is_redirected = book.contains(&format!("\n\"/{name}.html\" = "));
+        assert!(is_listed || is_redirected, "SUMMARY.md lacks {name}.md");
     }
 }
 
@@ -251,15 +257,26 @@ fn every_page_is_in_the_book() {
 #[test]
 fn pages_that_released_messages_name_lead_to_their_subject() {
     let promises = [
+        ("cli.md", "deedbook completions"),
+        ("cli.md", "`--measure`"),
+        ("cluster.md", "operations.md#inspect"),
+        ("etcd.md", "## Disk space"),
         ("import.md", "## Rule sets"),
+        ("inputs.md", "pulsar.md#load-topics"),
+        ("inputs.md", "pulsar.md#settings"),
+        ("operations.md", "## Monitor"),
+        ("payback.md", "#metrics-and-labels-in-the-command"),
         ("planner.md", "## Constraints"),
         ("planner.md", "## Splits"),
-        ("planner.md", "(strategies.md#settings)"),
+        ("planner.md", "strategies.md#settings"),
+        ("postgres.md", "declare_lossless"),
         ("pulsar.md", "## Load topics"),
         ("pulsar.md", "## Settings"),
         ("pulsar.md", "(import.md#rule-sets)"),
-        ("scenarios.md", "# Scenario files"),
-        ("simulating.md", "(scenarios.md)"),
+        ("scenarios.md", "scenarios/README.md"),
+        ("simulating.md", "scenarios/README.md"),
+        ("simulating.md", "### From Prometheus"),
+        ("strategies.md", "`--profiles"),
         ("strategies.md", "## Settings"),
     ];
     for (page, subject) in promises {
@@ -347,9 +364,10 @@ fn concepts_list_every_state() {
 }
 
 /// Directories whose files documents name in backticks.
-const DIRECTORIES: [&str; 10] = [
+const DIRECTORIES: [&str; 11] = [
     "benches",
     "cli",
+    "design",
     "docs",
     "engines",
     "examples",
@@ -413,7 +431,7 @@ fn every_module_has_a_layer_and_a_purpose() {
 
 #[test]
 fn every_decision_is_in_the_index() {
-    let directory = root().join("docs/decisions");
+    let directory = root().join("design");
     let index = read(&directory.join("README.md"));
     let mut pages = Vec::new();
     collect(&directory, false, &mut pages);
@@ -424,7 +442,7 @@ fn every_decision_is_in_the_index() {
         let link = format!("]({name}) |");
         assert!(
             index.contains(&link),
-            "docs/decisions/README.md lacks a row for {name}"
+            "design/README.md lacks a row for {name}"
         );
     }
 }
@@ -436,7 +454,7 @@ fn sources(directory: &Path) -> String {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.push_str(&sources(&path));
-        } else {
+        } else if path.extension().is_some_and(|extension| extension == "rs") {
             found.extend(read(&path).split_whitespace().flat_map(|word| [word, " "]));
         }
     }
@@ -445,7 +463,7 @@ fn sources(directory: &Path) -> String {
 
 #[test]
 fn reserved_names_are_in_the_format() {
-    let page = read(&root().join("docs/format.md"));
+    let page = read(&root().join("src/log/file/FORMAT.md"));
     let (_, section) = page.split_once("\n## Reserved names\n").unwrap();
     let broker = "BROKER".parse().unwrap();
     let destinations = [
@@ -536,7 +554,7 @@ fn rows_of(page: &str, heading: &str) -> Vec<Vec<String>> {
 
 #[test]
 fn metrics_table_matches_the_code() {
-    let rows = rows_of("docs/metrics.md", "\n## Metrics\n");
+    let rows = rows_of("src/channel/METRICS.md", "\n## Metrics\n");
     let expected = METRICS.iter().map(|metric| {
         let label = metric.label.unwrap_or_default();
         let name = format!("`{}`", metric.name);
@@ -577,7 +595,7 @@ fn events() -> BTreeSet<[String; 3]> {
 
 #[test]
 fn events_table_matches_the_code() {
-    let rows = rows_of("docs/metrics.md", "\n## Events\n").into_iter();
+    let rows = rows_of("src/channel/METRICS.md", "\n## Events\n").into_iter();
     let rows = rows.map(|row| [row[0].clone(), row[1].clone(), row[2].clone()]);
     assert_eq!(rows.collect::<BTreeSet<_>>(), events());
 }

@@ -1,4 +1,4 @@
-//! The keys of JSON objects, as printed and as docs/json.md lists them.
+//! The keys of JSON objects, as printed and as cli/JSON.md lists them.
 
 use crate::root;
 use serde_json::Value;
@@ -30,7 +30,7 @@ pub(crate) fn keys(value: &Value, path: &str, found: &mut BTreeSet<String>) {
 
 /// The keys that the document lists for a command.
 pub(crate) fn documented(command: &str) -> BTreeSet<String> {
-    let document = fs::read_to_string(root().join("docs/json.md")).unwrap();
+    let document = fs::read_to_string(root().join("cli/JSON.md")).unwrap();
     let (_, section) = document
         .split_once(&format!("### JSON of `{command}`"))
         .unwrap();

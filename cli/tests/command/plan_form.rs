@@ -69,7 +69,7 @@ fn json_keys_match_the_manual() {
     assert_eq!(others, documented("plan"));
 
     // One row names the keys inside `findings`. Those inside `scores` are brokers and metrics.
-    let manual = fs::read_to_string(root().join("docs/json.md")).unwrap();
+    let manual = fs::read_to_string(root().join("cli/JSON.md")).unwrap();
     let (_, rest) = manual.split_once("| `findings` |").unwrap();
     let row = rest.lines().next().unwrap();
     let named = BTreeSet::from_iter(row.split('`').skip(1).step_by(2));

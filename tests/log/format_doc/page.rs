@@ -1,8 +1,8 @@
-//! docs/format.md as data: its tables of offsets and of structures.
+//! src/log/file/FORMAT.md as data: its tables of offsets and of structures.
 
 use std::collections::BTreeMap;
 
-const PAGE: &str = include_str!("../../../docs/format.md");
+const PAGE: &str = include_str!("../../../src/log/file/FORMAT.md");
 
 /// A field at a fixed offset.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -214,8 +214,8 @@ fn every_recipe_of_the_operations_pages_works_on_three_servers() {
     for name in ["operations.md", "upgrading.md", "troubleshooting.md"] {
         all.extend(recipes(name));
     }
-    let shutdown = page("shutdown.md");
-    let (_, pre_stop) = shutdown.split_once("command: [sh, -c, '").unwrap();
+    let operations = page("operations.md");
+    let (_, pre_stop) = operations.split_once("command: [sh, -c, '").unwrap();
     all.push(pre_stop.split_once("']").unwrap().0.to_owned());
     assert!(all.len() >= 11);
     for recipe in all {

@@ -50,9 +50,9 @@ impl Design {
         }
     }
 
-    /// The SQL of docs/fencing-recipes.md.
+    /// The SQL of docs/fencing.md.
     fn documented(server: &Postgres, url: &str) -> Self {
-        let page = include_str!("../../../../docs/fencing-recipes.md");
+        let page = include_str!("../../../../docs/fencing.md");
         let mut blocks = page.split("```sql\n").skip(1);
         let mut next = || blocks.next().unwrap().split("```").next().unwrap();
         let claim = next();

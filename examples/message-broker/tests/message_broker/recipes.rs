@@ -87,7 +87,7 @@ fn recipes_restart_a_killed_broker_without_waiting_for_its_lease() {
 
 #[test]
 fn kubernetes_and_systemd_recipes_run_the_example() {
-    let slow_hooks = page("shutdown.md");
+    let slow_hooks = page("operations.md");
     let page = page("deploying.md");
     let server = Postgres::start();
 
