@@ -8,7 +8,7 @@ use crate::table::{Feed, Replay, Table};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How an attempt divides its work.
+/// How a compaction attempt divides its work into steps and snapshot blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
@@ -28,18 +28,18 @@ impl Default for Config {
     }
 }
 
-/// Where replay ends. Later entries stay in the log after the snapshot.
+/// How far a compaction reads the log. Later entries stay in the log after the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// When the log first reports that everything was read, or at the position that it then
+    /// Stop when the log first reports that everything was read, or at the position that it then
     /// [asks for](EventLog::prepare_snapshot).
     CaughtUp,
-    /// As soon as the next position to read is this one or a later one, or at the end of the log if
-    /// that comes earlier.
+    /// Stop as soon as the next position to read is this one or a later one, or at the end of the
+    /// log if that comes earlier.
     At(Position),
 }
 
-/// The next step of an attempt.
+/// What a compaction attempt will do in its next step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
     /// Reading more of the log.
@@ -48,27 +48,28 @@ pub enum Progress {
     Writing,
     /// Publishing the snapshot.
     Publishing,
-    /// Trimming what the snapshot covers.
+    /// Trimming the entries that the snapshot covers.
     Trimming,
-    /// None: the attempt is done.
+    /// The compaction has finished, with this report.
     Done(Report),
 }
 
-/// The result of an attempt.
+/// Statistics of a compaction: what it read, and the snapshot that it wrote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The horizon of the snapshot that it started from; zero if there was none.
+    /// The horizon (the first position not covered) of the snapshot from which the compaction
+    /// started, or zero if there was none.
     pub horizon_before: Position,
-    /// The horizon of the newest snapshot now. It is unchanged if nothing had been appended; then
-    /// no snapshot was written.
+    /// The horizon (the first position not covered) of the newest snapshot after the compaction. If
+    /// nothing had been appended, it equals `horizon_before`, and no snapshot was written.
     pub horizon_after: Position,
-    /// The number of rows in the snapshot that it started from.
+    /// The number of rows in the snapshot from which the compaction started.
     pub rows_before: u64,
-    /// How many entries it read after that snapshot.
+    /// The number of entries that the compaction read after the previous snapshot.
     pub entries_read: u64,
     /// How many rows the newest snapshot has.
     pub rows_after: u64,
-    /// How many bytes it wrote.
+    /// The size of the snapshot that the compaction wrote, in bytes.
     pub bytes_written: u64,
 }
 
@@ -82,10 +83,11 @@ impl Report {
 
 /// An attempt to compact a log. Each [`step`](Self::step) does a bounded part of the work.
 ///
-/// It reads the newest snapshot and the following entries, up to an end position, with the same
-/// fold as every reader. It writes a new snapshot, publishes it under its epoch, and trims the log.
-/// Nothing is visible before publication, and dropping the attempt undoes everything. After
-/// publication only trimming remains, which any later attempt completes. An error ends the attempt.
+/// The attempt reads the newest snapshot and the following entries, up to an end position, by the
+/// same rules as every reader. It writes a new snapshot, publishes it under its epoch, and trims
+/// the log. Nothing is visible before publication, and dropping the attempt undoes everything.
+/// After publication only trimming remains, which any later attempt completes. An error ends the
+/// attempt.
 #[derive(Debug)]
 pub struct Attempt {
     log: Arc<dyn EventLog>,
@@ -116,12 +118,12 @@ struct LogReplay {
 struct SnapshotWrite {
     table: Table,
     writer: Writer,
-    /// The last row that was written.
+    /// The bundle of the last row that was written, or `None` before the first row.
     last: Option<BundleId>,
 }
 
 impl Attempt {
-    /// Creates an attempt on behalf of the leader of `epoch`.
+    /// Creates a compaction attempt on behalf of the leader of `epoch`.
     #[must_use]
     pub fn new(log: Arc<dyn EventLog>, epoch: Epoch, end: End, config: Config) -> Self {
         let table = Table::default();
@@ -153,7 +155,7 @@ impl Attempt {
     ///
     /// [`Error`], which ends the attempt: every later call returns the same error.
     pub fn step(&mut self, wait: Duration) -> Result<Progress, Error> {
-        // If a step panics, this remains.
+        // If the step panics, the attempt stays in this failed stage.
         let stage = std::mem::replace(&mut self.stage, Stage::Failed(Error::Panicked));
         self.stage = self.advance(stage, wait).unwrap_or_else(Stage::Failed);
         match &self.stage {
@@ -166,7 +168,7 @@ impl Attempt {
         }
     }
 
-    /// The results so far.
+    /// Returns what the compaction has read and written so far.
     #[must_use]
     pub fn report(&self) -> Report {
         self.report
@@ -278,7 +280,8 @@ impl Attempt {
         Ok(Stage::Trim)
     }
 
-    /// Runs only after publishing, so that a reader that misses trimmed entries finds the snapshot.
+    /// Trims the entries that the snapshot covers. This runs only after publishing, so that a
+    /// reader that misses trimmed entries finds the snapshot.
     fn trim(&self) -> Result<Stage, Error> {
         let horizon = self.report.horizon_after;
         let trimmed = self.log.trim(horizon);

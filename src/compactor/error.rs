@@ -23,7 +23,7 @@ pub enum Error {
     /// trims them.
     #[error("the snapshot at {horizon} was published, but nothing was trimmed: {source}")]
     Trim {
-        /// The published horizon.
+        /// The horizon of the snapshot that was published.
         horizon: Position,
         /// Why nothing was trimmed.
         source: TrimError,

@@ -1,12 +1,12 @@
-//! Finds the position from which a log holds its newest changes.
+//! Finds where a compaction must stop in order to leave the newest changes in the log.
 
 use crate::ids::Position;
 use std::collections::VecDeque;
 
-/// The newest records of a log: as few as hold a given number of changes.
+/// The shortest suffix of the log that contains at least `limit` changes.
 ///
-/// Other records, such as those of members, do not take the place of changes. They have the same
-/// limit of their own, so that a log without changes is bounded too.
+/// Records without changes, such as membership records, are counted separately against the same
+/// limit. So the suffix is bounded even in a log without changes.
 #[derive(Debug)]
 pub(super) struct History {
     limit: u64,
@@ -28,7 +28,8 @@ impl History {
         }
     }
 
-    /// The position after the last record that is not needed, or `None` if all are needed.
+    /// Returns the position at which the retained suffix begins, or `None` if it includes every
+    /// record pushed so far.
     pub(super) const fn start(&self) -> Option<Position> {
         self.start
     }
@@ -56,7 +57,8 @@ impl History {
 mod tests {
     use super::*;
 
-    /// The records are at the positions 10, 20, 30 and so on.
+    /// Returns the start of the retained suffix, for records with these numbers of changes at the
+    /// positions 10, 20, 30 and so on.
     fn start(limit: u64, records: &[u64]) -> Option<u64> {
         let mut history = History::new(limit);
         for (index, changes) in (1..).zip(records) {

@@ -1,9 +1,10 @@
 //! Log compaction: replays the log to a fixed position, writes the result as a snapshot, publishes
 //! the snapshot, and only then trims the entries that it covers.
 //!
-//! It validates entries like every reader of the [`table`](crate::table), so the snapshot has the last
-//! *valid* state of each bundle. A failed or abandoned attempt leaves nothing visible, and the horizon
-//! never decreases (invariant I10).
+//! The compactor validates entries like every reader of the [`table`](crate::table), so the
+//! snapshot has the last *valid* state of each bundle. A failed or abandoned attempt leaves nothing
+//! visible, and the *horizon*, the first position after the newest snapshot, never decreases
+//! (invariant I10).
 //!
 //! The leader of a cluster compacts automatically. Without brokers, call
 //! [`OwnershipLog::auto_compact`](crate::OwnershipLog::auto_compact).

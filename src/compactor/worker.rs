@@ -16,7 +16,7 @@ use std::time::Duration;
 /// How long the thread waits for the log before it checks whether it has to stop.
 const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A thread that runs one [`Attempt`] at a time.
+/// A thread that runs one compaction [`Attempt`] at a time.
 ///
 /// # Examples
 ///
@@ -65,9 +65,10 @@ struct State {
 /// How far to compact. If the log is only trimmed, no table is read and the [`Report`] is empty.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Goal {
-    /// Run an attempt with this end.
+    /// Compact the log up to this point.
     UpTo(End),
-    /// Leave this many of the newest changes after the snapshot. Only trim if there are no more.
+    /// Leave this many of the newest changes after the snapshot. If the log has no older records to
+    /// compact, only trim it.
     Keep(u64),
     /// Only trim to the existing snapshot, which lets the engine free its space.
     Trim,
@@ -82,7 +83,7 @@ struct Request {
 }
 
 impl Compactor {
-    /// Starts the thread. It waits for requests.
+    /// Starts the compactor's thread, which then waits for requests.
     ///
     /// # Errors
     ///
@@ -104,14 +105,15 @@ impl Compactor {
         })
     }
 
-    /// Requests an attempt on behalf of the leader of `epoch`, after the current one. If another
+    /// Requests a compaction on behalf of the leader of `epoch`, after the current one. If another
     /// request is already queued, both share one attempt, with the epoch and end of the later
     /// request.
     pub fn request(&self, epoch: Epoch, end: End) -> Pending<Result<Report, Error>> {
         self.request_goal(epoch, Goal::UpTo(end))
     }
 
-    /// As [`request`](Self::request), for any goal.
+    /// Queues a compaction with the given goal. As in [`request`](Self::request), a later request
+    /// replaces the epoch and goal of one that is still queued.
     pub(crate) fn request_goal(&self, epoch: Epoch, goal: Goal) -> Pending<Result<Report, Error>> {
         let mut state = self.shared.state.lock();
         if let Some(error) = &state.stop_reason {
@@ -222,8 +224,9 @@ impl Shared {
         Ok(snapshot.map_or(Position::ZERO, |snapshot| snapshot.horizon()))
     }
 
-    /// Where the newest changes begin, or `None` if no older record follows the snapshot. It has to
-    /// read the log, because positions have gaps and an entry can have many changes.
+    /// Returns the position from which the log holds its newest `changes_kept` changes, or `None`
+    /// if no older record follows the snapshot. This reads the log, because positions have gaps and
+    /// an entry can have many changes.
     fn find_history(&self, changes_kept: u64) -> Result<Option<Position>, Error> {
         let mut feed = Feed::new(Arc::clone(&self.log), self.horizon()?);
         let mut history = History::new(changes_kept);
@@ -253,7 +256,8 @@ impl Shared {
         }
     }
 
-    /// Stops all further work. The first reason given stays.
+    /// Stops the compactor with `error`, and fails the queued request. If it was already stopped,
+    /// the earlier error is kept.
     fn shut_down(&self, error: Error) {
         let mut state = self.state.lock();
         let reason = state.stop_reason.get_or_insert(error).clone();

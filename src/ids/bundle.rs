@@ -37,13 +37,13 @@ impl BundleId {
         Self { namespace, range }
     }
 
-    /// Its namespace.
+    /// Returns the namespace that the bundle belongs to.
     #[must_use]
     pub const fn namespace(&self) -> &Namespace {
         &self.namespace
     }
 
-    /// Its keys.
+    /// Returns the range of keys that the bundle covers.
     #[must_use]
     pub const fn range(&self) -> KeyRange {
         self.range

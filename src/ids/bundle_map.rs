@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 
-/// For `#[serde(deserialize_with)]`. It accepts the same input as the map's own implementation.
+/// Deserialises a map keyed by bundle, in which adjacent keys share one copy of their namespace.
+/// Use it with `#[serde(deserialize_with)]`. It accepts the same input as the map's own
+/// implementation.
 pub(crate) fn deserialize_bundle_map<'de, D: Deserializer<'de>, V: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<BTreeMap<BundleId, V>, D::Error> {

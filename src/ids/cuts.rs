@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub struct Cuts(Arc<Box<[u32]>>);
 
 impl Cuts {
-    /// Checks the boundaries.
+    /// Creates cuts from a list of boundaries, which it validates.
     ///
     /// # Errors
     ///
@@ -50,13 +50,14 @@ impl Cuts {
         cuts.divide(range).then_some(cuts)
     }
 
-    /// The boundaries.
+    /// Returns the boundaries, in increasing order.
     #[must_use]
     pub fn as_slice(&self) -> &[u32] {
         &self.0
     }
 
-    /// Returns the number of parts.
+    /// Returns the number of parts that the cuts produce, which is one more than the number of
+    /// boundaries.
     #[must_use]
     pub fn part_count(&self) -> usize {
         self.0.len() + 1

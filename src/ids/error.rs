@@ -7,27 +7,27 @@ pub enum Error {
     /// The name, or a part of it, is empty.
     #[error("the {what} {text:?} is empty or has an empty part")]
     Empty {
-        /// The kind of name.
+        /// The kind of name, such as `broker` or `namespace`.
         what: &'static str,
-        /// The given text.
+        /// The rejected text.
         text: String,
     },
     /// The name is longer than [`NAME_BYTES_MAX`](super::NAME_BYTES_MAX).
     #[error("the {what} is {bytes} bytes long; at most {max} are allowed")]
     TooLong {
-        /// The kind of name.
+        /// The kind of name, such as `broker` or `namespace`.
         what: &'static str,
-        /// Its length.
+        /// The length of the name, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The maximum length, in bytes.
         max: usize,
     },
     /// The name contains a character that is not allowed.
     #[error("the {what} {text:?} has the character {found:?}, which is not allowed there")]
     Character {
-        /// The kind of name.
+        /// The kind of name, such as `broker` or `namespace`.
         what: &'static str,
-        /// The given text.
+        /// The rejected text.
         text: String,
         /// The first character that is not allowed.
         found: char,
@@ -35,9 +35,9 @@ pub enum Error {
     /// The text does not have the expected form.
     #[error("{text:?} is not a valid {what}; expected {expected}")]
     Form {
-        /// The kind of name.
+        /// The kind of value that was expected, such as `bundle` or `topic`.
         what: &'static str,
-        /// The given text.
+        /// The rejected text.
         text: String,
         /// A description of the expected form.
         expected: &'static str,
@@ -56,7 +56,7 @@ pub enum Error {
     /// The cuts do not strictly increase, or there are none.
     #[error("the boundaries {cuts:x?} must be non-empty and strictly increasing")]
     Cuts {
-        /// The given cuts.
+        /// The rejected boundaries.
         cuts: Vec<u32>,
     },
 }

@@ -17,7 +17,7 @@ pub struct Holder<Broker = BrokerId> {
 }
 
 impl Holder {
-    /// The holder for a broker's session.
+    /// Creates the holder that identifies one session of a broker.
     #[must_use]
     pub fn new(broker: BrokerId, session: SessionToken) -> Self {
         Self { broker, session }
@@ -25,7 +25,8 @@ impl Holder {
 }
 
 impl<Broker> Holder<Broker> {
-    /// The same session, with the broker's name replaced by the result of `name`.
+    /// Returns a holder with the same session, with the broker's name replaced by the result of
+    /// `name`.
     pub(crate) fn map<'a, Other>(
         &'a self,
         name: impl FnOnce(&'a Broker) -> Other,

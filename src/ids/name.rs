@@ -57,7 +57,8 @@ struct Text {
     /// write.
     _padding: [u64; 6],
     text: Box<str>,
-    /// Differs between processes, so that it is impossible to choose names whose hashes collide.
+    /// The cached hash of `text`. It differs between processes, so that it is impossible to choose
+    /// names whose hashes collide.
     hash: u64,
 }
 
@@ -119,25 +120,25 @@ impl Ord for Name {
 }
 
 impl BrokerId {
-    /// Checks a name.
+    /// Creates a broker ID from a name, which it validates.
     ///
     /// # Errors
     ///
-    /// [`Error`] if it is empty, longer than [`NAME_BYTES_MAX`], or contains whitespace or control
-    /// characters.
+    /// [`Error`] if the name is empty, longer than [`NAME_BYTES_MAX`], or contains whitespace or
+    /// control characters.
     pub fn new(name: impl AsRef<str>) -> Result<Self, Error> {
         let name = name.as_ref();
         validate_part("broker", name, name)?;
         Ok(Self(Name::new(name)))
     }
 
-    /// The name.
+    /// Returns the broker's name as a string.
     #[must_use]
     pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
 
-    /// Whether the two share their text. If not, they may still be equal.
+    /// Returns whether both IDs share one allocation. If not, they may still be equal.
     #[inline]
     pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0.0, &other.0.0)
@@ -145,11 +146,11 @@ impl BrokerId {
 }
 
 impl Namespace {
-    /// Validates a name of the form `tenant/namespace`.
+    /// Creates a namespace from a name of the form `tenant/namespace`, which it validates.
     ///
     /// # Errors
     ///
-    /// [`Error`] if it does not have exactly two non-empty parts, is longer than
+    /// [`Error`] if the name does not have exactly two non-empty parts, is longer than
     /// [`NAME_BYTES_MAX`], or contains whitespace or control characters.
     pub fn new(name: impl AsRef<str>) -> Result<Self, Error> {
         let name = name.as_ref();
@@ -174,7 +175,7 @@ impl Namespace {
         self.0.as_str()
     }
 
-    /// The part before the slash.
+    /// Returns the tenant, which is the part of the name before the slash.
     #[must_use]
     pub fn tenant(&self) -> &str {
         self.as_str()

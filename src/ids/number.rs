@@ -17,13 +17,13 @@ macro_rules! number {
         pub struct $name(u64);
 
         impl $name {
-            /// Wraps a number.
+            /// Creates the value from a raw `u64`.
             #[must_use]
             pub const fn new(number: u64) -> Self {
                 Self(number)
             }
 
-            /// The bare number.
+            /// Returns the value as a raw `u64`.
             #[must_use]
             pub const fn get(self) -> u64 {
                 self.0
@@ -99,7 +99,7 @@ impl Position {
     ///
     /// # Panics
     ///
-    /// After 2^64 - 1 entries.
+    /// Panics if the position is `u64::MAX`.
     #[must_use]
     pub const fn next(self) -> Self {
         assert!(self.0 < u64::MAX, "position overflow");
@@ -121,7 +121,8 @@ impl Fence {
     }
 }
 
-/// The value for an SQL `bigint`. No engine issues a fence above [`i64::MAX`]; such a one saturates.
+/// Converts a fence for an SQL `bigint`, saturating at [`i64::MAX`]. No engine issues a higher
+/// fence.
 impl From<Fence> for i64 {
     fn from(fence: Fence) -> Self {
         Self::try_from(fence.0).unwrap_or(Self::MAX)
@@ -149,7 +150,7 @@ impl Epoch {
 pub struct EntryId {
     /// The session of the author.
     pub session: SessionToken,
-    /// Increases with each entry of the session.
+    /// The entry's sequence number, which increases with each entry of the session.
     pub counter: u64,
 }
 
@@ -165,7 +166,7 @@ impl fmt::Display for EntryId {
 pub struct LogId(u128);
 
 impl LogId {
-    /// Wraps a number; 128 random bits make it unique.
+    /// Creates a log ID from a raw number. Use 128 random bits to make it unique.
     #[must_use]
     pub const fn new(id: u128) -> Self {
         Self(id)
@@ -180,7 +181,7 @@ impl LogId {
         Self(half() << 64 | half())
     }
 
-    /// The bare number.
+    /// Returns the ID as a raw `u128`.
     #[must_use]
     pub const fn get(self) -> u128 {
         self.0

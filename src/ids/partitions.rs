@@ -2,14 +2,15 @@
 
 use super::{BundleId, Cuts, Error, KeyRange, Namespace};
 
-/// Marks the namespace of fixed partitions. Being part of the name, it binds every broker, balancer
-/// and operator without a setting. Stored; keep stable.
+/// The suffix that marks a namespace of fixed partitions. Being part of the name, it binds every
+/// broker, balancer and operator without a setting. Stored; keep stable.
 const SUFFIX: &str = "~fixed";
 
-/// Precedes the index in the namespace of a job's partition. Stored; keep stable.
+/// The separator between a job's name and the index, in the namespace of a job's partition. Stored;
+/// keep stable.
 const JOB: &str = "~job-";
 
-/// The most partitions of a namespace.
+/// The maximum number of partitions in a namespace.
 pub(crate) const PARTITIONS_MAX: u32 = 65_536;
 
 /// A fixed number of partitions, one bundle each.
@@ -44,17 +45,18 @@ pub struct Partitions {
 }
 
 impl Namespace {
-    /// Whether it holds [`Partitions`].
+    /// Returns whether the namespace consists of fixed [`Partitions`].
     pub(crate) fn is_fixed(&self) -> bool {
         self.as_str().ends_with(SUFFIX)
     }
 
-    /// The namespace of a partition of the job with this name.
+    /// Returns the namespace of partition `index`, taking `self` as the name of a job.
     pub(crate) fn job_partition(&self, index: u32) -> Result<Self, Error> {
         Self::new(format!("{self}{JOB}{index}{SUFFIX}"))
     }
 
-    /// The job and the index, if this is the namespace of a job's partition.
+    /// Returns the job's name and the partition's index, if this is the namespace of a job's
+    /// partition.
     #[doc(hidden)]
     #[must_use]
     #[inline]
@@ -69,8 +71,9 @@ impl Namespace {
         Self::new(job).ok()
     }
 
-    /// The name that stands for all partitions of its job in constraints. It differs from the
-    /// job's name, because a namespace may have that name too.
+    /// Returns the name by which placement constraints refer to all partitions of this namespace's
+    /// job, or `None` if this is not a job's partition. It differs from the job's name, because an
+    /// ordinary namespace may have that name too.
     #[doc(hidden)]
     #[must_use]
     pub fn job_key(&self) -> Option<Self> {
@@ -79,7 +82,8 @@ impl Namespace {
     }
 }
 
-/// Not inlined, so that the check for all other namespaces stays small.
+/// Splits a name of the form `JOB~job-INDEX` into the job and the index. Not inlined, so that the
+/// check for all other namespaces stays small.
 #[inline(never)]
 fn parse_job_partition(name: &str) -> Option<(&str, u32)> {
     let (job, index) = name.rsplit_once(JOB)?;
@@ -104,7 +108,7 @@ impl Partitions {
         Ok(Self { namespace, count })
     }
 
-    /// The namespace to route in.
+    /// Returns the namespace of the partitions, including its `~fixed` suffix. Use it for routing.
     #[must_use]
     pub const fn namespace(&self) -> &Namespace {
         &self.namespace

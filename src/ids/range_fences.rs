@@ -41,9 +41,9 @@ pub struct RangeFences {
 pub struct FenceRejected {
     /// The rejected fence.
     pub fence: Fence,
-    /// A key that it does not hold.
+    /// A key that the rejected fence does not hold.
     pub key: u32,
-    /// The fence that holds this key, if any.
+    /// The fence that has most recently claimed `key`, if any.
     pub current: Option<Fence>,
 }
 

@@ -6,7 +6,8 @@ use std::fmt;
 use std::hash::{BuildHasher, Hash};
 use std::ops::{Deref, DerefMut};
 
-/// The room for this many items is never freed, so that ordinary batches reuse it.
+/// The capacity, in items, below which a collection never shrinks, so that ordinary batches reuse
+/// it.
 const ITEMS_KEPT: usize = 2048;
 
 /// A collection that frees most of its memory when it is less than an eighth full. Otherwise one
@@ -17,8 +18,8 @@ const ITEMS_KEPT: usize = 2048;
 #[derive(Clone, Default)]
 pub(crate) struct Shrinking<C> {
     items: C,
-    /// The most items since it last shrank. A hash map's `capacity` would not do, because it leaves
-    /// out the buckets of removed items.
+    /// The highest number of items since the collection last shrank. A hash map's `capacity` would
+    /// not do, because it leaves out the buckets of removed items.
     peak: usize,
 }
 
@@ -194,7 +195,8 @@ mod tests {
     use super::*;
     use crate::ids::IdMap;
 
-    /// Fills a hash map completely, so that its removed items leave no capacity behind.
+    /// A number of items that fills a hash map completely, so that its removed items leave no
+    /// capacity behind.
     const MANY: usize = 14 * ITEMS_KEPT;
 
     #[test]

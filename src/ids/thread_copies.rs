@@ -8,7 +8,8 @@ use hashbrown::HashTable;
 use std::cell::RefCell;
 use std::thread::LocalKey;
 
-/// The most names of a kind that a thread keeps. Clients choose them, so there must be a limit.
+/// The maximum number of names of one kind that a thread caches. Clients choose them, so there must
+/// be a limit.
 const COPIES_MAX: usize = 4096;
 
 type Copies<T> = RefCell<HashTable<(u64, T)>>;
@@ -38,7 +39,8 @@ impl Namespace {
     }
 }
 
-/// Names that collide make a lookup slower, but no slower than a scan of [`COPIES_MAX`].
+/// A fast hasher with a fixed seed, for the cache of namespaces. Names that collide make a lookup
+/// slower, but no slower than a scan of [`COPIES_MAX`].
 const TEXT_HASHER: foldhash::fast::FixedState = foldhash::fast::FixedState::with_seed(0);
 
 #[inline]

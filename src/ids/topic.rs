@@ -87,13 +87,14 @@ impl Topic {
         })
     }
 
-    /// Its namespace.
+    /// Returns the namespace that the topic belongs to.
     #[must_use]
     pub const fn namespace(&self) -> &Namespace {
         &self.namespace
     }
 
-    /// Its name within the namespace. `Display` prints the full name, which parses to the same topic.
+    /// Returns the topic's name within the namespace. `Display` prints the full name, which parses
+    /// to the same topic.
     ///
     /// # Examples
     ///
@@ -115,7 +116,7 @@ impl Topic {
         std::str::from_utf8(&self.name).expect("the name was copied from strings")
     }
 
-    /// Its key: the [`key_of`] its full name.
+    /// Returns the topic's key, which is [`key_of`] applied to its full name.
     #[must_use]
     pub const fn key(&self) -> u32 {
         self.key

@@ -6,7 +6,8 @@ use crate::storage::{self, cause};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// Advice about files does not apply to the address of a server.
+/// Returns the advice to append to the message of an I/O error. It is empty if `path` is a server's
+/// address, to which advice about files does not apply.
 fn advice(path: &Path, kind: ErrorKind) -> &'static str {
     let is_address = path.to_str().is_some_and(|path| path.contains("://"));
     if is_address {
@@ -43,13 +44,13 @@ pub enum Indeterminate {
         advice(.path, *.kind)
     )]
     Unsynced {
-        /// What could not be made durable.
+        /// The file or directory that could not be synced.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
     },
-    /// The entry may have been written before the log was reopened, and those entries cannot be
-    /// read.
+    /// The entry may have been written before the log was reopened, and the older entries cannot be
+    /// read to check that.
     #[error("earlier entries, which may include it, cannot be read: {0}")]
     Unreadable(ReadError),
 }
@@ -64,9 +65,9 @@ pub enum AppendRefused {
     /// The encoded entry is too large.
     #[error("it has {bytes} bytes; at most {max} are allowed")]
     TooLarge {
-        /// Its size.
+        /// The size of the encoded entry, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The maximum size, in bytes.
         max: usize,
     },
     /// The entry cannot be encoded.
@@ -75,13 +76,13 @@ pub enum AppendRefused {
     /// The disk is full. The log recovers once there is space.
     #[error("no space left at {}; compact the log or free some space and append again", .path.display())]
     Full {
-        /// What could not be written.
+        /// The file or server address that could not be written.
         path: PathBuf,
     },
     /// The engine cannot be reached, or cannot write now.
     #[error("the log cannot be written at {}: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
-        /// What could not be written.
+        /// The file or server address that could not be written.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
@@ -95,7 +96,7 @@ pub enum AppendRefused {
         advice(.path, *.kind)
     )]
     Poisoned {
-        /// What could not be made durable.
+        /// The file or directory that could not be made durable.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
@@ -135,43 +136,44 @@ pub enum ReadError {
     /// The log has a different history from the one read so far.
     #[error("this is log {found}, not {expected}; positions of one log are not valid in another")]
     WrongLog {
-        /// The history read so far.
+        /// The ID of the log that was read so far.
         expected: LogId,
-        /// The history found.
+        /// The ID of the log that was found instead.
         found: LogId,
     },
-    /// Written by a newer library.
+    /// The log was written by a newer library, in a format that this one cannot read.
     #[error("{} is newer (version {version}) than this library reads ({known}); upgrade before opening", .path.display())]
     NewerFormat {
-        /// What is newer.
+        /// The file or server address that has the newer format.
         path: PathBuf,
-        /// Its version.
+        /// The format version that was found.
         version: u32,
-        /// The newest version known.
+        /// The newest format version that this library reads.
         known: u32,
     },
     /// A payload cannot be decoded although its checksum is valid.
     #[error("the payload at position {position} cannot be decoded: {source}")]
     Codec {
-        /// Its position.
+        /// The position of the payload in the log.
         position: Position,
-        /// What is wrong with it.
+        /// The decoding error.
         source: codec::Error,
     },
     /// Stored bytes differ from what was written.
     #[error("{} is damaged at byte {offset}: {found}", .path.display())]
     Damaged {
-        /// The file.
+        /// The damaged file, or the address of the server.
         path: PathBuf,
-        /// Where in it.
+        /// The byte offset of the damage in the file. For a record on a server, this is its log
+        /// position.
         offset: u64,
-        /// What was found there.
+        /// A description of the damage.
         found: &'static str,
     },
     /// The log cannot be read at the moment.
     #[error("{} cannot be read: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
-        /// What could not be read.
+        /// The file or server address that could not be read.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
@@ -185,18 +187,19 @@ pub enum ReadError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The horizon is not above the committed one: the attempt is late or repeated.
+    /// The new snapshot's horizon is not above that of the committed snapshot, so the compaction is
+    /// late or repeated.
     #[error("a snapshot at horizon {wanted} is outdated: {committed} is already committed")]
     Stale {
-        /// The horizon of the attempt.
+        /// The horizon of the refused snapshot.
         wanted: Position,
-        /// The committed horizon.
+        /// The horizon of the snapshot that is already committed.
         committed: Position,
     },
-    /// The horizon lies beyond the end of the log.
+    /// The snapshot's horizon lies beyond the end of the log.
     #[error("a snapshot cannot have horizon {wanted}: the log ends at {end}")]
     BeyondEnd {
-        /// The horizon of the attempt.
+        /// The horizon of the refused snapshot.
         wanted: Position,
         /// The next position to be written.
         end: Position,
@@ -207,29 +210,29 @@ pub enum SnapshotError {
     /// Stored bytes differ from what was written.
     #[error("snapshot {} is damaged at byte {offset}: {found}", .path.display())]
     Damaged {
-        /// The file.
+        /// The damaged snapshot file, or the address of the server.
         path: PathBuf,
-        /// Where in it.
+        /// The offset of the damage in the snapshot. In a file, it counts bytes.
         offset: u64,
-        /// What was found there.
+        /// A description of the damage.
         found: &'static str,
     },
-    /// Written by a newer library.
+    /// The snapshot was written by a newer library, in a format that this one cannot read.
     #[error("snapshot {} is newer (version {version}) than this library reads ({known}); upgrade before opening", .path.display())]
     NewerFormat {
-        /// The file.
+        /// The snapshot file that has the newer format.
         path: PathBuf,
-        /// Its version.
+        /// The format version that was found.
         version: u32,
-        /// The newest version known.
+        /// The newest format version that this library reads.
         known: u32,
     },
     /// A block is too large.
     #[error("a block of {bytes} bytes is too large; at most {max} are allowed")]
     BlockTooLarge {
-        /// Its size.
+        /// The size of the block, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The maximum size, in bytes.
         max: usize,
     },
     /// A sync of the log failed, or its current segment was removed, so the snapshot might outlast
@@ -241,7 +244,7 @@ pub enum SnapshotError {
         advice(.path, *.kind)
     )]
     Poisoned {
-        /// What could not be made durable.
+        /// The file or directory that could not be made durable.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
@@ -252,13 +255,13 @@ pub enum SnapshotError {
     /// The disk is full.
     #[error("no space for the snapshot at {}; free some space and compact again", .path.display())]
     Full {
-        /// What could not be written.
+        /// The file or server address that could not be written.
         path: PathBuf,
     },
     /// The snapshot cannot be read or written at the moment.
     #[error("snapshot {} cannot be accessed: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
-        /// What could not be read or written.
+        /// The file or server address that could not be read or written.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
@@ -272,20 +275,20 @@ pub enum SnapshotError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TrimError {
-    /// Only what a committed snapshot covers may be trimmed.
+    /// The trim would remove records that no committed snapshot covers.
     #[error(
         "cannot trim below {wanted}: the committed snapshot covers only what is below {committed}"
     )]
     BeyondSnapshot {
-        /// The requested horizon.
+        /// The position below which the log was to be trimmed.
         wanted: Position,
-        /// The committed horizon.
+        /// The horizon of the committed snapshot, which covers only lower positions.
         committed: Position,
     },
     /// The log cannot be written at the moment. Trimming again later is safe.
     #[error("{} cannot be trimmed: {}{}", .path.display(), cause(.path, *.kind), advice(.path, *.kind))]
     Unavailable {
-        /// What could not be removed.
+        /// The file or server address at which trimming failed.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,

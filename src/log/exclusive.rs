@@ -16,7 +16,8 @@ use std::time::Duration;
 /// How long the server may take to deliver what it has acknowledged.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Wraps the log of an engine. `write_member` writes a membership record to it.
+/// Wraps a server's log as a [`MemberLog`] for a process that is its only writer. Appends block
+/// until they complete, and `write_member` writes the membership records.
 pub fn member_log(
     log: Arc<dyn EventLog>,
     write_member: impl Fn(Member) -> Result<Position, AppendError> + Send + Sync + 'static,
@@ -103,7 +104,8 @@ impl MemberLog for ExclusiveLog {
     }
 }
 
-/// A reader that waits for what was written through the log, and for nothing else.
+/// A tail that blocks until the server has delivered everything written through its
+/// [`ExclusiveLog`].
 #[derive(Debug)]
 struct ExclusiveTail {
     tail: Box<dyn Tail>,
@@ -123,7 +125,7 @@ impl Tail for ExclusiveTail {
             let limit = if is_behind { DELIVERY_TIMEOUT } else { limit };
             let item = self.tail.next(limit)?;
             match &item {
-                // It was sent before the last entries were written.
+                // The server sent this `CaughtUp` before the last entries were written.
                 Some(TailItem::CaughtUp { next }) if next.get() <= written => {}
                 Some(item) => {
                     self.next = item.next();

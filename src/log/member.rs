@@ -16,27 +16,27 @@ pub enum Member {
     Opened,
     /// A broker registered, which ends its earlier session, if any.
     Joined {
-        /// The broker.
+        /// The broker that registered.
         broker: BrokerId,
     },
-    /// A session is about to leave, and is no longer a destination.
+    /// A session is about to leave, and gets no new bundles.
     Draining {
-        /// The session.
+        /// The session that is draining.
         session: SessionToken,
     },
     /// A session ended, and its leadership with it.
     Left {
-        /// The session.
+        /// The session that ended.
         session: SessionToken,
     },
     /// A session was elected leader.
     Elected {
-        /// The session.
+        /// The session that became the leader.
         session: SessionToken,
     },
     /// A leader resigned.
     Resigned {
-        /// Its epoch.
+        /// The epoch of the leader that resigned.
         epoch: Epoch,
     },
 }
@@ -44,18 +44,18 @@ pub enum Member {
 /// A live session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Its broker.
+    /// The broker that the session belongs to.
     pub broker: BrokerId,
-    /// Whether it is about to leave.
+    /// Whether the session is marked as draining, as it is before its broker leaves.
     pub draining: bool,
 }
 
-/// The leader.
+/// The epoch and session of a cluster's leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leader {
-    /// Its epoch.
+    /// The epoch in which the leader was elected.
     pub epoch: Epoch,
-    /// Its session.
+    /// The session of the broker that leads.
     pub session: SessionToken,
 }
 
@@ -66,15 +66,17 @@ pub struct Leader {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SessionEnd {
-    /// Its broker has stopped serving without closing it. Either its TTL has elapsed since the last
-    /// renewal arrived, which is after the end of the broker's own lease, or its process is
-    /// [known to have exited](crate::registry::Registry::expire).
+    /// The broker has stopped serving without closing the session. Either the TTL has elapsed since
+    /// the last renewal arrived, which is after the end of the broker's own lease, or its process
+    /// is [known to have exited](crate::registry::Registry::expire).
     Expired,
-    /// Its broker closed it after it stopped serving.
+    /// The broker closed the session after it had stopped serving.
     Closed,
-    /// Another session took its name. Its process may be unaware of that.
+    /// A newer session registered under the same broker name. The old process may be unaware of
+    /// that.
     Replaced,
-    /// The registry gives no reason. Its process may be unaware that it ended.
+    /// The registry gives no reason. The broker's process may be unaware that its session has
+    /// ended.
     Unknown,
 }
 
@@ -111,7 +113,8 @@ impl PartialEq for Members {
 
 impl Members {
     /// Creates a member list for an engine that does not [apply](Self::apply) records itself. A
-    /// leader without a live session is ignored. See [`newest`](Self::newest) for that argument.
+    /// leader without a live session is ignored. [`newest`](Self::newest) is the position of the
+    /// last membership record.
     #[must_use]
     pub fn new(
         sessions: BTreeMap<SessionToken, MemberInfo>,
@@ -185,7 +188,7 @@ impl Members {
         address.unwrap_or(broker.as_str())
     }
 
-    /// Whether a member takes bundles of a namespace. One that named no namespaces takes all,
+    /// Whether a member takes bundles of a namespace. A member that named no namespaces takes all,
     /// except the partitions of jobs that it does not run.
     #[doc(hidden)]
     #[must_use]
@@ -193,7 +196,8 @@ impl Members {
         self.metadata_of(broker).serves(namespace)
     }
 
-    /// Whether a member is a guest, and not a broker that is leaving. Both are draining.
+    /// Returns whether a member is a guest: a client, such as an operator's command, that serves no
+    /// bundles. This tells it from a broker that is leaving, because both are marked as draining.
     #[doc(hidden)]
     #[must_use]
     pub fn is_guest(&self, broker: &BrokerId) -> bool {
@@ -205,7 +209,8 @@ impl Members {
         self.metadata.get(broker).unwrap_or_else(|| &NONE)
     }
 
-    /// The live sessions that have a witness, each with the id of that witness.
+    /// Returns the live sessions that announced a witness, each with the witness's ID. A witness is
+    /// a file that the session's process locks until it exits.
     #[cfg(target_os = "linux")]
     pub(crate) fn witnesses(&self) -> impl Iterator<Item = (SessionToken, &str)> {
         self.sessions.iter().filter_map(|(session, info)| {
@@ -239,8 +244,8 @@ impl Members {
     /// The position of the last membership record, or zero if the log has none. A reader that has
     /// reached this position has seen everything that the members wrote before it.
     ///
-    /// It is never a revision of another store: a broker that cannot read this far concludes that
-    /// it is cut off from the log.
+    /// The position must never be a revision of another store: a broker that cannot read this far
+    /// concludes that it is cut off from the log.
     #[must_use]
     pub fn newest(&self) -> Position {
         self.newest

@@ -62,7 +62,7 @@ struct Snapshot {
 }
 
 impl MemoryLog {
-    /// An empty log.
+    /// Creates an empty log with the given ID and clock.
     #[must_use]
     pub fn new(id: LogId, clock: Arc<dyn Clock>) -> Self {
         let inner = Inner {

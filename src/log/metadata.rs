@@ -20,27 +20,30 @@ use std::fmt;
 
 const HEADER: &str = "version 1";
 
-/// The metadata of a session.
+/// What a session announces about itself when it registers, such as its address and what it serves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Metadata {
     pub(crate) is_guest: bool,
-    /// Without whitespace.
+    /// The address at which the member listens, if it announced one. It contains no whitespace.
     pub(crate) address: Option<String>,
-    /// The id of its process's witness: the rest of that line.
+    /// The ID of the file that the member's process locks until it exits, as
+    /// `NAME BOOT_ID DEVICE INODE`.
     pub(crate) witness: Option<String>,
-    /// `None` means all namespaces, except those of jobs.
+    /// The namespaces that the member serves. `None` means all namespaces, except those of jobs.
     pub(crate) namespaces: Option<BTreeSet<Namespace>>,
-    /// The number of partitions of each job.
+    /// The jobs that the member runs, each with its number of partitions.
     pub(crate) jobs: BTreeMap<String, u32>,
-    /// Workers of release 0.3.0 leave this to the leader.
+    /// Whether the member itself spreads its jobs over their workers. Workers of release 0.3.0
+    /// leave this to the leader.
     pub(crate) spreads_jobs: bool,
 }
 
 impl Metadata {
-    /// The longest text that a registry has to store.
+    /// The maximum size of the metadata text that a registry has to store, in bytes.
     pub(crate) const BYTES_MAX: usize = 64 << 10;
 
-    /// A text of another version counts as empty.
+    /// Parses the text that a registry has stored. Unknown lines are skipped, and a text of another
+    /// version counts as empty.
     pub(crate) fn parse(text: &str) -> Self {
         let mut metadata = Self::default();
         let mut lines = text.lines();

@@ -88,7 +88,7 @@ pub const ENTRY_BYTES_MAX: usize = 1 << 20;
 /// membership record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// An entry.
+    /// An entry that a broker has appended.
     Entry(Arc<Entry>),
     /// A member joined, left, or was elected.
     Member(Member),
@@ -97,7 +97,7 @@ pub enum Payload {
 /// The input of [`EventLog::append`].
 #[derive(Clone, Debug)]
 pub struct Append {
-    /// The entry. Its [`id`](Entry::id) identifies a retried append.
+    /// The entry to append. Its [`id`](Entry::id) identifies a retried append.
     pub entry: Arc<Entry>,
     /// The condition that the engine checks before it accepts the entry.
     pub guard: Guard,
@@ -106,11 +106,11 @@ pub struct Append {
 /// The condition under which an append is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guard {
-    /// None.
+    /// The append is accepted unconditionally.
     None,
-    /// The session is still alive.
+    /// The append is accepted only while this session is alive.
     Session(SessionToken),
-    /// The epoch is still the leader's.
+    /// The append is accepted only while this epoch is the current leader's.
     Epoch(Epoch),
 }
 
@@ -130,7 +130,8 @@ impl Guard {
 pub struct Appended {
     /// The position of the entry.
     pub position: Position,
-    /// Whether an earlier attempt had written it.
+    /// Whether an earlier attempt had already written the entry, so that this append was
+    /// deduplicated.
     pub already: bool,
 }
 
@@ -170,14 +171,14 @@ impl Limits {
     };
 }
 
-/// An item of a tail.
+/// What a [`Tail`] reads from the log: a record, or the report that it has caught up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TailItem {
     /// A payload and its position.
     Payload {
-        /// Its position.
+        /// The position of the record in the log.
         position: Position,
-        /// The payload.
+        /// The entry or membership record.
         payload: Payload,
     },
     /// The reader has read everything that was in the log at the time of its request. The next
@@ -191,7 +192,7 @@ pub enum TailItem {
 }
 
 impl TailItem {
-    /// The next position to read after it.
+    /// Returns the next position to read after this item.
     #[must_use]
     pub const fn next(&self) -> Position {
         match self {
@@ -216,8 +217,8 @@ pub trait EventLog: Send + Sync + Debug {
     /// The capabilities and limits of this engine.
     fn limits(&self) -> Limits;
 
-    /// Whether the log is on a server that keeps nothing below the horizon, as on PostgreSQL and
-    /// etcd. It has these effects:
+    /// Whether the log is on a server that keeps nothing below the newest snapshot's horizon, as on
+    /// PostgreSQL and etcd. Returning `true` has these effects:
     ///
     /// - A leader leaves the [newest changes](crate::compactor::Policy::changes_kept) after its
     ///   snapshots.
@@ -243,8 +244,9 @@ pub trait EventLog: Send + Sync + Debug {
     ///    [`Fenced`](AppendRefused::Fenced).
     /// 3. It stores the entry at a position above zero and above all earlier ones, even trimmed ones.
     ///
-    /// It acknowledges an entry only once that is durable. [`AppendError::Refused`] promises that
-    /// this attempt has written nothing and never will, so a timeout is [`AppendError::Unknown`].
+    /// The engine acknowledges an entry only once it is durable. [`AppendError::Refused`] promises
+    /// that this attempt has written nothing and never will, so a timeout is
+    /// [`AppendError::Unknown`].
     fn append(&self, append: Append) -> Pending<AppendResult>;
 
     /// Submits many entries and returns their results together, in order. The batch is not atomic:
@@ -375,7 +377,7 @@ pub trait Tail: Send + Debug {
 
 /// A snapshot that is being read.
 pub trait SnapshotSource: Send + Debug {
-    /// The next position to read after it.
+    /// Returns the snapshot's horizon: the first log position that the snapshot does not cover.
     fn horizon(&self) -> Position;
 
     /// Returns the next block as it was written, or `None` after the last one. May block on disk or
@@ -398,10 +400,10 @@ pub trait SnapshotSink: Send + Debug {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError`] if it cannot be written.
+    /// [`SnapshotError`] if the block cannot be written.
     fn write_block(&mut self, block: &[u8]) -> Result<(), SnapshotError>;
 
-    /// Publishes it as the newest snapshot, atomically and durably.
+    /// Publishes the written blocks as the newest snapshot, atomically and durably.
     ///
     /// A commit that gets no answer may have taken effect. Keep its blocks, also when the sink is
     /// dropped, because they may now be the only snapshot.

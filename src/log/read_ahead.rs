@@ -7,24 +7,27 @@ use crate::ids::{BrokerId, BundleId, Position};
 use crate::sync;
 use std::mem;
 
-/// The second thread is used after this many changes.
+/// The number of changes that a replay reads before it starts to decode on a second thread.
 const PIPELINE_THRESHOLD: usize = 1 << 14;
 
-/// Each call reads as many changes as all earlier calls together, up to about this many.
+/// The approximate maximum number of changes that one pipelined call reads. Below this limit, each
+/// call reads as many as all earlier calls together.
 const CALL_CHANGES_MAX: usize = 1 << 18;
 
-/// How many changes go from one thread to the other at a time.
+/// The approximate number of changes in each message from the decoding thread to the caller.
 const CHUNK_CHANGES: usize = 1 << 10;
 
 type Visitor<'a> = &'a mut dyn FnMut(Position, Replayed<'_>);
 
-/// Replays a tail. No thread runs between its calls.
+/// Replays a tail, and decodes ahead on a second thread if the backlog is long. No thread runs
+/// between calls.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead {
-    /// How many CPUs it leaves to other work.
+    /// How many CPUs the replay leaves to other work.
     pub(crate) reserved_cpus: usize,
     changes_read: usize,
-    /// A copy of the names of this segment, since the reader's dictionary changes meanwhile.
+    /// The first position of the segment whose names `brokers` and `bundles` hold. They are copies,
+    /// because the decoding thread keeps changing its dictionary.
     segment: Position,
     brokers: Vec<BrokerId>,
     bundles: Vec<BundleId>,
@@ -32,9 +35,10 @@ pub(crate) struct ReadAhead {
 
 /// A message from the reading thread.
 enum Decoded {
-    /// Another segment begins, without names.
+    /// A new segment begins at this position, with an empty dictionary.
     Segment(Position),
-    /// Entries, and the names that are new with them.
+    /// Consecutive entries with their first position, and the brokers and bundles that they add to
+    /// the dictionary.
     Entries(Position, Run, Vec<BrokerId>, Vec<BundleId>),
     Payload(Position, Payload),
 }
@@ -92,7 +96,8 @@ impl ReadAhead {
     }
 }
 
-/// Replays about this many changes; false if the tail has none.
+/// Replays about `batch_changes` changes, or fewer if it reaches `end`. Returns `false` if the tail
+/// had nothing to replay.
 fn read_batch(
     tail: &mut dyn Tail,
     batch_changes: usize,

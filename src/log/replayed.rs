@@ -18,7 +18,7 @@ pub enum Replayed<'a> {
 /// Consecutive entries that consist of changes.
 #[derive(Clone, Copy, Debug)]
 pub struct Entries<'a> {
-    /// The first position of the segment whose dictionary the numbers refer to.
+    /// The first position of the segment whose dictionary resolves the names in these entries.
     pub(super) segment: Position,
     pub(super) names: Names<'a>,
     heads: &'a [(EntryHeader, Range<usize>)],
@@ -33,7 +33,8 @@ pub struct ReplayedEntry<'a> {
     changes: &'a [InternedChange],
 }
 
-/// The storage of [`Entries`]. It holds numbers in place of names, so it can be reused.
+/// A reusable buffer of consecutive decoded entries, from which [`Entries`] borrows. It holds
+/// dictionary numbers in place of names.
 #[derive(Debug)]
 pub(super) struct Run {
     segment: Position,
@@ -51,12 +52,13 @@ impl Run {
         }
     }
 
-    /// How many entries it holds.
+    /// Returns the number of buffered entries.
     pub(super) fn len(&self) -> usize {
         self.heads.len()
     }
 
-    /// Whether it should be flushed. A run fits into the CPU cache.
+    /// Returns whether the buffered entries should be delivered now. The limit keeps them within
+    /// the CPU cache.
     pub(super) fn is_full(&self) -> bool {
         self.heads.len().max(self.changes.len()) >= 512
     }
@@ -76,7 +78,8 @@ impl Run {
         }
     }
 
-    /// Adds a record if it is an entry of changes without splits. Returns whether it is one.
+    /// Adds a record if it is an entry of changes without splits. Returns whether the record was
+    /// added.
     pub(super) fn push(&mut self, names: &mut Dictionary, record: &[u8]) -> bool {
         let start = self.changes.len();
         let Some(head) = names.decode_into(record, &mut self.changes) else {
@@ -97,7 +100,7 @@ impl<'a> Entries<'a> {
         })
     }
 
-    /// A copy without the names.
+    /// Copies the entries into an owned buffer, without the dictionary's names.
     pub(super) fn to_run(self) -> Run {
         Run {
             segment: self.segment,
@@ -106,12 +109,13 @@ impl<'a> Entries<'a> {
         }
     }
 
-    /// The bundles that have a number, by number. A segment begins with none.
+    /// Returns the bundles in the segment's dictionary so far, indexed by their numbers. The list
+    /// starts empty in each segment.
     pub(crate) const fn bundle_names(self) -> &'a [BundleId] {
         self.names.bundles
     }
 
-    /// The bundles that the entries change, with their numbers.
+    /// The bundles that the entries change, with their dictionary numbers.
     pub(crate) fn bundles(self) -> impl ExactSizeIterator<Item = (u32, &'a BundleId)> {
         let bundle = move |change: &InternedChange| (change.bundle, self.names.bundle_of(change));
         self.changes.iter().map(bundle)
@@ -119,7 +123,7 @@ impl<'a> Entries<'a> {
 }
 
 impl<'a> ReplayedEntry<'a> {
-    /// The author and epoch.
+    /// Returns the entry's author, with the leader's epoch if the entry has one.
     #[must_use]
     #[inline]
     pub fn signature(self) -> Signature<'a> {
@@ -129,14 +133,15 @@ impl<'a> ReplayedEntry<'a> {
         }
     }
 
-    /// The changes.
+    /// Returns the entry's changes in order, with borrowed names.
     pub fn changes(self) -> impl ExactSizeIterator<Item = Change<&'a BundleId, &'a BrokerId>> {
         self.changes
             .iter()
             .map(move |change| self.names.resolve(change))
     }
 
-    /// The change and the number of its bundle, if there is exactly one change.
+    /// Returns the dictionary number of the changed bundle and the change, or `None` unless the
+    /// entry has exactly one change.
     #[inline(always)]
     pub(crate) fn only_change(self) -> Option<(u32, Change<&'a BundleId, &'a BrokerId>)> {
         let [change] = self.changes else {
@@ -147,7 +152,8 @@ impl<'a> ReplayedEntry<'a> {
 }
 
 impl Replayed<'_> {
-    /// The approximate cost of reading and applying it: the number of its changes, at least 1.
+    /// Returns the approximate cost of reading and applying these records: their number of changes,
+    /// but at least 1.
     pub(super) fn weight(&self) -> usize {
         match self {
             Self::Entries(entries) => entries.changes.len().max(1),
@@ -156,7 +162,7 @@ impl Replayed<'_> {
         }
     }
 
-    /// How many entries it holds.
+    /// Returns the number of entries, which is zero for a membership record.
     pub(crate) fn entry_count(&self) -> u64 {
         match self {
             Self::Entries(entries) => entries.heads.len() as u64,
@@ -164,7 +170,7 @@ impl Replayed<'_> {
         }
     }
 
-    /// The position after it, if it begins at `position`.
+    /// Returns the position after these records, given that they begin at `position`.
     pub(crate) fn end(&self, position: Position) -> Position {
         match self {
             Self::Entries(_) => Position::new(position.get() + self.entry_count()),
@@ -172,8 +178,8 @@ impl Replayed<'_> {
         }
     }
 
-    /// The part of it that lies within a range, with its first position, if it begins at
-    /// `position`.
+    /// Returns the records that lie within `range` and the position of the first, or `None` if
+    /// there are none. `position` is where `self` begins.
     pub(crate) fn within(
         self,
         position: Position,

@@ -13,7 +13,8 @@ pub(super) struct StoredRecordV1 {
     pub(super) payload: StoredPayload,
 }
 
-/// A name that gets the next number of its kind. Stored; keep stable.
+/// The definition of a name in the dictionary, which gives it the next number of its kind. Stored;
+/// keep stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum StoredName {
     Broker(String),
@@ -26,7 +27,8 @@ pub(crate) enum StoredName {
 }
 
 impl StoredName {
-    /// An upper bound for its size: the text, and room for a tag and three numbers.
+    /// Returns an upper bound for the name's encoded size, in bytes: the text, and room for a tag
+    /// and three numbers.
     pub(super) fn bytes_max(&self) -> usize {
         let text = match self {
             Self::Broker(text) | Self::Namespace(text) => text.len(),
@@ -36,7 +38,7 @@ impl StoredName {
     }
 }
 
-/// Stored; keep stable.
+/// The serialised form of an entry or a membership record. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum StoredPayload {
     Entry(StoredEntry),
@@ -48,7 +50,7 @@ pub(super) enum StoredPayload {
     Resigned { epoch: u64 },
 }
 
-/// Stored; keep stable.
+/// The serialised form of an entry. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredEntry {
     pub(super) author: u32,
@@ -58,7 +60,7 @@ pub(super) struct StoredEntry {
     pub(super) body: StoredBody,
 }
 
-/// Stored; keep stable.
+/// The serialised form of an entry's body. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum StoredBody {
     Changes(Vec<StoredChange>),
@@ -80,7 +82,7 @@ pub(super) enum StoredBody {
     },
 }
 
-/// Stored; keep stable.
+/// The serialised form of a change of one bundle. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredChange {
     pub(super) bundle: u32,
@@ -88,7 +90,7 @@ pub(super) struct StoredChange {
     pub(super) next: Option<StoredState>,
 }
 
-/// A bundle's record. Stored, in snapshots too; keep stable.
+/// The serialised form of a bundle's record. Stored, in snapshots too; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum StoredState {
     Free,

@@ -14,7 +14,8 @@ impl Wakers {
         }
     }
 
-    /// Wakes all. They may read the log at once: hold none of its locks.
+    /// Wakes all registered readers. They may read the log at once, so the caller must hold none of
+    /// its locks.
     pub(super) fn wake(self) {
         self.0.into_iter().for_each(Waker::wake);
     }

@@ -1,4 +1,4 @@
-//! Which names of brokers the table can forget. Pure.
+//! Finds departed brokers whose sessions can be removed from the table's metadata, without I/O.
 //!
 //! The table keeps the session of every author, so changing pod names would make it grow forever. A
 //! signal removes all sessions up to a given one. That includes older brokers that still hold
@@ -14,28 +14,32 @@ use crate::ids::{Holder, SessionToken};
 use crate::table::Table;
 use std::collections::HashSet;
 
-/// Fewer names are not worth a write, or a scan of the rows.
+/// The minimum number of departed brokers that justifies a scan of the rows and a write to remove
+/// them.
 const NAMES_MIN: usize = 500;
 
-/// The most sessions to restore. Even with the longest names, their entries fit into one frame with
-/// the signal, so a crash cannot separate them.
+/// The maximum number of sessions that are added back after old sessions are removed. Even with the
+/// longest names, their entries fit into one frame with the signal, so a crash cannot separate
+/// them.
 const RESTORED_MAX: usize = 2_000;
 
 /// The sessions to remove from the table.
 pub(super) struct Departed {
-    /// The signal removes the sessions up to this one.
+    /// The newest session to remove. All older sessions are removed with it.
     pub(super) newest: SessionToken,
-    /// The sessions among them whose brokers hold bundles.
+    /// The removed sessions that must be added back, because their brokers still hold bundles.
     pub(super) restored: Vec<Holder>,
 }
 
 impl Departed {
-    /// Whether the table has gained enough names, since it had `names_before`, to search again.
+    /// Returns whether to search for departed brokers again: the table knows at least [`NAMES_MIN`]
+    /// more brokers than `names_before`.
     pub(super) fn is_search_due(table: &Table, names_before: usize) -> bool {
         table.facts().sessions.len() >= names_before + NAMES_MIN
     }
 
-    /// Finds the brokers that hold no bundle, if there are many.
+    /// Finds the brokers that hold no bundle. Returns `None` if fewer than [`NAMES_MIN`] can be
+    /// removed.
     pub(super) fn find(table: &Table) -> Option<Self> {
         // `Table::holders` would build indexes, which every later write has to maintain.
         let holders = table.rows().filter_map(|(_, row)| row.record.holder());

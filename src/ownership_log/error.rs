@@ -34,7 +34,7 @@ pub enum Error {
         "the plan expects {bundle} at {broker}, which does not own it; plan again from the current table view"
     )]
     StalePlan {
-        /// The bundle.
+        /// The bundle that the plan moves or splits.
         bundle: BundleId,
         /// The owner according to the plan.
         broker: BrokerId,
@@ -42,7 +42,7 @@ pub enum Error {
     /// A broker or a namespace has a name that deedbook uses internally.
     #[error("the name {name} is reserved; choose another one")]
     ReservedName {
-        /// The name.
+        /// The reserved name that was used.
         name: String,
     },
     /// The bundle's state does not allow an assignment, a transfer, an unload or a split.
@@ -52,7 +52,7 @@ pub enum Error {
     #[error("{bundle} cannot be split into {parts}: {reason}")]
     #[non_exhaustive]
     Unsplittable {
-        /// The bundle.
+        /// The bundle that cannot be split.
         bundle: BundleId,
         /// The requested number of parts.
         parts: u32,
@@ -83,8 +83,8 @@ impl From<OpenError> for Error {
     }
 }
 
-/// The error for a locked directory ends with the advice to open it read-only, which an
-/// `OwnershipLog` cannot do.
+/// Returns the words to append to the message for a locked directory, and nothing for other errors.
+/// That message ends with the advice to open the log read-only, which takes a `Follower`.
 const fn follower_hint(error: &OpenError) -> &'static str {
     match error {
         OpenError::Storage(storage::Error::Locked { .. }) => " with a `Follower`",

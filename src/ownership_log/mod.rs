@@ -30,7 +30,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use writer::Writer;
 
-/// What the table view made of a transition: the rows that it changed, or why it was rejected.
+/// The outcome of a transition: the rows that it changed, or why it was rejected.
 pub type Verdict = Result<Vec<RowChange>, Rejection>;
 
 /// Like a [`Verdict`], but a rejection also names the brokers that hold or expect the bundle.
@@ -338,7 +338,7 @@ impl OwnershipLog {
                 .try_for_each(|(bundle, _, to)| batch.release(bundle, to))
         });
         match written {
-            // Released programs match this variant.
+            // Programs written against earlier releases match on this variant.
             Err(Error::InvalidStep(invalid)) => Err(Error::Rejected(invalid.rejection)),
             written => written.map(drop),
         }
@@ -399,7 +399,8 @@ impl OwnershipLog {
         let mut seen = BTreeSet::new();
         for (bundle, broker) in expected {
             let is_owner = view.state(bundle) == State::Owned && view.owner(bundle) == Some(broker);
-            // By its second step, a bundle would have left its owner.
+            // A bundle may appear only once, because its first step takes it from the expected
+            // owner.
             if !is_owner || !seen.insert(bundle) {
                 return Err(Error::StalePlan {
                     bundle: bundle.clone(),

@@ -1,4 +1,4 @@
-//! Which fencing tokens a restored log has to renew. Pure.
+//! Finds the fencing tokens that a restored log has to renew, without I/O.
 //!
 //! The original log may have moved a bundle after the backup, so storage may have seen a higher
 //! token than that of the restored owner. Every token below the new log's first position is therefore
@@ -14,20 +14,22 @@ use crate::ids::{BundleId, Position};
 use crate::state::{Record, State};
 use crate::table::{Destination, Table};
 
-/// Even with the longest names, the entries for this many bundles fit into one frame. So a crash
-/// cannot separate the entries of one bundle.
+/// The maximum number of bundles whose fencing tokens are renewed in one write. Even with the
+/// longest names, their entries fit into one frame, so a crash cannot separate the entries of one
+/// bundle.
 const BATCH_BUNDLES_MAX: usize = 500;
 
-/// The bundles whose tokens are from before a restore.
+/// The bundles whose fencing tokens were issued before the log was restored, and must be renewed.
 pub(super) struct Renewal {
-    /// A split needs a single entry, but one of any size. In a batch with others, it could move the
-    /// end of a frame between their entries.
+    /// The bundles that are being split, which are renewed separately. Each needs a single entry,
+    /// but of any size, which could push a frame boundary between the entries of another bundle.
     splitting: Vec<BundleId>,
     others: Vec<BundleId>,
 }
 
 impl Renewal {
-    /// Finds the tokens below `start` that a broker has, or would get by confirming an assignment.
+    /// Finds the bundles with a fencing token below `start` that a broker holds, or would get by
+    /// confirming an assignment.
     pub(super) fn find(table: &Table, start: Position) -> Self {
         let names_broker = |record: &Record| match record {
             Record::Assigning { destination } => {
@@ -43,7 +45,7 @@ impl Renewal {
         Self { splitting, others }
     }
 
-    /// The bundles of each write.
+    /// Returns the bundles to renew, in groups that each make one write.
     pub(super) fn batches(&self) -> impl Iterator<Item = &[BundleId]> {
         let groups = [&self.others, &self.splitting].into_iter();
         groups.flat_map(|bundles| bundles.chunks(BATCH_BUNDLES_MAX))

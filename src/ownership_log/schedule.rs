@@ -1,4 +1,4 @@
-//! When an ownership log compacts itself. Pure.
+//! Decides when an ownership log compacts itself, without I/O.
 
 use super::Error;
 use crate::clock::Tick;
@@ -12,7 +12,7 @@ use std::time::Duration;
 pub(super) struct Schedule {
     pub(super) is_enabled: bool,
     opened_at: Tick,
-    /// The horizon and the rows of the newest snapshot.
+    /// The first position that the newest snapshot does not cover.
     horizon: Position,
     snapshot_rows: u64,
     last_attempt: Option<Tick>,
@@ -61,7 +61,7 @@ impl Schedule {
         self.has_new_entries || self.last_attempt.is_none_or(is_long_ago)
     }
 
-    /// Records the table that was loaded from the newest snapshot.
+    /// Records the horizon and row count of a table that was just loaded from the newest snapshot.
     pub(super) fn record_snapshot(&mut self, table: &Table) {
         self.horizon = table.next();
         self.snapshot_rows = table.row_count() as u64;

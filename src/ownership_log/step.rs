@@ -16,7 +16,7 @@ pub struct Step<'a> {
 }
 
 impl<'a> Step<'a> {
-    /// A step that applies to whatever row the bundle has when the step is appended.
+    /// Creates a step that applies to whatever row the bundle has when the step is appended.
     pub const fn new(author: &'a BrokerId, bundle: &'a BundleId, next: NextState<'a>) -> Self {
         Self {
             author,

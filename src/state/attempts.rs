@@ -1,32 +1,37 @@
-//! What decides where and whether the next attempt to open a bundle is made: the attempts that have
-//! failed or are unfinished, the brokers in a crash loop, and the stop orders of operators.
+//! Retry state: failed and unfinished attempts to open bundles, brokers in a crash loop, and
+//! pending unload or suspend commands. This state decides whether and where a bundle is retried.
 //!
-//! The table folds this next to its rows, and snapshots store it. It has no influence on
-//! whether an entry is accepted. It holds positions instead of times, and a cluster in which
-//! all handovers succeed has no records at all.
+//! The table derives this state from the log, along with its rows, and snapshots store it. It never
+//! affects whether an entry is accepted. It holds log positions instead of times, and is empty in a
+//! cluster where all handovers succeed.
 
 use super::{Row, State};
 use crate::ids::{BrokerId, BundleId, IdMap, Namespace, Position, SessionToken};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A window closes after this many failures in a row. It is part of the fold; keep it stable.
+/// The number of consecutive failures that closes a broker's window. The window works like a
+/// circuit breaker: while it is closed, placement avoids the broker. All readers of a log must
+/// agree on this number; keep it stable.
 pub(crate) const FAILURES_MAX: u32 = 3;
 
-/// The records of all bundles and brokers. All readers of a log have equal ones.
+/// The retry state of a cluster: failed and unfinished attempts to open bundles, by bundle and by
+/// broker. All readers of a log derive the same state.
 #[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attempts {
     pub(crate) bundles: IdMap<BundleId, BundleAttempts>,
     pub(crate) brokers: IdMap<BrokerId, BrokerAttempts>,
-    /// Kept until the next crash, while some bundle has a record.
+    /// The latest success of a bundle that had crashed several brokers. Cleared by the next crash,
+    /// and when `bundles` becomes empty.
     pub(crate) recovery: Option<Recovery>,
-    /// The bundles that no broker may attempt to open.
+    /// The pending unload and suspend commands. No broker may attempt to open these bundles.
     pub(crate) stop_orders: IdMap<BundleId, StopOrder>,
 }
 
-/// An operator's command that found no broker to carry it out. The first broker that may change the
-/// row does so. A suspension is the greater order, because an unload must not end one.
+/// A pending unload or suspend command, which an operator gave while no broker could carry it out.
+/// The first broker that may change the bundle's row carries it out. `Suspend` compares as greater,
+/// because an unload must not replace a suspension.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum StopOrder {
     Unload,
@@ -36,44 +41,46 @@ pub(crate) enum StopOrder {
 /// The attempts to open one bundle since the last one that succeeded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct BundleAttempts {
-    /// How many have failed and left its keys unserved.
+    /// The number of attempts that failed and left the bundle unserved.
     pub(crate) failures: u32,
-    /// How many of those took their process down.
+    /// The number of failed attempts in which the broker's process died.
     pub(crate) crashes: u32,
-    /// How many offers their destinations have refused. The keys were served meanwhile.
+    /// The number of offers of the bundle that their destinations refused. The owner kept serving
+    /// the bundle meanwhile.
     pub(crate) refusals: u32,
-    /// Where the first failed attempt began.
+    /// The log position at which the first failed attempt began.
     pub(crate) began: Position,
-    /// The brokers that did not take it, the most recent one last.
+    /// The brokers that failed to open the bundle or did not accept it, the most recent one last.
     pub(crate) tried: Vec<BrokerId>,
-    /// What is known about the current attempt, beyond its row.
+    /// The state of the current attempt, or `None` if nothing is known beyond the bundle's row.
     pub(crate) current: Option<AttemptState>,
 }
 
-/// What a row cannot show about an attempt.
+/// The progress of an attempt to open a bundle, in the cases that the bundle's row cannot show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum AttemptState {
     /// `acquire` is slow, so the broker confirms the bundle before it serves it.
     Opening,
-    /// The confirmation does not prove a success. The owner reports the outcome later.
+    /// The bundle may still fail on the broker after it has confirmed the assignment. The broker
+    /// reports the outcome later.
     Unproven,
-    /// The attempt has failed, and that is counted.
+    /// The attempt has failed, and the failure has already been counted.
     Failed,
     /// The broker gives the bundle up through no fault of its own.
     Excused,
 }
 
-/// The recent attempts of one broker.
+/// The recent failures and delays of one broker in opening bundles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct BrokerAttempts {
-    /// Whether its last `acquire` was [slow](AttemptState::Opening).
+    /// Whether the broker's last `acquire` was [slow](AttemptState::Opening).
     pub(crate) is_slow: bool,
-    /// Its longest recent session, while it is in a crash loop.
+    /// The length of the broker's longest recent session, or `None` if it is not in a crash loop.
     pub(crate) crash_loop: Option<Duration>,
     pub(crate) streaks: BTreeMap<Scope, Streak>,
 }
 
-/// The bundles that a window covers.
+/// The set of bundles over which a broker's consecutive failures are counted.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Scope {
     All,
@@ -81,19 +88,20 @@ pub(crate) enum Scope {
     Namespace(Namespace),
 }
 
-/// Failures without a success between them.
+/// A broker's consecutive failures to open the bundles of one [`Scope`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Streak {
-    /// How the last attempt failed. Failures in `prepare` do not replace the others.
+    /// How the last attempt failed. A failure in `prepare` does not overwrite one in `acquire`.
     pub(crate) kind: FailureKind,
     pub(crate) failures: u32,
-    /// How often the window has closed. Each time doubles its backoff.
+    /// How often the streak has closed the broker's window (see [`FAILURES_MAX`]). Each closing
+    /// doubles the backoff.
     pub(crate) closings: u32,
     /// The position of the last failure.
     pub(crate) last: Position,
 }
 
-/// How an attempt has failed.
+/// How an attempt to prepare or open a bundle has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum FailureKind {
     PrepareFailed,
@@ -105,19 +113,19 @@ pub(crate) enum FailureKind {
     Crashed,
 }
 
-/// A bundle that had killed several brokers was opened after all. So the cause was probably a bad
-/// release, which is gone now.
+/// Evidence that the cause of recent crashes is gone: a bundle that had crashed several brokers was
+/// opened successfully. The cause was probably a bad release of the application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Recovery {
     pub(crate) position: Position,
-    /// How many brokers had died.
+    /// The number of brokers that had died while opening the recovered bundle.
     pub(crate) crashes: u32,
-    /// How many such bundles have been opened since the last crash.
+    /// The number of bundles with several crashes that have been opened since the last crash.
     pub(crate) successes: u32,
 }
 
 impl Attempts {
-    /// Whether there are no records.
+    /// Returns whether there is no retry state for any bundle or broker.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bundles.is_empty() && self.brokers.is_empty() && self.stop_orders.is_empty()
@@ -141,8 +149,9 @@ impl Attempts {
         self.of(bundle).map_or(0, |record| record.crashes)
     }
 
-    /// Whether the cause of a bundle's crashes may be gone, because another bundle that seemed about
-    /// as deadly has been opened after `since`.
+    /// Returns whether the cause of `bundle`'s crashes may be gone. That is assumed if `bundle` has
+    /// crashed at least twice, and a bundle with at least half as many crashes (rounded down) was
+    /// opened after `since`.
     pub(crate) fn may_have_recovered(&self, bundle: &BundleId, since: Position) -> bool {
         let crashes = self.crashes(bundle);
         self.recovery.is_some_and(|recovery| {
@@ -150,13 +159,14 @@ impl Attempts {
         })
     }
 
-    /// Whether an attempt that began at this position came after a window of its broker had closed.
+    /// Returns whether the attempt that began at `began` was a trial of a failing broker: `broker`
+    /// had already failed [`FAILURES_MAX`] times in a row in a scope that includes `bundle`.
     pub(crate) fn is_probe(&self, broker: &BrokerId, bundle: &BundleId, began: Position) -> bool {
         let mut streaks = self.streaks(broker, bundle.namespace());
         streaks.any(|streak| streak.closes_window() && streak.last <= began)
     }
 
-    /// The streaks of a broker that cover a namespace.
+    /// Returns the failure streaks of `broker` whose scope includes `namespace`.
     pub(crate) fn streaks(
         &self,
         broker: &BrokerId,
@@ -183,19 +193,21 @@ impl BundleAttempts {
 
     /// Whether an attempt has failed, and no later one has got as far as a confirmation.
     pub(crate) fn is_unserved(&self, row: Option<&Row>) -> bool {
-        // After a crash, this notice precedes `acquire` instead of the confirmation.
+        // After a crash, the `Unproven` notice is written before `acquire`, and not just before the
+        // confirmation.
         let is_announced = self.crashes > 0
             && self.current == Some(AttemptState::Unproven)
             && Row::state_of(row) == State::Assigning;
         self.failures > 0 && (is_announced || !self.is_pending())
     }
 
-    /// Whether it has failed, but has never taken a process down.
+    /// Returns whether the bundle has failed to open, but has never crashed a broker.
     pub(crate) const fn has_only_errors(&self) -> bool {
         self.failures > 0 && self.crashes == 0
     }
 
-    /// Whether it has failed on several brokers, which blames the bundle instead of them.
+    /// Returns whether the bundle has failed and several brokers were tried. Further failures are
+    /// then attributed to the bundle instead of the brokers.
     pub(crate) const fn is_broken(&self) -> bool {
         self.failures > 0 && self.tried.len() > 1
     }
@@ -214,7 +226,8 @@ impl Scope {
 }
 
 impl Streak {
-    /// Whether it counts against this session of its broker. Only crashes outlast a session.
+    /// Returns whether the streak counts against the broker's session `session`. Only crashes
+    /// outlast a session.
     pub(crate) fn applies_to(&self, session: SessionToken) -> bool {
         self.kind == FailureKind::Crashed || session <= SessionToken::at(self.last)
     }
@@ -225,7 +238,7 @@ impl Streak {
 }
 
 impl FailureKind {
-    /// Whether the former owner kept serving the bundle.
+    /// Returns whether the failure happened in `prepare`, while the owner still served the bundle.
     pub(crate) const fn is_in_prepare(self) -> bool {
         matches!(self, Self::PrepareFailed | Self::PrepareHung)
     }

@@ -10,24 +10,25 @@ pub const CHANGES_MAX: usize = 1_000;
 /// The maximum number of bundles in a new namespace, and of children in one split.
 pub const PARTS_MAX: usize = 1 << 16;
 
-/// The low bits of a counter, which count the entries of one second. Stored; keep stable.
+/// The number of low bits of [`Entry::counter`] that number the entries within one second. Stored;
+/// keep stable.
 const COUNT_BITS: u32 = 20;
 
-/// The Unix times that a counter can encode: from 2004 to 4147. Authors that write no time count
-/// from 1, and stay below this range.
+/// The Unix times, in seconds, that [`Entry::counter`] can encode: from 2004 to 4147. Authors that
+/// write no time count from 1, and stay below this range.
 const TIMESTAMP_RANGE: std::ops::Range<u64> = 1 << 30..1 << 36;
 
 /// One append to the log. It is atomic and carries its author.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The broker that wrote it, and its session at that time.
+    /// The broker that wrote the entry, and its session at that time.
     pub author: Holder,
-    /// Increases with each entry of the author's session, and identifies a retried append. Brokers
-    /// encode a [timestamp](Entry::written_at) in it.
+    /// A sequence number that increases with each entry of the author's session, and identifies a
+    /// retried append. Brokers encode a [timestamp](Entry::written_at) in it.
     pub counter: u64,
     /// The leader's epoch, if the author writes as leader.
     pub epoch: Option<Epoch>,
-    /// The content.
+    /// The operation that the entry requests.
     pub body: Body,
 }
 
@@ -40,10 +41,10 @@ pub enum Body {
     CreateNamespace {
         /// The new namespace.
         namespace: Namespace,
-        /// The boundaries between its bundles; `None` for a single bundle.
+        /// The boundaries between the namespace's bundles; `None` for a single bundle.
         cuts: Option<Cuts>,
         /// The position up to which the author had read the log. An author that has not seen the
-        /// last removal must not create a namespace.
+        /// last removal of a row must not create a namespace.
         applied: Position,
     },
     /// Marks a namespace as being deleted. From then on its bundles cannot be assigned, moved or
@@ -52,13 +53,13 @@ pub enum Body {
         /// The namespace to delete.
         namespace: Namespace,
         /// The position up to which the author had read the log. An author that has not seen the
-        /// last removal may be referring to an earlier namespace of the same name.
+        /// last removal of a row may be referring to an earlier namespace of the same name.
         applied: Position,
     },
     /// Removes a namespace that is being deleted, with all its bundles, which must be free or
     /// deleted. Only the leader may write this.
     EndNamespace {
-        /// The namespace to end.
+        /// The namespace to remove.
         namespace: Namespace,
     },
     /// Announces a new leader, which starts acting once it has read this entry. Only the leader may
@@ -68,7 +69,7 @@ pub enum Body {
     /// version.
     #[doc(alias = "RaiseProtocolVersion")]
     RaiseRules {
-        /// The new version.
+        /// The new protocol version.
         version: u32,
     },
 }
@@ -80,9 +81,9 @@ pub enum Body {
 /// to `Deleted`, from the cuts in its record.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Change<Bundle = BundleId, Broker = BrokerId> {
-    /// The bundle.
+    /// The bundle to change.
     pub bundle: Bundle,
-    /// The version that the author saw; zero for an absent bundle.
+    /// The version of the bundle's row that the author saw; zero for an absent bundle.
     pub expected: Position,
     /// The new record; `None` removes the bundle.
     pub next: Option<Record<Broker>>,
@@ -91,14 +92,14 @@ pub struct Change<Bundle = BundleId, Broker = BrokerId> {
 /// The author of an entry, and whether it writes as leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Signature<'a> {
-    /// The broker and its session.
+    /// The broker that wrote the entry, and its session.
     pub author: Holder<&'a BrokerId>,
     /// The leader's epoch, if the author writes as leader.
     pub epoch: Option<Epoch>,
 }
 
 impl Entry {
-    /// The author and epoch.
+    /// Returns the entry's author, with the leader's epoch if the entry has one.
     #[must_use]
     pub fn signature(&self) -> Signature<'_> {
         Signature {
@@ -107,7 +108,7 @@ impl Entry {
         }
     }
 
-    /// Identifies a repeated append.
+    /// Returns the session and counter of the entry, by which a log detects a retried append.
     #[must_use]
     pub const fn id(&self) -> EntryId {
         EntryId {
@@ -116,8 +117,8 @@ impl Entry {
         }
     }
 
-    /// Returns the counter for a session's next entry after `last`. It includes the wall-clock
-    /// time, if known.
+    /// Returns the counter for a session's next entry after `last`. The counter encodes the
+    /// wall-clock time, if known.
     #[must_use]
     pub fn next_counter(last: u64, now: Option<UnixTime>) -> u64 {
         let seconds = now.map(UnixTime::seconds);
@@ -154,7 +155,8 @@ impl Entry {
             .then(|| UnixTime::new(seconds))
     }
 
-    /// The listed changes. Empty for an entry about a namespace or a leader.
+    /// Returns the entry's changes of bundles. The slice is empty for any body but
+    /// [`Body::Changes`].
     #[must_use]
     pub fn changes(&self) -> &[Change] {
         match &self.body {

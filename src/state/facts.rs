@@ -5,12 +5,12 @@ use super::view::Phase;
 use crate::ids::{BrokerId, Epoch, Holder, Namespace, Position, SessionToken};
 use std::collections::BTreeMap;
 
-/// Creating a namespace with this prefix and a session token removes the sessions up to that one
-/// from the [`Facts`]. Stored; keep stable.
+/// The prefix of a reserved namespace name that ends in a session token. Creating such a namespace
+/// removes all sessions up to that token from the [`Facts`]. Stored; keep stable.
 pub(crate) const FORGET_SESSIONS: &str = "deedbook-signals/forget-sessions-";
 
-/// The table's metadata: the state of the fold other than its rows. Every snapshot and the digest
-/// include all of it.
+/// The table's metadata: its namespaces, sessions, leader epoch and protocol version. Every
+/// snapshot and the digest include all of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "Metadata")]
 pub struct Facts {
@@ -21,7 +21,7 @@ pub struct Facts {
     pub sessions: BTreeMap<BrokerId, SessionToken>,
     /// The newest epoch in which a leader has written an entry.
     pub epoch: Epoch,
-    /// The position of the last accepted removal.
+    /// The position of the last accepted entry that removed a row from the table.
     pub floor: Position,
     /// The current protocol version.
     #[doc(alias = "protocol_version")]
@@ -29,7 +29,7 @@ pub struct Facts {
 }
 
 impl Default for Facts {
-    /// Before the first entry: there is no namespace, and protocol version 1 applies.
+    /// Returns the metadata of an empty log: no namespaces, and protocol version 1.
     fn default() -> Self {
         Self {
             namespaces: BTreeMap::new(),

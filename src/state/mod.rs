@@ -38,8 +38,8 @@
 //!
 //! # Protocol version 2
 //!
-//! It adds changes that version 1 rejects. In the first row the bundle stays owned and gets an
-//! [`Offer`]. The second row withdraws an offer, and the third aborts a split.
+//! Version 2 adds changes that version 1 rejects. In the first row the bundle stays owned and gets
+//! an [`Offer`]. The second row withdraws an offer, and the third aborts a split.
 //!
 //! | from | to | by | conditions |
 //! | --- | --- | --- | --- |
@@ -92,8 +92,8 @@ pub use view::{COVERING_MAX, Phase, View};
 #[doc(hidden)]
 pub use crate::pulsar::rules as pulsar;
 
-/// The newest protocol version that this library supports. It does not read a log that requires a
-/// newer one.
+/// The newest protocol version that this library supports. The library does not read a log that
+/// requires a newer one.
 #[doc(alias = "PROTOCOL_VERSION")]
 pub const RULES_VERSION: u32 = 2;
 

@@ -11,20 +11,20 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Offer {
-    /// Another broker is preparing to serve it.
+    /// Another broker is preparing to serve the bundle.
     Transfer {
-        /// That broker.
+        /// The broker to which the bundle is offered.
         destination: BrokerId,
     },
-    /// Its owner is preparing to merge it with the next bundle.
+    /// The owner is preparing to merge the bundle with its right neighbour.
     Merge {
-        /// That bundle.
+        /// The adjacent bundle with the higher keys, which is the other part of the merge.
         right: BundleId,
     },
 }
 
 impl Offer {
-    /// The broker that is preparing to serve the bundle, unless that is its owner.
+    /// Returns the broker to which the bundle is offered, or `None` for a merge.
     #[must_use]
     pub const fn destination(&self) -> Option<&BrokerId> {
         match self {
@@ -43,7 +43,7 @@ impl fmt::Display for Offer {
     }
 }
 
-/// The same change for both parts of a merge.
+/// Builds the two changes of a merge entry, which set both `parts` to the record `next`.
 pub(crate) fn merge_changes(parts: [(&BundleId, &Row); 2], next: &Record) -> Vec<Change> {
     let change = |(bundle, row): (&BundleId, &Row)| Change {
         bundle: bundle.clone(),

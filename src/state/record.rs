@@ -7,19 +7,20 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[doc(alias("ServiceUnitState"))]
 pub enum State {
-    /// Absent: not created yet, or removed.
+    /// The bundle has no row: it has not been created yet, or has been removed.
     Init,
-    /// No broker owns it.
+    /// No broker owns the bundle.
     Free,
-    /// A destination was chosen but has not accepted it yet. No broker holds it.
+    /// The next owner has been chosen, but has not confirmed the assignment yet. No broker holds
+    /// the bundle.
     Assigning,
-    /// A broker serves it.
+    /// A broker owns and serves the bundle.
     Owned,
-    /// Its owner is releasing it.
+    /// The owner is releasing the bundle, for a transfer or an unload.
     Releasing,
-    /// Its owner is splitting it.
+    /// The owner is splitting the bundle into smaller ones.
     Splitting,
-    /// Split or merged. Other bundles have its keys.
+    /// The bundle was split or merged, so other bundles have its keys.
     Deleted,
 }
 
@@ -35,13 +36,13 @@ impl State {
         Self::Deleted,
     ];
 
-    /// Whether a change is in progress.
+    /// Returns whether the state is transitional: `Assigning`, `Releasing` or `Splitting`.
     #[must_use]
     pub const fn is_in_flight(self) -> bool {
         matches!(self, Self::Assigning | Self::Releasing | Self::Splitting)
     }
 
-    /// Whether a broker serves it or is about to.
+    /// Returns whether the state is `Owned` or [in flight](Self::is_in_flight).
     #[must_use]
     pub const fn is_active(self) -> bool {
         self.is_in_flight() || matches!(self, Self::Owned)
@@ -54,7 +55,7 @@ impl fmt::Display for State {
     }
 }
 
-/// A state together with its data.
+/// The state of a bundle, together with the data of that state, such as its owner or destination.
 ///
 /// An absent bundle has no record. The *holder* is the session that may still use the resources of
 /// the bundle: the owner in `Owned`, the source in `Releasing` and `Splitting`. `Assigning` has no
@@ -62,34 +63,36 @@ impl fmt::Display for State {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 #[doc(alias("ServiceUnitStateData"))]
 pub enum Record<Broker = BrokerId> {
-    /// No broker owns it.
+    /// No broker owns the bundle.
     Free,
-    /// Assigned to a broker, which owns it after confirming that in the log.
+    /// The bundle is assigned to a broker, which becomes its owner by confirming that in the log.
     Assigning {
-        /// The broker that is going to own it.
+        /// The broker that is going to own the bundle.
         destination: Broker,
     },
-    /// A broker serves it.
+    /// A broker owns and serves the bundle.
     Owned {
         /// The broker, with the session in which it took the bundle.
         owner: Holder<Broker>,
     },
-    /// The source is releasing it. It then goes to the destination, or becomes free.
+    /// The owner, `source`, is releasing the bundle, which then goes to `destination` or becomes
+    /// free.
     Releasing {
-        /// The session that served it.
+        /// The broker session that has served the bundle and is releasing it.
         source: Holder<Broker>,
         /// The next owner; `None` if the bundle becomes free.
         destination: Option<Broker>,
     },
-    /// The source splits it and will own its children.
+    /// The owner, `source`, is splitting the bundle, and will own its children.
     Splitting {
-        /// The session that serves it during the split. `None` if that broker is gone and no live
-        /// broker can replace it.
+        /// The session that serves the bundle during the split. `None` if that broker is gone and
+        /// no live broker can replace it.
         source: Option<Holder<Broker>>,
-        /// The boundaries between its children. They never change.
+        /// The boundaries between the bundle's children. They cannot change once the split has
+        /// begun.
         cuts: Cuts,
     },
-    /// Split or merged. Other bundles have its keys.
+    /// The bundle was split or merged, so other bundles have its keys.
     Deleted,
 }
 
@@ -130,7 +133,7 @@ impl<Broker> Record<Broker> {
 }
 
 impl<Broker> Record<Broker> {
-    /// The same record, with each broker's name replaced by the result of `name`.
+    /// Returns a copy of the record, with each broker's name replaced by the result of `name`.
     #[inline(always)]
     pub(crate) fn map<'a, Other>(
         &'a self,
@@ -161,8 +164,8 @@ impl<Broker> Record<Broker> {
 }
 
 impl Record {
-    /// Overwrites this record with `next`. Most transitions keep a name, which is moved instead of
-    /// cloned.
+    /// Overwrites this record with `next`. Most transitions keep a broker's name, which is moved
+    /// instead of cloned.
     #[inline(always)]
     pub(super) fn assign(&mut self, next: &Record<&BrokerId>) {
         let (mut first, mut second) = match std::mem::replace(self, Self::Free) {
@@ -219,7 +222,7 @@ impl fmt::Display for Record {
 /// A record in the table, with its version and the owner's fencing token.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Row {
-    /// The state, with its data.
+    /// The bundle's state, with its owner or destination.
     pub record: Record,
     /// The position of the entry that wrote the record.
     pub version: Position,
@@ -229,26 +232,27 @@ pub struct Row {
 }
 
 impl Row {
-    /// The state of a row that may be absent.
+    /// Returns the state of `row`, or [`State::Init`] if there is no row.
     #[must_use]
     pub fn state_of(row: Option<&Self>) -> State {
         row.map_or(State::Init, |row| row.record.state())
     }
 
-    /// Whether this session serves the bundle: it owns the bundle, or it owns and splits it.
+    /// Returns whether `session` serves the bundle: the row is `Owned` or `Splitting`, and names
+    /// that session. Returns `false` for `None`.
     #[must_use]
     pub fn is_served_by(&self, session: Option<&Holder>) -> bool {
         let holds = session.is_some() && self.record.holder() == session;
         holds && matches!(self.record.state(), State::Owned | State::Splitting)
     }
 
-    /// Whether the entry that chose its holder is its last change, so that the log has no evidence
-    /// that the holder has ever served it.
+    /// Returns whether the row has not changed since its holder was chosen. The log then has no
+    /// evidence that the holder has ever served the bundle.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.fence == Fence::at(self.version)
     }
 
-    /// The position of the entry that chose its owner.
+    /// Returns the position of the entry that chose the bundle's owner.
     pub(crate) const fn chosen_at(&self) -> Position {
         Position::new(self.fence.get())
     }

@@ -11,17 +11,18 @@ pub enum Rejection {
     /// The author had not seen the bundle's latest change.
     #[error("{bundle} was last changed at {found}, not at {expected}")]
     StaleVersion {
-        /// The bundle.
+        /// The bundle that the entry tried to change.
         bundle: BundleId,
-        /// The version that the author saw.
+        /// The version of the bundle's row that the author saw.
         expected: Position,
-        /// The current version.
+        /// The current version of the bundle's row.
         found: Position,
     },
-    /// This transition does not exist for this kind of entry.
+    /// The rules have no transition between the two states. Entries with a leader's epoch have
+    /// different transitions than ordinary ones.
     #[error("{bundle} cannot go from {from} to {to}{}", if *.forced { " by force" } else { "" })]
     InvalidTransition {
-        /// The bundle.
+        /// The bundle that the entry tried to change.
         bundle: BundleId,
         /// The current state.
         from: State,
@@ -33,23 +34,23 @@ pub enum Rejection {
     /// The transition exists, but this author may not make it.
     #[error("{bundle} can be changed in this way only by {}", expected_author(*.needed))]
     WrongAuthor {
-        /// The bundle.
+        /// The bundle that the entry tried to change.
         bundle: BundleId,
-        /// Who may make it.
+        /// Who may make the transition.
         needed: By,
     },
     /// The new record violates a condition of the transition.
     #[error("{bundle} {}", violation(*.term))]
     TermBroken {
-        /// The bundle.
+        /// The bundle that the entry tried to change.
         bundle: BundleId,
-        /// The condition.
+        /// The violated condition.
         term: Term,
     },
     /// The cuts do not partition the bundle.
     #[error("the cuts do not partition {bundle}")]
     NotAPartition {
-        /// The bundle.
+        /// The bundle that the entry tried to divide.
         bundle: BundleId,
     },
     /// A newer session of the author's broker has already written entries.
@@ -59,7 +60,7 @@ pub enum Rejection {
         broker: BrokerId,
         /// The author's session.
         session: SessionToken,
-        /// The newest session so far.
+        /// The broker's newest session that has written an entry.
         highest: SessionToken,
     },
     /// A newer leader has already written entries.
@@ -67,85 +68,88 @@ pub enum Rejection {
     StaleEpoch {
         /// The author's epoch.
         epoch: Epoch,
-        /// The newest epoch so far.
+        /// The newest epoch in which a leader has written an entry.
         highest: Epoch,
     },
     /// Only a leader may write this entry, and it has no epoch.
     #[error("only a leader may write this, but the entry has no epoch")]
     NoEpoch,
-    /// Existing bundles hold some of the keys.
+    /// The entry tried to create a bundle whose keys belong to existing bundles.
     #[error("its keys belong to {} already", list(.bundles))]
     Overlaps {
-        /// The existing bundles.
+        /// The existing bundles that overlap the new one.
         bundles: Vec<BundleId>,
     },
     /// The entry changes the same bundle twice.
     #[error("the entry changes {bundle} twice")]
     DuplicateBundle {
-        /// The bundle.
+        /// The bundle that is changed twice.
         bundle: BundleId,
     },
     /// The entry has no changes, or more than [`CHANGES_MAX`](super::CHANGES_MAX).
     #[error("an entry holds 1 to {max} changes, not {count}", max = super::CHANGES_MAX)]
     ChangeCount {
-        /// How many changes it has.
+        /// The number of changes in the entry.
         count: usize,
     },
     /// The namespace is being deleted.
     #[error("{namespace} is being deleted")]
     NamespaceBeingDeleted {
-        /// The namespace.
+        /// The namespace that is being deleted.
         namespace: Namespace,
     },
-    /// The namespace exists.
+    /// The namespace cannot be created, because it already exists.
     #[error("{namespace} exists already")]
     NamespaceExists {
-        /// The namespace.
+        /// The namespace that the entry tried to create.
         namespace: Namespace,
     },
     /// The namespace does not exist.
     #[error("there is no namespace {namespace}")]
     UnknownNamespace {
-        /// The namespace.
+        /// The namespace that was not found.
         namespace: Namespace,
     },
     /// The namespace cannot be removed: it is not marked for deletion.
     #[error("{namespace} is not being deleted")]
     NamespaceNotMarked {
-        /// The namespace.
+        /// The namespace that the entry tried to remove.
         namespace: Namespace,
     },
     /// The namespace cannot be removed: some of its bundles are still in use.
     #[error("{namespace} cannot be removed while {bundle} is {state}")]
     NamespaceInUse {
-        /// The namespace.
+        /// The namespace that the entry tried to remove.
         namespace: Namespace,
         /// The first bundle that is neither free nor deleted.
         bundle: BundleId,
-        /// Its state.
+        /// The state of the bundle that is still in use.
         state: State,
     },
-    /// The author of a creation or deletion had not read the last removal.
+    /// The entry creates or deletes a namespace, but its author had not read the last entry that
+    /// removed a row. The author may therefore have missed the removal of that namespace.
     #[error("the author had read up to {applied}; the last removal is at {floor}")]
     StaleView {
         /// The position up to which the author had read the log.
         applied: Position,
-        /// The position of the last removal.
+        /// The position of the last accepted entry that removed a row.
         floor: Position,
     },
-    /// The protocol version is already this one or a newer one.
+    /// The entry tried to raise the protocol version, but the log already has that version or a
+    /// newer one.
     #[doc(alias = "ProtocolVersionNotNewer")]
     #[error("cannot raise the protocol version to {version}: it is already {current}")]
     RulesNotNewer {
-        /// The requested version.
+        /// The requested protocol version.
         version: u32,
-        /// The version that applies.
+        /// The log's current protocol version.
         current: u32,
     },
 }
 
 impl Rejection {
-    /// A short, stable name, for counters and reports.
+    /// Returns a short, stable name for the reason, such as `stale_version`, for metrics and
+    /// reports.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

@@ -1,8 +1,8 @@
 //! Decides whether an entry is accepted, and what it changes. The table, the compactor and the
 //! protocol all use this rule.
 //!
-//! It is pure: the result depends on the earlier entries and on this one, never on clocks or on
-//! which brokers are alive.
+//! The rule is pure: the result depends on the earlier entries and on this one, never on clocks or
+//! on which brokers are alive.
 
 use super::OFFERS_SINCE;
 use super::effect::{Accepted, Fact, Verdict};
@@ -22,7 +22,7 @@ use std::borrow::Borrow;
 ///
 /// # Errors
 ///
-/// The [`Rejection`] if the entry changes nothing.
+/// Returns the reason if the entry is rejected, in which case it changes no row.
 #[doc(alias("ServiceUnitStateDataConflictResolver"))]
 pub fn resolve_entry(view: &impl View, position: Position, entry: &Entry) -> Verdict {
     let mut resolved = Resolved::default();
@@ -112,7 +112,7 @@ fn check_author(view: &impl View, signature: Signature<'_>) -> Result<(), Reject
     }
 }
 
-/// The epoch of an entry that needs one.
+/// Returns the entry's epoch, or [`Rejection::NoEpoch`] if its author did not write as leader.
 fn require_epoch(entry: &Entry) -> Result<Epoch, Rejection> {
     entry.epoch.ok_or(Rejection::NoEpoch)
 }
@@ -224,15 +224,16 @@ fn keep_row_if_offer(current: &Row, after: Row) -> Row {
     }
 }
 
-/// What an entry of a merge adds to the changes of its two parts.
+/// The additional effect of a merge entry, beyond changing its two bundles: a merge offer, or the
+/// creation of the merged bundle.
 enum Merge {
     Offered { left: BundleId, right: BundleId },
     Done { merged: BundleId, owner: Holder },
 }
 
 impl Merge {
-    /// Recognises a merge. It has no record of its own: it is an entry that makes the same change
-    /// to two adjacent bundles with the same owner.
+    /// Recognises a merge. A merge has no record of its own: it is an entry that makes the same
+    /// change to two adjacent bundles with the same owner.
     fn detect(
         view: &impl View,
         changes: &[Change<impl Borrow<BundleId>, impl Borrow<BrokerId>>],

@@ -52,7 +52,7 @@ pub enum Term {
     ChildrenAreBorn,
 }
 
-/// One row of the table.
+/// An allowed transition of a bundle: its two states, who may make it, and its conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// The current state.
@@ -61,11 +61,11 @@ pub struct Rule {
     pub to: State,
     /// Who may make the transition.
     pub by: By,
-    /// The conditions.
+    /// The conditions that the change must meet.
     pub terms: &'static [Term],
 }
 
-/// Shortens the table below.
+/// Builds a [`Rule`] from positional arguments, to keep the tables of rules short.
 const fn rule(from: State, to: State, by: By, terms: &'static [Term]) -> Rule {
     Rule {
         from,
@@ -82,7 +82,7 @@ use Term::{
     NamespaceStaysIfDestination, NobodyWaits,
 };
 
-/// The ordinary transitions.
+/// The transitions that an entry without a leader's epoch may make, since protocol version 1.
 pub const ORDINARY: &[Rule] = &[
     rule(Free, Assigning, By::Anyone, &[NamespaceStays]),
     rule(Assigning, Owned, By::Destination, &[HolderIsAuthor]),
@@ -170,7 +170,7 @@ pub const MERGES: &[Rule] = &[
     rule(Owned, Deleted, By::Source, &[NamespaceStays]),
 ];
 
-/// The rule for a transition, if it exists.
+/// Returns the rule of `table` for the transition between two states, or `None` if it has none.
 #[must_use]
 pub fn find(table: &'static [Rule], from: State, to: State) -> Option<&'static Rule> {
     table.iter().find(|rule| rule.from == from && rule.to == to)
@@ -207,7 +207,7 @@ impl fmt::Display for Term {
     }
 }
 
-/// The tables of version 1 in Markdown, for the documentation.
+/// Renders the transitions of protocol version 1 as a Markdown table, for the documentation.
 #[must_use]
 pub fn to_markdown() -> String {
     markdown(&[ORDINARY, FORCED])

@@ -17,8 +17,8 @@ pub trait View {
     }
     /// The phase of a namespace, or `None` if it does not exist.
     fn namespace(&self, namespace: &Namespace) -> Option<Phase>;
-    /// The bundles that hold keys of this one, in order, at most [`COVERING_MAX`] of them.
-    /// `Deleted` bundles hold no keys.
+    /// Returns the bundles whose keys overlap those of `bundle`, in key order, and at most
+    /// [`COVERING_MAX`] of them. `Deleted` bundles hold no keys.
     fn covering(&self, bundle: &BundleId) -> Vec<BundleId>;
     /// All rows of a namespace.
     fn rows_of<'a>(
@@ -29,7 +29,7 @@ pub trait View {
     fn session_of(&self, broker: &BrokerId) -> Option<SessionToken>;
     /// The newest epoch in which a leader has written an entry.
     fn epoch(&self) -> Epoch;
-    /// The position of the last accepted removal.
+    /// Returns the position of the last accepted entry that removed a row.
     fn floor(&self) -> Position;
     /// The current protocol version.
     fn rules_version(&self) -> u32;
@@ -38,8 +38,8 @@ pub trait View {
 /// The lifecycle phase of a namespace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// Its bundles can be assigned, moved and split.
+    /// The namespace's bundles can be assigned, moved and split.
     Live,
-    /// It is marked for deletion. Its bundles can only be released.
+    /// The namespace is marked for deletion, so its bundles can only be released.
     BeingDeleted,
 }

@@ -1,4 +1,4 @@
-//! Folds changes and [notices](Notice) into the table's [`Attempts`].
+//! Derives the table's retry state, [`Attempts`], from changes and [notices](Notice).
 //!
 //! | the log shows | it means |
 //! | --- | --- |
@@ -19,19 +19,19 @@ use crate::state::{
 use std::borrow::Borrow;
 use std::time::Duration;
 
-/// The most brokers that a bundle's record lists, and the most streaks of one broker. The oldest
-/// is dropped first.
+/// The maximum number of tried brokers recorded for a bundle, and of failure streaks for a broker.
+/// The oldest is dropped first.
 const LIST_MAX: usize = 256;
 
-/// The attempts of a table, and the rules that change them.
+/// A table's retry state, with the methods that update it for each entry.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AttemptFold {
     pub(super) attempts: Attempts,
-    /// No record of a broker has changed after this position.
+    /// The position at which the retry state of some broker may last have changed.
     pub(super) brokers_changed: Position,
 }
 
-/// What is known about a change besides its rows.
+/// The context of a row change: the entry's position and author, and its effect on offers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cause<'a> {
     pub(super) position: Position,
@@ -41,7 +41,7 @@ pub(super) struct Cause<'a> {
     pub(super) makes_offer: bool,
 }
 
-/// An attempt of one broker at one bundle, which ends at `ended`.
+/// One broker's attempt to open one bundle, with the log positions at which it began and ended.
 #[derive(Clone, Copy, Debug)]
 struct Attempt<'a> {
     bundle: &'a BundleId,
@@ -51,8 +51,8 @@ struct Attempt<'a> {
 }
 
 impl AttemptFold {
-    /// Whether a change certainly leaves the attempts as they are. The caller has to rule out
-    /// notices, splits, withdrawn offers and the offer `opening`.
+    /// Returns `true` if changing `row` to `next` cannot affect the retry state. The caller has to
+    /// rule out notices, splits, withdrawn offers and the offer `opening`.
     #[inline]
     pub(super) fn ignores(
         &self,
@@ -74,7 +74,7 @@ impl AttemptFold {
                     && !attempts.brokers.contains_key(author))
     }
 
-    /// Folds an accepted change of an existing row.
+    /// Updates the retry state for an accepted change of an existing row.
     pub(super) fn on_change(
         &mut self,
         bundle: &BundleId,
@@ -145,7 +145,8 @@ impl AttemptFold {
         }
     }
 
-    /// Folds a change of a rejected entry. `row` is the row of its bundle.
+    /// Updates the retry state for a change in a rejected entry, which may be a notice or an
+    /// operator's request. `row` is the row of its bundle.
     pub(super) fn on_rejected(
         &mut self,
         position: Position,
@@ -225,8 +226,8 @@ impl AttemptFold {
         }
     }
 
-    /// A broker has begun a new session, perhaps with a better release. A crash is still held
-    /// against it, because every crash is followed by a new session.
+    /// Clears the failure streaks of a broker that has begun a new session, since it may now run a
+    /// fixed release. Streaks of crashes remain, because every crash is followed by a new session.
     pub(super) fn on_new_session(&mut self, position: Position, author: &Holder) {
         if self.attempts.brokers.contains_key(&author.broker) {
             self.update_broker(&author.broker, position, |record| {
@@ -260,7 +261,7 @@ impl AttemptFold {
         }
     }
 
-    /// Records the count of crashes that a row shows while it waits for the leader.
+    /// Copies the crash count from the row of an unassigned bundle into the bundle's retry state.
     #[inline]
     pub(super) fn copy_crash_count(&mut self, bundle: &BundleId, row: &Row) {
         if let Some(crashes) = crash_count(&row.record) {
@@ -270,8 +271,8 @@ impl AttemptFold {
         }
     }
 
-    /// An order ends when it is carried out, or when a broker of a release that does not know such
-    /// orders has opened the bundle.
+    /// Removes a bundle's pending unload or suspend command once it is carried out, or once the
+    /// bundle is opened by a broker whose release does not support such commands.
     fn end_stop_order(&mut self, bundle: &BundleId, before: &Row, after: &Row) {
         if self.attempts.stop_orders.is_empty() {
             return;
@@ -283,7 +284,8 @@ impl AttemptFold {
         }
     }
 
-    /// An assignment has gone to another destination.
+    /// Records the outcome of an attempt whose assignment went to another destination before it was
+    /// confirmed.
     fn on_reassigned(&mut self, attempt: Attempt<'_>, has_crashed: bool, cause: Cause<'_>) {
         if has_crashed {
             self.fail(attempt, FailureKind::Crashed);
@@ -300,7 +302,7 @@ impl AttemptFold {
         }
     }
 
-    /// The offer that was made at `offered` is withdrawn or replaced.
+    /// Updates the retry state when the offer made at position `offered` is withdrawn or replaced.
     fn on_offer_ended(&mut self, ownership: Attempt<'_>, offered: Position, cause: Cause<'_>) {
         let bundle = ownership.bundle;
         let is_withdrawn_by = |broker| cause.author.broker == broker && !cause.makes_offer;
@@ -329,7 +331,7 @@ impl AttemptFold {
         }
     }
 
-    /// The owner has to release the bundle.
+    /// Updates the retry state when a bundle changes from `Owned` to `Releasing`.
     fn on_releasing(&mut self, ownership: Attempt<'_>, cause: Cause<'_>) {
         let bundle = ownership.bundle;
         let author = cause.author.broker;
@@ -366,7 +368,8 @@ impl AttemptFold {
         }
         let was_slow = self.attempts.current(attempt.bundle) == Some(AttemptState::Opening);
         let crashes = self.attempts.crashes(attempt.bundle);
-        // One crash says nothing: it hits all bundles that are opened beside its cause.
+        // A single crash is no evidence against a bundle, because it is counted for all bundles
+        // that the broker was opening at the time.
         if crashes > 1 {
             let earlier = self
                 .attempts
@@ -380,8 +383,8 @@ impl AttemptFold {
         }
         self.forget(attempt.bundle);
 
-        // Streaks in other namespaces can remain for long. Readers must not be sent to compare them
-        // after every success.
+        // Streaks in other namespaces can remain for long. Leave `brokers_changed` alone unless
+        // this success matters, or readers would compare the streaks again after every success.
         let is_affected = self
             .attempts
             .brokers
@@ -441,7 +444,8 @@ impl AttemptFold {
         }
     }
 
-    /// Adds a failure to the streaks of its broker.
+    /// Counts a failed attempt against its broker, in the streak of each scope that includes the
+    /// bundle.
     fn blame(&mut self, attempt: Attempt<'_>, kind: FailureKind) {
         self.update_broker(attempt.broker, attempt.ended, |record| {
             for scope in Scope::covering(attempt.bundle.namespace()) {
@@ -561,7 +565,8 @@ pub(crate) fn is_stopped(record: &Record) -> bool {
 }
 
 impl StopOrder {
-    /// Where it sends its bundle. An unloaded bundle has no destination.
+    /// Returns the destination that carries out the order: the reserved name for suspended bundles,
+    /// or `None` for an unload.
     pub(crate) fn destination(self) -> Option<BrokerId> {
         match self {
             Self::Unload => None,

@@ -6,7 +6,7 @@ use crate::ids::BrokerId;
 use crate::state::{Change, Entry, Rejection};
 use std::borrow::Borrow;
 
-/// How an entry is counted and shown.
+/// The outcome of an entry as statistics and listings report it: accepted, rejected, or a notice.
 ///
 /// Notices are stored as entries that the rules reject, so that every release keeps the same rows.
 /// An error in [`Applied::outcome`] therefore does not always mean a conflict.

@@ -18,7 +18,7 @@
 use crate::ids::Position;
 use crate::log::{Limits, Member, Payload, Replayed, TailItem};
 
-/// Checks the items of a feed's tails.
+/// Detects missing records by checking that a log's tail returns consecutive positions.
 #[derive(Debug, Default)]
 pub(super) struct Continuity {
     state: State,
@@ -29,21 +29,21 @@ pub(super) struct Continuity {
 /// What the next item of one tail must be.
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
-    /// The log may have gaps.
+    /// Positions are not checked, for example because the log may legitimately have gaps.
     #[default]
     Unchecked,
     /// The first record may have any position.
     AnyStart,
     /// The next record must have this position.
     Expects(Position),
-    /// Nothing more of the tail may be used.
+    /// The tail has skipped records, so none of its further items may be used.
     Broken(Break),
 }
 
-/// Why a tail must be replaced.
+/// A discontinuity in the positions that a tail returned, after which the tail must be reopened.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Break {
-    /// It begins at this position instead of 1, which may be correct.
+    /// The tail begins at this position instead of 1, which may be correct.
     LateStart(Position),
     /// Records are missing.
     Gap { expected: Position, found: Position },
@@ -55,7 +55,8 @@ impl Continuity {
         matches!(self.state, State::Broken(_))
     }
 
-    /// Returns the break of the current tail, and stops checking that tail.
+    /// Returns the discontinuity found in the current tail, if any, and then stops checking that
+    /// tail.
     #[inline]
     pub(super) fn take_break(&mut self) -> Option<Break> {
         let State::Broken(found) = self.state else {
@@ -90,7 +91,8 @@ impl Continuity {
         }
     }
 
-    /// The same for the records that begin at `position`.
+    /// Notes that the tail has returned the records that begin at `position`. Returns `false` if
+    /// records before them are missing.
     #[inline]
     pub(super) fn admit(&mut self, position: Position, replayed: Replayed<'_>) -> bool {
         // Only the log in files replays runs of entries, and it reports lost first records itself.

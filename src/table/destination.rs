@@ -13,13 +13,13 @@ const PREFIX: &str = "deedbook-signals:";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Destination<'a> {
-    /// A broker.
+    /// The bundle is going to this real broker.
     Broker(&'a BrokerId),
     /// An offer that moves nothing. The owner withdraws it as soon as it serves the bundle, which
     /// tells other brokers that its hooks have ended.
     Probe,
     /// A probe that the owner sends itself when it confirms the bundle before `acquire` has ended.
-    /// If it dies before it withdraws this one, the bundle may be the cause.
+    /// If it dies before it withdraws the probe, the bundle may be the cause.
     Opening,
     /// The bundle must be served, and waits for the leader to choose a broker.
     Unassigned {
@@ -31,7 +31,8 @@ pub enum Destination<'a> {
 }
 
 impl<'a> Destination<'a> {
-    /// The bundle waits for the leader, without a delay.
+    /// The destination of a bundle that waits for the leader and has crashed no broker, so that no
+    /// backoff applies.
     pub const UNASSIGNED: Self = Self::Unassigned { crashes: 0 };
 
     /// Decodes a stored destination.
@@ -52,10 +53,10 @@ impl<'a> Destination<'a> {
         }
     }
 
-    /// The name under which it is stored.
+    /// Returns the broker name, real or reserved, under which the log stores this destination.
     #[must_use]
     pub fn name(self) -> BrokerId {
-        // A full stop needs this name for every bundle.
+        // A shutdown of the whole cluster needs this name for every bundle.
         static UNASSIGNED: LazyLock<BrokerId> = LazyLock::new(|| reserved("unassigned"));
         match self {
             Self::Broker(broker) => broker.clone(),
@@ -67,7 +68,8 @@ impl<'a> Destination<'a> {
         }
     }
 
-    /// Whether it is an offer that the owner withdraws once it serves the bundle.
+    /// Returns whether the destination marks a probe: an offer that the owner withdraws once it
+    /// serves the bundle.
     #[must_use]
     pub const fn is_probe(self) -> bool {
         matches!(self, Self::Probe | Self::Opening)

@@ -12,7 +12,8 @@ use std::hash::{Hash, Hasher};
 pub struct Digest(u128);
 
 impl Digest {
-    /// Adds items in any order. The result is comparable only within one process.
+    /// Returns the digest extended by `items`, whose order does not matter. The result is
+    /// comparable only within one process.
     #[cfg(feature = "sim")]
     pub(super) fn with(self, items: impl IntoIterator<Item = impl Hash>) -> Self {
         let hashes = items.into_iter().map(|item| {

@@ -14,39 +14,39 @@ pub enum Error {
         "the log uses protocol version {version}, but this library supports only {known}; upgrade to read further"
     )]
     NewerRules {
-        /// The version in force.
+        /// The protocol version that the log requires.
         version: u32,
-        /// The newest version known.
+        /// The newest protocol version that this library supports.
         known: u32,
     },
     /// A snapshot has two rows for one bundle.
     #[error("the snapshot has {bundle} twice")]
     Twice {
-        /// The bundle.
+        /// The bundle that has two rows.
         bundle: BundleId,
     },
     /// A snapshot has a row in a namespace that it does not list.
     #[error("the snapshot has {bundle}, but not its namespace")]
     Stray {
-        /// The bundle.
+        /// The bundle whose namespace is missing.
         bundle: BundleId,
     },
     /// A snapshot has an offer for a bundle that cannot have one.
     #[error("the snapshot has an offer for {bundle}, which cannot have one")]
     StrayOffer {
-        /// The bundle.
+        /// The bundle that has the invalid offer.
         bundle: BundleId,
     },
     /// A snapshot has failed attempts for a bundle that does not have to be served.
     #[error("the snapshot has failed attempts for {bundle}, which is not in service")]
     StrayAttempts {
-        /// The bundle.
+        /// The bundle for which failed attempts are recorded.
         bundle: BundleId,
     },
     /// A row of a snapshot has a version at or after the snapshot's horizon.
     #[error("the snapshot has {bundle} with a version beyond its horizon")]
     FromTheFuture {
-        /// The bundle.
+        /// The bundle whose version is too high.
         bundle: BundleId,
     },
     /// The bundles of a namespace overlap or leave a gap.
@@ -54,7 +54,7 @@ pub enum Error {
         "the bundles of {namespace} do not partition its key space: gap or overlap at {key:#010x}"
     )]
     NotWhole {
-        /// The namespace.
+        /// The namespace that has the gap or overlap.
         namespace: Namespace,
         /// The first key that belongs to no bundle or to two.
         key: u32,

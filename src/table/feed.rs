@@ -1,9 +1,9 @@
 //! Reads a log for a table: snapshots where entries were trimmed, entries everywhere else.
 //!
-//! In a long replay, a second thread reads and decodes while the caller folds. The thread lives for
-//! only one call of `Feed::replay`, so nothing runs between the steps of a compaction, and
-//! simulations stay deterministic. A broker's compactor does not use it on a machine with two
-//! cores, where it would delay appends.
+//! In a long replay, a second thread reads and decodes while the caller applies the entries. The
+//! thread lives for only one call of `Feed::replay`, so nothing runs between the steps of a
+//! compaction, and simulations stay deterministic. A broker's compactor does not use it on a
+//! machine with two cores, where it would delay appends.
 
 use super::continuity::{Break, Continuity};
 use super::error::Error;
@@ -79,7 +79,8 @@ impl Table {
         Ok(self.seal_snapshot(writer)?.commit()?)
     }
 
-    /// Writes what precedes the rows of a snapshot.
+    /// Starts a snapshot of this table with its metadata and retry state, and returns the writer
+    /// for the rows.
     pub(crate) fn begin_snapshot(
         &self,
         sink: Box<dyn SnapshotSink>,
@@ -91,7 +92,7 @@ impl Table {
         Ok(writer)
     }
 
-    /// Writes what follows the rows of a snapshot.
+    /// Completes a snapshot whose rows are written: adds the offers, and seals it for the commit.
     pub(crate) fn seal_snapshot(
         &self,
         mut writer: Writer,
@@ -114,22 +115,24 @@ pub enum FeedItem {
 /// Reads a log from a given position and follows it, falling back to snapshots where entries were
 /// trimmed.
 ///
-/// If a [contiguous](crate::log::Limits::contiguous) log skips records, it also continues from a
-/// snapshot. If none covers them, it fails with [`ReadError::Gap`].
+/// If a [contiguous](crate::log::Limits::contiguous) log skips records, the feed also continues
+/// from a snapshot. If none covers them, it fails with [`ReadError::Gap`].
 ///
-/// It keeps no table. A [`Reader`](super::Reader) does.
+/// A feed keeps no table. Use a [`Reader`](super::Reader) if you need one.
 #[derive(Debug)]
 pub struct Feed {
     log: Arc<dyn EventLog>,
     /// The next position to read.
     next: Position,
-    /// None until it is opened, and after it fell behind.
+    /// The open cursor into the log. `None` before the first read, and whenever it must be
+    /// reopened.
     tail: Option<Box<dyn Tail>>,
     continuity: Continuity,
     sessions: Option<Box<dyn LiveSessions>>,
-    /// Present while the existing entries must still be gathered into one table.
+    /// The progress of the initial catch-up of [`Feed::gathered`], or `None` if none is in
+    /// progress.
     gathering: Option<Box<Gathering>>,
-    /// The gathered items that were not returned yet.
+    /// The results of the initial catch-up that have not been returned yet.
     gathered: VecDeque<FeedItem>,
     hints: SlotHints,
     read_ahead: ReadAhead,
@@ -156,7 +159,7 @@ pub enum Replay {
     CaughtUp,
 }
 
-/// The existing entries that were read so far.
+/// The table and the membership records that [`Feed::gathered`] accumulates while it catches up.
 #[derive(Debug, Default)]
 struct Gathering {
     table: Table,
@@ -179,8 +182,8 @@ enum TailProgress {
 }
 
 impl Feed {
-    /// Reads from position `next`. If that is the start of the log and there is a snapshot, the
-    /// newest snapshot comes first.
+    /// Creates a feed that reads from position `next`. If that is the start of the log and there is
+    /// a snapshot, the newest snapshot comes first.
     #[must_use]
     pub fn new(log: Arc<dyn EventLog>, next: Position) -> Self {
         Self {
@@ -198,8 +201,8 @@ impl Feed {
         }
     }
 
-    /// Reads from the start. The existing entries are delivered as one table, followed by the
-    /// membership records since the log was last opened.
+    /// Creates a feed that reads from the start of the log. The existing entries are delivered as
+    /// one table, followed by the membership records since the log was last opened.
     ///
     /// A [server](EventLog::is_on_server) may take a while to send them. [`wait`](Self::wait)
     /// returns the table once all have arrived, which can take several calls. [`poll`](Self::poll)
@@ -214,7 +217,8 @@ impl Feed {
         }
     }
 
-    /// Also finds lost first records if only a live session refers to them, as in a quiet cluster.
+    /// Makes the feed compare the start of the log with the oldest live session. This detects lost
+    /// first records even if no later record refers to them, as in a quiet cluster.
     pub(crate) fn with_sessions(mut self, sessions: impl LiveSessions + 'static) -> Self {
         self.sessions = Some(Box::new(sessions));
         self
@@ -239,7 +243,8 @@ impl Feed {
         self.next_item(limit, |tail| tail.next(limit))
     }
 
-    /// As [`Tail::poll_ready`].
+    /// Polls the open tail with [`Tail::poll_ready`]. `Ready(None)` means that the caller must use
+    /// [`Feed::poll`] or [`Feed::wait`] to get the next item.
     pub(crate) fn poll_ready(&mut self, waker: &Waker) -> Poll<Option<TailItem>> {
         // Gathered items come before those of the tail.
         let is_following =
@@ -275,8 +280,8 @@ impl Feed {
     /// the position, the bundle, and the row before and after. A snapshot is reported as net
     /// changes at the last position that it covers.
     ///
-    /// It lends the rows, so it is several times as fast as a [`Reader`](super::Reader), which also
-    /// returns each entry and the reason for each rejection.
+    /// This method passes the rows by reference, so it is several times as fast as a
+    /// [`Reader`](super::Reader), which also returns each entry and the reason for each rejection.
     ///
     /// # Errors
     ///
@@ -291,7 +296,7 @@ impl Feed {
         self.replay_with(table, end, limit, Some(&mut on_change), &mut |_, _| {})
     }
 
-    /// The counts of the replay so far.
+    /// Returns the counts of the records replayed since the last snapshot was loaded.
     #[doc(hidden)]
     #[must_use]
     pub fn tally(&self) -> Tally {
@@ -393,8 +398,9 @@ impl Feed {
         outcome
     }
 
-    /// Folds the existing entries into one table, and queues it unless a server has more to send.
-    /// An error that ends the gathering is dropped here, and recurs at the next read.
+    /// Applies the log's existing entries to one table, and queues that table for delivery unless a
+    /// server has more to send. An error that ends this catch-up is dropped here, and recurs at the
+    /// next read.
     fn gather(&mut self, mut gathering: Box<Gathering>, limit: Duration) -> Result<(), Error> {
         // Callers rely on the first `poll` of a compacted log to return a table.
         let awaits_server = self.log.is_on_server() && !limit.is_zero();
@@ -439,8 +445,8 @@ impl Feed {
         Ok(())
     }
 
-    /// When its connection to the log was last confirmed, by the log's clock. `None` before the
-    /// first item of a tail.
+    /// Returns when the feed's connection to the log was last confirmed, by the log's clock, or
+    /// `None` while the feed has no open tail.
     #[must_use]
     pub fn live_at(&self) -> Option<Tick> {
         self.tail.as_ref().map(|tail| tail.live_at())
@@ -601,7 +607,8 @@ impl Feed {
     }
 }
 
-/// Whether the blocks of a snapshot are gone. A server removes them once it has a newer one.
+/// Returns whether `error` says that the blocks of a snapshot are gone. A server removes them once
+/// it has a newer one.
 const fn may_be_replaced(error: &Error) -> bool {
     matches!(
         error,

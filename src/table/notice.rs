@@ -1,44 +1,51 @@
 //! Notices: messages to all readers of the log that change no row. They report how a hook goes, name
 //! a broker in a crash loop, or carry a request.
 //!
-//! A notice is stored as a release by a reserved name. No such name ever holds a bundle, so every
-//! release of this library rejects that change, and all of them keep the same rows.
+//! A notice is stored as a change to `Releasing` whose source is a reserved name. No such name ever
+//! holds a bundle, so every version of this library rejects that change, and all of them keep the
+//! same rows.
 
 use crate::ids::{BrokerId, BundleId, Holder, Position, SessionToken};
 use crate::state::{Change, Entry, Record};
 use std::borrow::Borrow;
 
-/// It includes the version of the format. Stored; keep stable.
+/// The prefix of the reserved broker names that encode notices, including the format's version.
+/// Stored; keep stable.
 const PREFIX: &str = "deedbook-signals:notice-1:";
 
-/// What a notice says about its broker.
+/// A message in the log that changes no row. Each notice names a broker and a bundle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Notice {
-    /// Its `acquire` is slow. It confirms the bundle before it serves it.
+    /// The broker's `acquire` is slow, so the broker confirms the assignment before it serves the
+    /// bundle.
     Opening,
-    /// Its confirmation does not prove yet that the bundle works there. After a crash, it writes
-    /// this before it calls `acquire`.
+    /// The bundle may still fail on the broker after it has confirmed the assignment. If the bundle
+    /// was involved in a crash, the broker writes this notice before it calls `acquire`.
     Unproven,
-    /// It serves the bundle.
+    /// The broker has opened the bundle successfully, and serves it.
     Served,
-    /// The bundle has failed there after its confirmation.
+    /// The bundle has failed on the broker after the assignment was confirmed.
     Failed,
-    /// It passes the assignment on without an attempt.
+    /// The broker passes the assignment on without trying to open the bundle.
     Declined,
-    /// It does not answer an offer. Another broker writes this.
+    /// The broker does not answer an offer. Another broker writes this notice.
     Stalled,
-    /// Its sessions keep ending early, or no longer do. The leader writes this, about any bundle.
+    /// The broker has entered or left a crash loop, in which its sessions keep ending early. The
+    /// leader writes this notice, with an arbitrary bundle.
     CrashLoop,
-    /// It gives the bundle up although its `release` has not ended.
+    /// The broker gives the bundle up although its `release` hook has not finished.
     Unreleased,
-    /// It is a guest, and asks the next broker that starts to unload the bundle.
+    /// A guest (a client that is not a member of the cluster) asks the next broker that starts to
+    /// unload the bundle.
     Unload,
-    /// It is a guest, and asks the next broker that starts to suspend the bundle.
+    /// A guest (a client that is not a member of the cluster) asks the next broker that starts to
+    /// suspend the bundle.
     Suspend,
-    /// It withdraws an [`Unload`](Self::Unload) or a [`Suspend`](Self::Suspend).
+    /// The author withdraws an [`Unload`](Self::Unload) or a [`Suspend`](Self::Suspend).
     Resume,
-    /// One of its clients waits for the bundle, so the leader must not hold that back.
+    /// A client of the broker is waiting for the bundle, so the leader must not delay its
+    /// assignment.
     Requested,
 }
 
@@ -59,7 +66,8 @@ impl Notice {
         Self::Requested,
     ];
 
-    /// Stored; keep stable.
+    /// Returns the name that identifies the notice in the log. The names are stored, and never
+    /// change.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -78,7 +86,8 @@ impl Notice {
         }
     }
 
-    /// Decodes the record of a change. Returns the notice and its broker, if it is one.
+    /// Decodes a record as a notice and the broker that it is about. Returns `None` for an ordinary
+    /// record or an unknown notice.
     #[inline]
     pub fn from_record(record: &Record<impl Borrow<BrokerId>>) -> Option<(Self, &BrokerId)> {
         let (name, broker) = decode_notice(record)?;

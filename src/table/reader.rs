@@ -13,31 +13,31 @@ use std::time::Duration;
 /// What a [`Reader`] has just done.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReaderEvent {
-    /// It applied an entry, which was accepted or rejected.
+    /// The reader applied an entry, which was accepted or rejected.
     Applied {
-        /// The entry.
+        /// The entry that was read.
         entry: Arc<Entry>,
         /// The effect of the entry.
         applied: Applied,
     },
-    /// It read a membership record.
+    /// The reader read a membership record.
     Member {
         /// The position of the record.
         position: Position,
-        /// The record.
+        /// The membership record that was read.
         member: Member,
     },
-    /// It continued from a snapshot, because the entries below were trimmed. Membership records in
-    /// between are not reported.
+    /// The reader continued from a snapshot, because the entries below were trimmed. Membership
+    /// records in between are not reported.
     Jumped {
         /// The next position to read before the jump.
         from: Position,
-        /// The next position to read after it.
+        /// The next position to read after the jump.
         to: Position,
         /// The net change of every row that changed in between.
         changes: Vec<RowChange>,
     },
-    /// It has read everything that was in the log at the time of its request.
+    /// The reader has read everything that was in the log at the time of its request.
     CaughtUp {
         /// The next position to read is this one or a later one.
         next: Position,
@@ -67,7 +67,7 @@ pub enum ReaderEvent {
 pub struct Reader {
     feed: Feed,
     table: Table,
-    /// Set once it has read an entry that it must not apply. It never continues.
+    /// The error of an entry that the reader could not apply. Once set, every read returns it.
     fatal_error: Option<Error>,
 }
 
@@ -89,8 +89,8 @@ impl Reader {
         &self.table
     }
 
-    /// When its connection to the log was last confirmed, by the log's clock. `None` before the
-    /// first item of a tail.
+    /// Returns when the reader's connection to the log was last confirmed, by the log's clock, or
+    /// `None` while the reader has no open tail.
     #[must_use]
     pub fn live_at(&self) -> Option<Tick> {
         self.feed.live_at()

@@ -20,7 +20,7 @@ use hashbrown::HashTable;
 use hashbrown::hash_table::Entry;
 use prefetch_index::prefetch_index;
 
-/// All rows.
+/// The rows of a table, stored in numbered slots, with lookups by bundle and by key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rows {
     slots: Slots,
@@ -31,12 +31,12 @@ pub(super) struct Rows {
     namespaces: IdMap<Namespace, NamespaceRows>,
     /// How many namespaces are being deleted.
     ending_count: usize,
-    /// The total length of the namespaces' names.
+    /// The total length of the namespaces' names, in bytes.
     pub(super) name_bytes: usize,
 }
 
-/// The slots in which rows probably are, by the numbers that the log gives to their bundles. Any
-/// hint may be wrong: the numbers start again with each segment, and rows come and go.
+/// A cache for replay that maps a bundle's number in the log's dictionary to the probable slot of
+/// its row. Any hint may be wrong: the numbers start again with each segment, and rows come and go.
 #[derive(Debug, Default)]
 pub(super) struct SlotHints(Vec<SlotId>);
 
@@ -60,7 +60,8 @@ impl SlotHints {
 #[derive(Clone, Debug)]
 struct NamespaceRows {
     phase: Phase,
-    /// A deleted parent overlaps with its children; no other ranges overlap.
+    /// The slot of each bundle, ordered by key range. A deleted parent overlaps with its children;
+    /// no other ranges overlap.
     ranges: RangeList<SlotId>,
 }
 
@@ -90,7 +91,8 @@ impl Rows {
         self.by_bundle.find(id_hash(bundle), matches).copied()
     }
 
-    /// Nearly always the slot of the bundle. Making sure would mean waiting for its row.
+    /// Returns the probable slot of `bundle`, by its hash alone. Verifying the guess would cost a
+    /// cache miss for the row.
     #[inline]
     fn guess(&self, bundle: &BundleId) -> SlotId {
         let found = self.by_bundle.find(id_hash(bundle), |_| true);
@@ -98,7 +100,7 @@ impl Rows {
     }
 
     /// Adds hints for the bundles that these entries introduce. No guess depends on another one, so
-    /// the CPU waits for many at once.
+    /// their cache misses overlap.
     pub(super) fn guess_new(&self, SlotHints(hints): &mut SlotHints, entries: Entries<'_>) {
         let names = entries.bundle_names();
         let older = names.len().saturating_sub(entries.bundles().len());
@@ -128,7 +130,8 @@ impl Rows {
         self.slots.prefetch(self.guess(bundle));
     }
 
-    /// The slot of a bundle with a number: that of its hint, or else by lookup. Corrects the hint.
+    /// Returns the slot of `bundle`, whose dictionary number is `number`. Tries the hint first, and
+    /// corrects it if it is wrong.
     #[inline]
     pub(super) fn find(
         &self,
@@ -171,12 +174,13 @@ impl Rows {
         self.slots.iter().map(|(_, bundle, row)| (bundle, row))
     }
 
-    /// All rows, by slot.
+    /// Returns all rows with their slot numbers, in slot order.
     pub(super) fn in_slots(&self) -> impl Iterator<Item = (SlotId, &Row)> {
         self.slots.iter().map(|(slot, _, row)| (slot, row))
     }
 
-    /// The rows of a namespace in order, or those after a range.
+    /// Returns the rows of `namespace` in key order, starting after the range `after` if one is
+    /// given.
     pub(super) fn in_namespace<'a>(
         &'a self,
         namespace: &Namespace,
@@ -190,7 +194,8 @@ impl Rows {
             .filter_map(|slot| self.row(*slot))
     }
 
-    /// Sets the phase of a namespace. None removes the namespace, whose rows must go too.
+    /// Sets the phase of a namespace. `None` removes the namespace, and the caller must remove its
+    /// rows.
     pub(super) fn set_phase(&mut self, namespace: &Namespace, phase: Option<Phase>) {
         self.ending_count += usize::from(phase == Some(Phase::BeingDeleted));
         self.ending_count -= usize::from(self.phase(namespace) == Some(Phase::BeingDeleted));
@@ -210,7 +215,7 @@ impl Rows {
         }
     }
 
-    /// The row in a slot, to change it.
+    /// Returns a mutable reference to the row in `slot`, or `None` if the slot is vacant.
     #[inline]
     pub(super) fn row_mut(&mut self, slot: SlotId) -> Option<&mut Row> {
         let (_, row) = self.slots.get_mut(slot)?.as_mut()?;
@@ -220,7 +225,8 @@ impl Rows {
     /// Adds a row for a bundle that has none, and returns its slot. The namespace must exist.
     pub(super) fn insert(&mut self, bundle: &BundleId, row: Row) -> Option<SlotId> {
         if self.by_bundle.len() == self.by_bundle.capacity() {
-            // By itself the table would read the rows in no order, and wait for each.
+            // The hash table's own rehash would read the rows in random order, with a cache miss
+            // for each.
             self.index_with_room(self.slots.len() * 3 / 2).ok()?;
         }
         let slot = self.place(bundle.clone(), row)?;
@@ -252,8 +258,9 @@ impl Rows {
         Some(slot)
     }
 
-    /// Makes all rows available by their bundles and keys. Returns how many namespaces this has
-    /// proved to cover each key once, which saves a second pass over their rows.
+    /// Builds the lookups by bundle and by key for all pushed rows. Returns the number of
+    /// namespaces that were found to have neither gaps nor overlaps, which saves the caller a
+    /// second pass over them.
     ///
     /// # Errors
     ///

@@ -9,7 +9,8 @@ use std::sync::LazyLock;
 /// The tenant of all signals.
 const TENANT: &str = "deedbook-signals";
 
-/// The signal that balancing is off: while this namespace exists, leaders begin no round.
+/// Returns the reserved namespace that signals that balancing is off. While it exists, leaders
+/// start no balancing round.
 #[must_use]
 pub fn balancing_off() -> &'static Namespace {
     static NAME: LazyLock<Namespace> = LazyLock::new(|| valid(format!("{TENANT}/balancing-off")));
@@ -26,30 +27,33 @@ pub fn is_balancing_off(table: &Table) -> bool {
     table.namespace(balancing_off()) == Some(Phase::Live)
 }
 
-/// The signal that ends the drain of a broker: it may get bundles again. Its author removes
-/// it afterwards. None if the name of the broker is too long for one.
+/// Returns the reserved namespace that signals the end of `broker`'s drain, after which the broker
+/// may get bundles again. Whoever creates the namespace removes it afterwards. Returns `None` if
+/// the broker's name is too long to fit into a namespace name.
 #[must_use]
 pub fn end_of_drain(broker: &BrokerId) -> Option<Namespace> {
     to_broker("undrain", broker)
 }
 
-/// The signal that asks a broker whether its constraints allow it to be drained. It answers in its
-/// health report.
+/// Returns the reserved namespace that asks `broker` whether its constraints allow it to be
+/// drained, or `None` if its name is too long. The broker answers in its health report.
 #[doc(hidden)]
 #[must_use]
 pub fn drain_check(broker: &BrokerId) -> Option<Namespace> {
     to_broker("check-drain", broker)
 }
 
-/// A signal about one session. The leader removes it when the session has ended.
+/// A flag about one session, stored as a reserved namespace. The leader removes it when the session
+/// has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SessionSignal {
-    /// The session's drain has ended. The registry cannot remove its mark, so this overrides it.
+    /// The session's drain has ended. The registry cannot remove its draining mark, so this signal
+    /// overrides the mark.
     Undrained,
     /// The session is drained, but serves what no other broker can. Closing brokers and guests have
-    /// the same mark in the registry, and do not set this.
+    /// the same draining mark in the registry, and do not set this signal.
     Standby,
-    /// The table has forgotten the authors of the sessions up to this one.
+    /// All sessions up to this one were removed from the table's metadata.
     Forgotten,
 }
 
@@ -85,8 +89,8 @@ impl SessionSignal {
     }
 }
 
-/// Corrects a member list of the registry, in which a session stays marked as draining after its
-/// drain has ended.
+/// Clears the draining mark of each member whose drain has ended according to `table`. The registry
+/// itself never clears that mark.
 #[doc(hidden)]
 #[must_use]
 pub fn apply_undrains(mut members: Members, table: &Table) -> Members {
@@ -99,7 +103,7 @@ fn to_broker(signal: &str, broker: &BrokerId) -> Option<Namespace> {
     Namespace::new(format!("{TENANT}/{signal}-{name}")).ok()
 }
 
-/// The name of [`Destination::Probe`].
+/// Returns the reserved broker name under which [`Destination::Probe`] is stored.
 #[doc(hidden)]
 #[must_use]
 pub fn probe() -> &'static BrokerId {
@@ -107,14 +111,16 @@ pub fn probe() -> &'static BrokerId {
     &NAME
 }
 
-/// Whether a namespace is a signal.
+/// Returns whether `namespace` is a signal: a reserved name that carries a message to the brokers,
+/// and has no bundles.
 #[must_use]
 pub fn is_signal(namespace: &Namespace) -> bool {
     namespace.is_signal()
 }
 
 impl Namespace {
-    /// Whether this is a signal to the brokers, which has no bundles.
+    /// Returns whether this namespace is a signal: a reserved name that carries a message to the
+    /// brokers, and has no bundles.
     #[inline]
     pub(crate) fn is_signal(&self) -> bool {
         self.as_str().starts_with("deedbook-signals/")

@@ -4,13 +4,13 @@ use crate::ids::BundleId;
 use crate::state::Row;
 use prefetch_index::prefetch_index;
 
-/// The number of a slot. A bundle keeps it as long as it has a row.
+/// The index of the slot that stores a row. A bundle keeps it as long as it has a row.
 pub(super) type SlotId = u32;
 
 /// Numbered slots, each with a row or vacant.
 ///
-/// They are stored in blocks. So a long list never copies itself to grow, and wastes no more than
-/// one block.
+/// The slots are stored in blocks. So a long list never copies itself to grow, and wastes no more
+/// than one block.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Slots(Vec<Vec<Slot>>);
 
@@ -57,7 +57,7 @@ impl Slots {
         }
     }
 
-    /// Prefetches for a scan in the order of slots, which has reached this one.
+    /// Prefetches the slot [`SCAN_AHEAD`] places after `slot`, for a sequential scan.
     #[inline]
     pub(super) fn prefetch_ahead(&self, slot: SlotId) {
         self.prefetch(slot.saturating_add(SCAN_AHEAD));
@@ -75,7 +75,7 @@ impl Slots {
         )
     }
 
-    /// Adds a slot with a row.
+    /// Appends a row in a new slot, and returns that slot, or `None` if slot numbers are exhausted.
     #[inline]
     pub(super) fn push(&mut self, bundle: BundleId, row: Row) -> Option<SlotId> {
         let slot = SlotId::try_from(self.len()).ok()?;

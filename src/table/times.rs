@@ -4,10 +4,10 @@ use crate::clock::UnixTime;
 use crate::ids::Position;
 use crate::state::Entry;
 
-/// When the entries of a log were written, by their authors' clocks. It is only for display: these
-/// clocks differ, and membership records have no timestamp.
+/// Maps log positions to the times at which they were written, by their authors' clocks. It is only
+/// for display: these clocks differ, and membership records have no timestamp.
 ///
-/// It has one item for each second in which something was written.
+/// The map has one item for each second in which something was written.
 ///
 /// # Examples
 ///

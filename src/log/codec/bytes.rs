@@ -5,12 +5,13 @@ use crate::log::ENTRY_BYTES_MAX;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// The most bytes that decoding may read. It counts each number as eight bytes, even if it takes
+/// The decoder's size limit, in bytes. It counts each number as eight bytes, even if it takes
 /// fewer. So the limit is eight times the largest value, and everything that was written can be
 /// read.
 const DECODED_BYTES_MAX: usize = 8 * ENTRY_BYTES_MAX;
 
-/// Fixed for all stored values: little-endian, variable-length integers, bounded.
+/// The bincode configuration of all stored values: little-endian, variable-length integers,
+/// bounded.
 const CONFIG: bincode::config::Configuration<
     bincode::config::LittleEndian,
     bincode::config::Varint,

@@ -6,10 +6,12 @@ use super::interner::Interner;
 use crate::ids::{BrokerId, BundleId, KeyRange, Namespace};
 use crate::log::stored::StoredName;
 
-/// The names that a series of payloads has introduced, with their numbers.
+/// Maps the names of brokers, namespaces and bundles to numbers, so that a series of payloads
+/// stores each name only once.
 ///
-/// Writer and reader fill one each, in step. What the writer has numbered must reach the reader or
-/// be [rolled back](Dictionary::roll_back).
+/// The writer and the reader each build their own dictionary from the same payloads. So every
+/// payload that the writer encodes must reach the reader, or be [rolled
+/// back](Dictionary::roll_back).
 #[derive(Clone, Debug, Default)]
 pub struct Dictionary {
     pub(super) brokers: Interner<BrokerId>,
@@ -23,14 +25,14 @@ pub struct Dictionary {
     predecessor: Option<Box<PredecessorNames>>,
 }
 
-/// The names of an earlier dictionary.
+/// The names of the previous segment's dictionary, kept so that their allocations can be shared.
 #[derive(Clone, Debug)]
 struct PredecessorNames {
     brokers: Interner<BrokerId>,
     namespaces: Interner<Namespace>,
 }
 
-/// A state of a dictionary, by the number of its names, to roll back to.
+/// A checkpoint of a [`Dictionary`] to roll back to: how many names of each kind it had.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     pub(super) brokers: usize,
@@ -51,7 +53,7 @@ impl Dictionary {
         }
     }
 
-    /// The names that changes refer to.
+    /// Returns the tables that resolve the broker and bundle numbers in decoded changes.
     pub(in crate::log) fn names(&self) -> Names<'_> {
         Names {
             brokers: self.brokers.all(),
@@ -59,7 +61,7 @@ impl Dictionary {
         }
     }
 
-    /// The current state, to roll back to.
+    /// Returns a checkpoint of the dictionary, for [`roll_back`](Self::roll_back).
     #[must_use]
     pub fn mark(&self) -> Mark {
         Mark {
@@ -82,7 +84,8 @@ impl Dictionary {
         self.introduced.len()
     }
 
-    /// An upper bound for the bytes of the introduced names, without the first `count`.
+    /// Returns an upper bound for the encoded size of the newly introduced names, in bytes,
+    /// skipping the first `count` of them.
     pub(crate) fn introduced_bytes_max(&self, count: usize) -> usize {
         let names = self.introduced.iter().skip(count);
         names.map(StoredName::bytes_max).sum()

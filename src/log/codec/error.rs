@@ -7,9 +7,9 @@ pub enum Error {
     /// The value is too large.
     #[error("a value of {bytes} bytes is too large; at most {max} are allowed")]
     TooLarge {
-        /// The size of the value.
+        /// The encoded size of the value, in bytes.
         bytes: usize,
-        /// The limit.
+        /// The maximum size, in bytes.
         max: usize,
     },
     /// The bytes are not of the expected form.
@@ -18,7 +18,7 @@ pub enum Error {
     /// Bytes follow the value.
     #[error("{extra} trailing bytes follow the value")]
     Trailing {
-        /// How many.
+        /// The number of trailing bytes.
         extra: usize,
     },
     /// The encoding is not canonical.
@@ -27,7 +27,7 @@ pub enum Error {
     /// A number refers to an undefined name.
     #[error("name number {number} is undefined")]
     UnknownName {
-        /// The number.
+        /// The number that has no name in the dictionary.
         number: u32,
     },
     /// A stored name is invalid.
@@ -38,9 +38,9 @@ pub enum Error {
     TooMany {
         /// What the list holds.
         what: &'static str,
-        /// Its length.
+        /// The number of items in the list.
         count: usize,
-        /// The limit.
+        /// The maximum number of items.
         max: usize,
     },
 }

@@ -1,9 +1,9 @@
 //! A fast path for the most frequent record: an entry of changes without splits. It reads and
 //! writes bytes directly.
 //!
-//! It either gives the same result as the general path through the types of `stored`, or returns
-//! `None`, and the caller falls back to that path. Only those types define the format, and tests
-//! compare this module with them.
+//! The fast path either gives the same result as the general path through the types of `stored`, or
+//! returns `None`, and the caller falls back to that path. Only those types define the format, and
+//! tests compare this module with them.
 
 use super::dictionary::{Dictionary, Mark};
 use super::interned::{EntryHeader, InternedChange, InternedRecord};
@@ -32,7 +32,7 @@ pub(super) fn read(
     read_with_names(dictionary, bytes, count, changes)
 }
 
-/// Reads the rest of an entry that introduces this many names.
+/// Reads the rest of an entry that introduces `count` names.
 #[inline(never)]
 fn read_with_names(
     dictionary: &mut Dictionary,
@@ -83,7 +83,7 @@ pub(super) fn write(dictionary: &mut Dictionary, entry: &Entry, bytes: &mut Vec<
 /// The maximum size of a varint: a marker and eight bytes.
 const NUMBER_BYTES_MAX: usize = 9;
 
-/// The tags of an `Option`.
+/// The encoded tag of `Option::None`.
 const NONE: u64 = 0;
 const SOME: u64 = 1;
 
@@ -159,7 +159,8 @@ impl Encoder<'_> {
         (self.broker(&holder.broker), holder.session.get())
     }
 
-    /// The three zeroes mean: no new names, the tag of an entry, the tag of a list of changes.
+    /// Writes the header of an entry with `count` changes. The three zeroes mean: no new names, the
+    /// tag of an entry, the tag of a list of changes.
     fn write_header(&mut self, entry: &Entry, count: u64) {
         let (broker, session) = self.holder(&entry.author);
         match entry.epoch.map(Epoch::get) {
@@ -256,7 +257,7 @@ impl<'b> Cursor<'b> {
         String::from_utf8(text.to_vec()).ok()
     }
 
-    /// A name that a record introduces.
+    /// Reads the definition of a name that a record introduces.
     #[inline(always)]
     fn name(&mut self) -> Option<StoredName> {
         Some(match self.byte()? {
@@ -288,7 +289,8 @@ impl NameTracker<'_> {
         Some(name)
     }
 
-    /// Checks the use of a broker's number.
+    /// Checks that `number` refers to a known broker, or to the next name that the entry
+    /// introduces. Returns `None` otherwise.
     #[inline(always)]
     fn use_broker(&mut self, number: u32) -> Option<()> {
         if is_below(number, self.known.brokers) {
@@ -299,7 +301,8 @@ impl NameTracker<'_> {
         (is_next && matches!(self.next()?, StoredName::Broker(_))).then_some(())
     }
 
-    /// Checks the use of a bundle's number, and with it that of its namespace.
+    /// Checks that `number` refers to a known bundle, or to the next one that the entry introduces,
+    /// whose namespace must be defined too. Returns `None` otherwise.
     #[inline(always)]
     fn use_bundle(&mut self, number: u32) -> Option<()> {
         if is_below(number, self.known.bundles) {

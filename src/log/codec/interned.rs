@@ -3,7 +3,7 @@
 use crate::ids::{BrokerId, BundleId, Epoch, Holder, Position, SessionToken};
 use crate::state::{Change, Record};
 
-/// An entry without its changes. The author is a number.
+/// An entry without its changes. The author is given by its dictionary number.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct EntryHeader {
     pub(in crate::log) author: Holder<u32>,
@@ -11,7 +11,7 @@ pub(in crate::log) struct EntryHeader {
     pub(in crate::log) epoch: Option<Epoch>,
 }
 
-/// A change with numbers in place of names.
+/// A change with dictionary numbers in place of names.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct InternedChange {
     pub(in crate::log) bundle: u32,
@@ -29,7 +29,7 @@ pub(super) enum InternedRecord {
     Deleted,
 }
 
-/// The tables in which the numbers are looked up.
+/// The names of brokers and bundles, indexed by their dictionary numbers.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::log) struct Names<'a> {
     pub(in crate::log) brokers: &'a [BrokerId],

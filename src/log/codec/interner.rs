@@ -10,7 +10,7 @@ use std::hash::Hash;
 #[derive(Clone, Debug)]
 pub(super) struct Interner<T> {
     list: Vec<T>,
-    /// The numbers, by the hash of the name.
+    /// The index of each name in `list`, found by the name's hash.
     by_name: HashTable<u32>,
     /// The prefetched numbers of the next names, in reverse order. They may be wrong.
     guesses: Vec<u64>,
@@ -27,7 +27,7 @@ impl<T> Default for Interner<T> {
 }
 
 impl<T: Clone + Eq + Hash> Interner<T> {
-    /// The number of a name that was introduced.
+    /// Returns the number of `name`, or `None` if it has not been interned.
     #[inline(always)]
     pub(super) fn lookup(&self, name: &T) -> Option<u32> {
         let is_match = |number: &u32| self.list.get(*number as usize) == Some(name);
@@ -66,7 +66,7 @@ impl<T: Clone + Eq + Hash> Interner<T> {
         self.name(self.lookup(name)?).ok().cloned()
     }
 
-    /// Adds a name that was read. It must be new.
+    /// Adds a decoded name and returns its number. Fails if the name is already known.
     pub(super) fn introduce(&mut self, name: T) -> Result<u32, Error> {
         match self.lookup(&name) {
             Some(_) => Err(Error::NotCanonical),
@@ -92,7 +92,7 @@ impl<T: Clone + Eq + Hash> Interner<T> {
         next
     }
 
-    /// The name with a number that was read and not yet checked.
+    /// Returns the name with this number, or [`Error::UnknownName`] if there is none.
     pub(super) fn name(&self, number: u32) -> Result<&T, Error> {
         self.list
             .get(number as usize)

@@ -27,7 +27,7 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// The size to which segments grow by default, in bytes: 64 MiB.
+/// The size to which the log's segment files grow by default, in bytes: 64 MiB.
 pub const SEGMENT_BYTES: u64 = 64 << 20;
 
 /// The default size of the first segment, in bytes.
@@ -77,7 +77,7 @@ impl FileLog {
     ///
     /// # Errors
     ///
-    /// [`OpenError`].
+    /// [`OpenError`] if the log cannot be opened, for example because it is locked or damaged.
     pub fn open(dir: impl Into<PathBuf>) -> Result<Self, OpenError> {
         Self::builder(dir).open()
     }
@@ -86,7 +86,7 @@ impl FileLog {
     ///
     /// # Errors
     ///
-    /// [`OpenError`].
+    /// [`OpenError`] if there is no log, or it cannot be read.
     pub fn open_read_only(dir: impl Into<PathBuf>) -> Result<ReadOnlyFileLog, OpenError> {
         Self::builder(dir).open_read_only()
     }
@@ -128,7 +128,7 @@ impl FileLogBuilder {
         }
     }
 
-    /// A fixed size for all segments, in bytes, between [`SEGMENT_BYTES_MIN`] and
+    /// Sets a fixed size for all segments, in bytes, between [`SEGMENT_BYTES_MIN`] and
     /// [`SEGMENT_BYTES_MAX`]. A larger entry gets its own segment.
     ///
     /// By default the first segment has 256 KiB, and each further one four times the size of the
@@ -149,26 +149,27 @@ impl FileLogBuilder {
         self
     }
 
-    /// When the log acknowledges an append. Default: [`Durability::Always`].
+    /// Sets when the log acknowledges an append. Default: [`Durability::Always`].
     pub fn durability(mut self, durability: Durability) -> Self {
         self.durability = durability;
         self
     }
 
-    /// How many snapshots the log keeps, at least 1. It also keeps all entries after the oldest of
-    /// them. Default: [`SNAPSHOTS_KEPT`](super::SNAPSHOTS_KEPT), or 1 if the volume is nearly full.
+    /// Sets how many snapshots the log keeps, at least 1. It also keeps all entries after the
+    /// oldest of them. Default: [`SNAPSHOTS_KEPT`](super::SNAPSHOTS_KEPT), or 1 if the volume is
+    /// nearly full.
     pub fn snapshots_kept(mut self, count: usize) -> Self {
         self.snapshots_kept = Some(count.max(1));
         self
     }
 
-    /// The clock. Default: [`BootClock`].
+    /// Sets the log's source of time. Default: [`BootClock`].
     pub fn clock(mut self, clock: Arc<dyn Clock>) -> Self {
         self.clock = clock;
         self
     }
 
-    /// The id for a newly created log. Default: 128 random bits.
+    /// Sets the ID for a newly created log. Default: 128 random bits.
     pub fn new_log(mut self, id: LogId) -> Self {
         self.new_log = Some(id);
         self

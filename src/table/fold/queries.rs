@@ -28,7 +28,7 @@ impl Table {
             .filter(|bundle| self.crashes(bundle) > 0)
     }
 
-    /// A position that changes whenever the attempts of some broker do.
+    /// Returns a position that changes whenever the retry state of some broker does.
     pub(crate) const fn broker_attempts_version(&self) -> Position {
         self.attempts.brokers_changed
     }
@@ -71,7 +71,8 @@ impl Table {
 
     /// The bundles whose [`owner`](Self::owner) is this broker, in order.
     ///
-    /// It reads only this broker's rows, through an index that the table builds on first use.
+    /// This method reads only this broker's rows, through an index that the table builds on first
+    /// use.
     pub fn owned_by<'a>(
         &'a self,
         broker: &BrokerId,
@@ -148,13 +149,14 @@ impl Table {
         self.rows.count()
     }
 
-    /// The space to reserve for a snapshot of this table.
+    /// Returns the number of bytes to reserve for a snapshot of this table.
     #[doc(hidden)]
     #[must_use]
     pub fn snapshot_bytes_estimate(&self) -> u64 {
-        /// A row usually takes about 25 bytes.
+        /// The bytes to reserve for each row. A row usually takes about 25.
         const ROW_BYTES: u64 = 64;
-        /// The token of a session, and the length and number of its broker's name.
+        /// The bytes to reserve for each session: its token, and the length and dictionary index of
+        /// its broker's name.
         const SESSION_BYTES: u64 = 16;
         ROW_BYTES * self.row_count() as u64
             + SESSION_BYTES * self.sessions.len() as u64

@@ -1,4 +1,5 @@
-//! A faster fold for readers of many entries that do not need the outcome of each one.
+//! Replay: a faster way to apply entries, for readers of many entries that do not need the outcome
+//! of each one.
 //!
 //! Starting brokers, followers and compactions all replay the log. A separate fold for replay would
 //! be faster, but could disagree with the ordinary one. So both validate changes with the same
@@ -29,10 +30,11 @@ use crate::table::rows::SlotHints;
 use crate::table::{Destination, Error};
 use std::borrow::Borrow;
 
-/// A row is prefetched this many changes before it is needed, and its hint twice as early.
+/// How many changes ahead a replay prefetches a row into the CPU cache. The hint that locates the
+/// row is prefetched twice as far ahead.
 const PREFETCH_DISTANCE: usize = 8;
 
-/// Receives a position, a bundle, and its row before and after the change.
+/// A callback that receives a position, a bundle, and its row before and after the change.
 pub(in crate::table) type OnChange<'a> =
     &'a mut dyn FnMut(Position, &BundleId, Option<&Row>, Option<&Row>);
 
@@ -41,20 +43,20 @@ pub(in crate::table) type OnChange<'a> =
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Tally {
-    /// Entries and membership records.
+    /// The number of entries and membership records.
     pub records: u64,
-    /// Accepted entries.
+    /// The number of accepted entries.
     pub accepted: u64,
-    /// Entries that were not accepted: [conflicts](Self::conflicts) and notices.
+    /// The number of entries that were not accepted: [conflicts](Self::conflicts) and notices.
     pub rejected: u64,
-    /// Entries that were not meant to change a row.
+    /// The number of entries that were not meant to change a row: notices and heartbeats.
     pub notices: u64,
-    /// The changes after the first of each entry.
+    /// The number of changes beyond the first one of each entry, summed over all entries.
     pub(crate) extra_changes: u64,
 }
 
 impl Tally {
-    /// The rejected entries that are not notices.
+    /// Returns the number of rejected entries that are not notices.
     #[must_use]
     pub const fn conflicts(&self) -> u64 {
         self.rejected - self.notices
@@ -88,7 +90,7 @@ pub(in crate::table) struct ReplayState<'a> {
 }
 
 impl ReplayState<'_> {
-    /// An empty list for the changed rows, if they are reported.
+    /// Returns an empty list in which to collect changed rows, or `None` if there is no callback.
     fn change_buffer(&self) -> Option<Vec<RowChange>> {
         self.on_change.is_some().then(Vec::new)
     }
@@ -189,9 +191,9 @@ impl Table {
         Ok(())
     }
 
-    /// A fast path for most entries: a single change of an existing row by a rule of version 1,
-    /// from an author whose session and epoch are current. Returns whether it is accepted. Returns
-    /// `None`, and changes nothing, for any other entry.
+    /// Applies the most common kind of entry in place: a single change of an existing row by a rule
+    /// of version 1, from an author whose session and epoch are current. Returns whether the entry
+    /// is accepted. Returns `None`, and changes nothing, for any other entry.
     fn apply_single_change(
         &mut self,
         replay_state: &mut ReplayState<'_>,
@@ -237,7 +239,7 @@ impl Table {
             // A notice is always rejected as a change, but the full fold has to record it.
             Err(_) if is_notice(&change) => return None,
             Err(Fault::Version) => return Some(false),
-            // It may be an offer.
+            // The change may be an offer, which only the general path handles.
             Err(_) if self.facts.rules_version >= OFFERS_SINCE => return None,
             Err(_) => return Some(false),
         }

@@ -42,7 +42,8 @@ impl SignalRows {
     }
 }
 
-/// A table as it is stored: with the rows of signals.
+/// A view of a table that includes the hidden rows of signals (reserved namespaces), as snapshots
+/// and the rules need them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stored<'a>(&'a Table);
 
@@ -59,7 +60,8 @@ impl Table {
 }
 
 impl<'a> Stored<'a> {
-    /// The rows of a namespace in order, or those after a range.
+    /// Returns the rows of `namespace` in key order, starting after the range `after` if one is
+    /// given.
     pub(crate) fn rows_in(
         self,
         namespace: &Namespace,

@@ -12,11 +12,11 @@ use crate::state::{Offer, Record, Row};
 #[non_exhaustive]
 #[allow(missing_docs, reason = "the variants describe their fields")]
 pub enum Transition<'a> {
-    /// It was created with its namespace.
+    /// The bundle was created with its namespace.
     Created,
     /// A bundle that was free, unassigned or suspended got a destination.
     Assigned { to: Option<Destination<'a>> },
-    /// The broker that it was assigned to passed it on.
+    /// The assigned broker passed the bundle on instead of confirming the assignment.
     PassedOn {
         from: &'a BrokerId,
         to: Option<Destination<'a>>,
@@ -26,9 +26,9 @@ pub enum Transition<'a> {
         from: &'a BrokerId,
         to: Option<Destination<'a>>,
     },
-    /// The broker that it was assigned to became its owner.
+    /// The assigned broker confirmed the assignment, and became the bundle's owner.
     Confirmed { owner: &'a BrokerId },
-    /// A transfer was offered. The owner still serves.
+    /// A transfer was offered. The owner still serves the bundle.
     Offered {
         from: &'a BrokerId,
         to: &'a BrokerId,
@@ -39,47 +39,47 @@ pub enum Transition<'a> {
     Withdrawn,
     /// The owner was asked to confirm that it serves the bundle.
     ProbeSent,
-    /// The owner confirmed that.
+    /// The owner answered a probe, confirming that it serves the bundle.
     ProbeAnswered,
-    /// The owner was asked to release it.
+    /// The owner was asked to release the bundle.
     Releasing {
         from: &'a BrokerId,
         to: Option<Destination<'a>>,
     },
-    /// The owner finished releasing it.
+    /// The owner finished releasing the bundle.
     Released {
         from: &'a BrokerId,
         to: Option<Destination<'a>>,
     },
-    /// The leader took it from a dead session.
+    /// The leader took the bundle from a dead session.
     TakenOver {
         from: &'a BrokerId,
         to: Option<Destination<'a>>,
     },
-    /// A newer session of its holder took it over.
+    /// A newer session of the same broker took over the bundle.
     Reclaimed { owner: &'a BrokerId },
-    /// The owner was asked to split it.
+    /// The owner was asked to split the bundle.
     SplitStarted,
-    /// Another session, or none, continues its split.
+    /// The bundle's unfinished split passed to another session, or was left without an owner.
     SplitTakenOver,
-    /// Its split was cancelled.
+    /// The bundle's split was cancelled.
     SplitCancelled,
-    /// Its children replaced it.
+    /// The split has completed, and the children have replaced the bundle.
     Split,
-    /// A merged bundle replaced it.
+    /// The bundle and its neighbour were replaced by the merged bundle `into`.
     Merged { into: &'a BundleId },
-    /// A split or a merge created it.
+    /// A split or a merge created the bundle.
     Derived { owner: &'a BrokerId },
-    /// It left the table.
+    /// The bundle's row was removed from the table.
     Removed,
     /// Several changes that a snapshot has combined into one.
     Skipped,
 }
 
 impl<'a> Transition<'a> {
-    /// Decodes a change by the table right after its entry. `previous` is the offer that the bundle
-    /// had before; without it, the answer to a probe reads as [`Withdrawn`](Self::Withdrawn). The
-    /// author is unknown after a jump to a snapshot.
+    /// Classifies `change`. `table` must be the table right after the entry that made the change.
+    /// `previous` is the offer that the bundle had before; without it, the answer to a probe reads
+    /// as [`Withdrawn`](Self::Withdrawn). The author is unknown after a jump to a snapshot.
     #[must_use]
     pub fn decode(
         change: &'a RowChange,
@@ -188,8 +188,8 @@ impl<'a> Destination<'a> {
 }
 
 impl Table {
-    /// Whether an operator has suspended a bundle: it is out of service, or its owner is releasing
-    /// it for that. It counts as [in flight](Self::in_flight) until it is resumed.
+    /// Returns whether an operator has suspended `bundle`, even if its owner is still releasing it.
+    /// It counts as [in flight](Self::in_flight) until it is resumed.
     #[must_use]
     pub fn is_suspended(&self, bundle: &BundleId) -> bool {
         self.destination(bundle) == Some(Destination::Suspended)

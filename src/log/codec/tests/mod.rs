@@ -13,7 +13,7 @@ use proptest::prelude::*;
 use std::sync::Arc;
 use values::payload;
 
-/// Changes to make to bytes.
+/// Generates random edits that corrupt encoded bytes, each as an index, a byte and a kind of edit.
 fn edits() -> impl Strategy<Value = Vec<(prop::sample::Index, u8, u8)>> {
     vec((any::<prop::sample::Index>(), any::<u8>(), 0..5_u8), 1..4)
 }
@@ -59,7 +59,8 @@ fn bincode1_decode(bytes: &[u8]) -> Option<StoredRecordV1> {
 }
 
 impl Dictionary {
-    /// The names by number.
+    /// Returns the dictionary's brokers, namespaces and bundles, each in the order of their
+    /// numbers.
     fn all_names(&self) -> (Vec<BrokerId>, Vec<Namespace>, Vec<BundleId>) {
         (
             self.brokers.all().to_vec(),

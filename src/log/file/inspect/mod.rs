@@ -1,8 +1,8 @@
 //! Inspects a log's files without opening the log, and reports every record and every fault with
 //! its location.
 //!
-//! It only reads and takes no lock, so it works while another process writes. A write in progress
-//! may then look like a torn write.
+//! Inspection only reads and takes no lock, so it works while another process writes. A write in
+//! progress may then look like a torn write.
 
 mod stat;
 mod verify;
@@ -20,17 +20,17 @@ use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A record and where it is.
+/// A record of a file log, with its position and its location on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredRecord {
-    /// Its position in the log.
+    /// The position of the record in the log.
     pub position: Position,
-    /// The segment that holds it.
+    /// The segment file that holds the record.
     pub path: PathBuf,
-    /// Where its frame begins in the segment, in bytes. Records that were written together share a
-    /// frame.
+    /// Where the record's frame begins in the segment, in bytes. Records that were written together
+    /// share a frame.
     pub offset: u64,
-    /// Its content.
+    /// The entry or membership record.
     pub payload: Payload,
 }
 
