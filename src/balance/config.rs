@@ -2,27 +2,30 @@
 
 use std::time::Duration;
 
-/// Limits of balancing.
+/// Limits on the number and frequency of the balancer's moves.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
     /// The maximum number of moves that one round begins; the rest of its plan is dropped. Default:
     /// no limit.
     pub moves_per_round_max: usize,
-    /// The maximum number of moves that this balancer begins within any hour. Default: no limit.
+    /// The maximum number of moves that one leader's balancer begins within any hour. Default: no
+    /// limit.
     pub moves_per_hour_max: usize,
-    /// The maximum number of these that leave or reach one broker. Default: no limit.
+    /// The maximum number of moves from or to one broker that the balancer begins within any hour.
+    /// Default: no limit.
     pub moves_per_broker_hour_max: usize,
-    /// The maximum number of moves in flight at once. Every move in the table counts, whoever began
-    /// it, and a move of the balancer counts until its bundle is served. Stalled offers are withdrawn
-    /// when other moves need their slots. Default: 10.
+    /// The maximum number of moves in flight in the whole cluster. Every move in the table counts,
+    /// whoever began it, and a move of the balancer counts until its bundle is served. Stalled
+    /// offers are withdrawn when other moves need their slots. Default: 10.
     pub moves_at_once_max: usize,
     /// The maximum number of moves in flight at once that leave or reach one broker. Default: no
     /// limit.
     pub moves_per_broker_max: usize,
-    /// The minimum time between two moves of a bundle, so that reports can show its new load.
-    /// Default: 30 min, the grace period of Apache Pulsar. With this value, and only with it, `avg`
-    /// and `payback` may move a bundle sooner to a broker that has joined since its last move.
+    /// How long the balancer leaves a bundle in place after moving it, so that reports can show its
+    /// new load. A strategy may set its own time instead. Default: 30 min, the grace period of
+    /// Apache Pulsar. With this value, and only with it, `avg` and `payback` may move a bundle
+    /// sooner to a broker that has joined since its last move.
     pub cool_down: Duration,
 }
 
@@ -39,25 +42,30 @@ impl Default for Config {
     }
 }
 
-/// How often the leader balances, and which reports count.
+/// How often the leader balances, and which load reports it uses.
+///
+/// To change a broker's schedule, start from [`with_pause`](Self::with_pause), and pass the result
+/// to [`LeaderBalancer::new`](super::LeaderBalancer::new). `Schedule::default()` has no pause for
+/// deploys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Schedule {
     /// The time from the start of one round to the start of the next. Default: 60 s, as in Apache
     /// Pulsar.
     pub interval: Duration,
-    /// How long a report counts. A broker with an older report is excluded from a round.
+    /// How long a load report is used. A broker with an older report is excluded from a round.
     /// Default: 180 s.
     pub report_ttl: Duration,
-    /// How many reports of moves to keep, and how many of splits. Default: 1000 of each.
+    /// How many finished moves the status lists, and how many finished splits. Default: 1000.
     pub reports_kept: usize,
-    /// How long no round begins after a broker has given its bundles away or is gone, as during a
-    /// rolling restart, for 30 such pauses in a row at most. A broker in a crash loop causes none.
-    /// [`ByCount`](super::ByCount) takes the whole pause only in a deploy with surge, or from the
-    /// second restart on. For the same time, new brokers that may be the surge of a deploy get only
-    /// a tenth of all bundles.
-    /// Default: none; 60 s in [`with_pause`](Self::with_pause), and if a strategy is given without
-    /// a schedule.
+    /// How long balancing pauses after a broker has handed over its bundles or is gone, as during a
+    /// rolling restart. At most 30 such pauses follow each other, and a broker in a crash loop
+    /// causes none. [`ByCount`](super::ByCount) takes the whole pause only in a deploy with surge,
+    /// or from the second restart on. For the same time, new brokers that may be the surge of a
+    /// deploy get only a tenth of all bundles.
+    ///
+    /// Default: 0 s. Default of a broker: 60 s, which applies if it is given a strategy without a
+    /// schedule, and in [`with_pause`](Self::with_pause).
     #[doc(alias = "rollout_pause")]
     pub roll_out_pause: Duration,
 }
@@ -74,7 +82,7 @@ impl Default for Schedule {
 }
 
 impl Schedule {
-    /// The schedule of a broker that is given only a strategy: the default, with a
+    /// Returns the schedule of a broker that is given only a strategy: the default, with a
     /// [`roll_out_pause`](Self::roll_out_pause) of 60 s. Start from it to change one setting of a
     /// broker and keep the others.
     #[must_use]

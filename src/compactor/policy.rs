@@ -9,37 +9,47 @@ use std::time::Duration;
 /// A snapshot holds no removed rows. So a removed row costs new readers time only until the next
 /// snapshot, which comes after [`interval_max`](Policy::interval_max) even if the removal is the
 /// only new entry.
+///
+/// To change a broker's policy, start from [`with_history`](Policy::with_history), and pass the
+/// result to [`Builder::compaction`](crate::channel::Builder::compaction). `Policy::default()`
+/// keeps no history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Policy {
-    /// Compact once this many entries follow the snapshot. Default 100,000: a new reader replays
-    /// them in a fraction of a second. A channel counts each change as an entry.
+    /// Compact once this many entries follow the snapshot. Default: 100,000, which a new reader
+    /// replays in a fraction of a second. A channel counts each change as an entry.
     pub entries_max: u64,
-    /// Compact once the entries after the snapshot take this many bytes. Default 64 MiB.
+    /// Compact once the entries after the snapshot take this many bytes. Default: 64 MiB.
     ///
-    /// It applies only to your own calls of [`due`](Policy::due). Brokers and an `OwnershipLog` do
-    /// not count bytes, so they ignore it.
+    /// This field applies only to your own calls of [`due`](Policy::due). Brokers and an
+    /// `OwnershipLog` do not count bytes, so they ignore it.
     pub bytes_max: u64,
     /// Compact once this percentage of what a new reader reads (the snapshot's rows and the entries
-    /// after it) is obsolete. Default 50.
+    /// after it) is obsolete. Default: 50.
     pub dead_percent_min: u8,
-    /// Ignore that percentage while there are fewer entries than this. Default 10,000.
+    /// The number of entries that must follow the snapshot before
+    /// [`dead_percent_min`](Policy::dead_percent_min) applies. Default: 10,000.
     pub dead_entries_min: u64,
-    /// Compact after this interval if there is any entry after the snapshot. Default 1 hour.
+    /// Compact after this interval if there is any entry after the snapshot. The interval starts
+    /// again with each new leader. Default: 1 h.
     ///
-    /// A leader also trims a quiet log on a server at this interval, but at most once a second. That
-    /// writes no snapshot.
+    /// A leader also trims a quiet log on a server at this interval, but at most once a second.
+    /// That writes no snapshot.
     pub interval_max: Duration,
-    /// The minimum time between two attempts, including failed ones. Default 10 seconds.
+    /// The minimum time between two compactions, including failed ones. Default: 10 s.
     ///
-    /// If a log in files has filled its volume, the leader applies the policy as if another hour had
-    /// passed. With the defaults, it then compacts at once.
+    /// If a log in files has filled its volume, the leader applies the policy as if another hour
+    /// had passed. With the defaults, it then compacts at once.
     pub interval_min: Duration,
-    /// How many of the newest changes a leader leaves in a log on PostgreSQL or etcd, so that the
-    /// `deedbook` command can explain them. Every new reader replays them. They do not count
-    /// towards the thresholds above. Logs in files and in memory ignore this field.
+    /// How many of the newest changes a leader leaves in a log on PostgreSQL or etcd, however old
+    /// they are. The `deedbook` command answers questions about the past from them. Every new
+    /// reader replays them, so a longer history lengthens a broker's start. They do not count
+    /// towards the other thresholds of the policy.
     ///
-    /// Default 0, but **a broker that is given no policy keeps 10,000**, as does
+    /// Logs in files and in memory ignore this field. An explicit compaction and a recovery of
+    /// PostgreSQL keep no history.
+    ///
+    /// Default: 0. Default of a broker: 10,000, which applies if it is given no policy, and in
     /// [`with_history`](Policy::with_history).
     pub changes_kept: u64,
 }
@@ -63,14 +73,14 @@ impl Default for Policy {
 pub struct Counters {
     /// How many entries follow the newest snapshot, including membership records.
     pub entries: u64,
-    /// Their size in bytes, if it is known.
+    /// The size of the entries after the newest snapshot in bytes, or `None` if it is unknown.
     pub bytes: Option<u64>,
     /// How many rows the newest snapshot has.
     pub snapshot_rows: u64,
     /// How many rows the table has now.
     pub rows: u64,
-    /// When the last attempt ended, successful or not; before the first one, when the counting
-    /// began.
+    /// When the last compaction ended, successfully or not. Before the first one, this is when the
+    /// counting began.
     pub last_attempt: Tick,
 }
 
@@ -89,7 +99,7 @@ pub enum Reason {
 }
 
 impl Policy {
-    /// The policy of a broker that is given none: the default, with
+    /// Returns the policy of a broker that is given none: the default, with
     /// [`changes_kept`](Self::changes_kept) at 10,000. Start from it to change one setting of a
     /// broker and keep the others.
     // The default keeps no history, because released programs derive policies from it that are
@@ -102,7 +112,7 @@ impl Policy {
         }
     }
 
-    /// Whether compaction is due now, and why.
+    /// Returns why a compaction is due at `now`, or `None` if none is due.
     #[must_use]
     pub fn due(&self, counters: &Counters, now: Tick) -> Option<Reason> {
         let idle = now.since(counters.last_attempt);
@@ -134,7 +144,7 @@ mod tests {
 
     const HOUR: Duration = Duration::from_secs(3_600);
 
-    /// One second less than an hour after the last attempt.
+    /// Applies the default policy one second less than an hour after the last attempt.
     fn due(counters: Counters) -> Option<Reason> {
         let now = Tick::ZERO.after(HOUR - Duration::from_secs(1));
         Policy::default().due(&counters, now)

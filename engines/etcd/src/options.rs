@@ -52,80 +52,88 @@ impl Default for Options {
 }
 
 impl Options {
-    /// The prefix of all keys of the cluster. Each cluster on the same etcd needs its own. Default:
-    /// `deedbook/`.
+    /// Sets the prefix of all keys of the cluster. Each cluster on the same etcd needs its own.
+    /// Default: `deedbook/`.
     #[must_use]
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.prefix = prefix.into();
         self
     }
 
-    /// The etcd user, which needs read and write permission for the prefix. It may be set while
-    /// authentication is disabled. Default: none.
+    /// Sets the etcd user, which needs read and write permission for the prefix. It may be set
+    /// while authentication is disabled. Default: none.
     #[must_use]
     pub fn user(mut self, name: impl Into<String>, password: impl Into<String>) -> Self {
         self.user = Some((name.into(), password.into()));
         self
     }
 
-    /// The TLS settings for `https://` endpoints. Default: the system's root certificates.
+    /// Sets the TLS settings for `https://` endpoints. Default: none, so the system's root
+    /// certificates are used.
     #[must_use]
     pub fn tls(mut self, tls: Tls) -> Self {
         self.tls = Some(tls);
         self
     }
 
-    /// The TTL of a broker's session lease, rounded up to whole seconds, at least 2. Use the same
-    /// value for all brokers of a cluster. Default: 10 seconds.
+    /// Sets how long a broker's session lasts without a heartbeat. The value is rounded up to whole
+    /// seconds, and is at least 2 s. It should be longer than an election in etcd. Use the same
+    /// value for all brokers of a cluster. Default: 10 s.
     #[must_use]
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
         self.session_ttl = Duration::from_secs(ceil_seconds(ttl.max(SESSION_TTL_MIN)));
         self
     }
 
-    /// How long etcd keeps a load report. Default: 3 minutes, which is also how long the balancer
-    /// uses a report.
+    /// Sets how long etcd keeps a broker's last load report. Default: 3 min, which is also how long
+    /// the balancer uses a report.
     #[must_use]
     pub fn load_ttl(mut self, ttl: Duration) -> Self {
         self.load_ttl = ttl;
         self
     }
 
-    /// The timeout of a request, including retries. After it the outcome is unknown. Default: 5
-    /// seconds.
+    /// Sets how long a request may take over all its attempts. After a timeout, the outcome of the
+    /// request is unknown. Default: 5 s.
+    ///
+    /// Large reads, such as those of a snapshot, get ten times this timeout and ten times the
+    /// [`attempt_timeout`](Self::attempt_timeout). A login continues in the background for up to
+    /// ten times this timeout.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = timeout;
         self
     }
 
-    /// How long to wait for one server before also trying the next. It is limited to a quarter of
-    /// [`session_ttl`](Self::session_ttl) and half of [`timeout`](Self::timeout), and then doubles
-    /// each time all servers have been tried. Default: 1 second.
+    /// Sets how long to wait for one server before also trying the next. The first response counts.
+    /// The value is limited to a quarter of [`session_ttl`](Self::session_ttl) and half of
+    /// [`timeout`](Self::timeout). For requests and logins, it then doubles each time that all
+    /// servers have been tried. Default: 1 s.
     #[must_use]
     pub fn attempt_timeout(mut self, timeout: Duration) -> Self {
         self.attempt_timeout = timeout;
         self
     }
 
-    /// How long connecting keeps retrying while no server answers, for a broker that may start
+    /// Sets how long connecting keeps retrying while no server answers, for a broker that may start
     /// while etcd restarts. Errors that waiting cannot fix, such as a wrong password, are returned
-    /// at once. Default: no retry.
+    /// at once. Default: 0 s, so there is no retry.
     #[must_use]
     pub fn wait_for_servers(mut self, timeout: Duration) -> Self {
         self.connect_wait = timeout;
         self
     }
 
-    /// Fails if there is no cluster under the prefix, instead of creating one.
+    /// Makes connecting fail if there is no cluster under the prefix, instead of creating one.
+    /// Default: off.
     #[must_use]
     pub fn existing(mut self) -> Self {
         self.may_create = false;
         self
     }
 
-    /// If this connection creates the log, all its positions are greater than this one. Use it for
-    /// a log that continues another one. Default: 0.
+    /// Makes all positions of the log greater than `position`, if this connection creates the log.
+    /// Use it for a log that continues another one. Default: 0.
     #[must_use]
     pub fn begin_after(mut self, position: Position) -> Self {
         self.begins_after = position;
@@ -133,11 +141,12 @@ impl Options {
     }
 
     /// Compacts the history of etcd after each trim, which a leader does at least every
-    /// [`interval_max`](deedbook::compactor::Policy::interval_max). Use it only on a dedicated etcd:
-    /// other applications may still need their history. Default: rely on etcd's auto-compaction.
+    /// [`interval_max`](deedbook::compactor::Policy::interval_max). Use it only on a dedicated
+    /// etcd: other applications may still need their history. Default: off, which relies on etcd's
+    /// auto-compaction.
     ///
-    /// With authentication, recent versions of etcd allow this only to the role `root`. Without that
-    /// role, the first trim reports the refusal, and the log is still trimmed.
+    /// With authentication, recent versions of etcd allow this only to the role `root`. Without
+    /// that role, the first trim reports the refusal, and the log is still trimmed.
     #[must_use]
     pub fn compact_etcd(mut self) -> Self {
         self.compacts_etcd = true;
@@ -148,7 +157,7 @@ impl Options {
 /// The shortest session that etcd accepts with its default election timeout.
 pub(crate) const SESSION_TTL_MIN: Duration = Duration::from_secs(2);
 
-/// Whole seconds, rounded up, as etcd counts leases.
+/// Rounds a duration up to whole seconds, the unit of etcd's leases.
 pub(crate) fn ceil_seconds(time: Duration) -> u64 {
     time.as_secs() + u64::from(time.subsec_nanos() > 0)
 }

@@ -61,8 +61,9 @@ impl Default for Options {
 }
 
 impl Options {
-    /// How long a broker's session lives without a heartbeat: whole milliseconds, from 1 second to
-    /// 1 day. Use the same value for all brokers of a cluster. Default: 10 seconds.
+    /// Sets how long a broker's session lasts without a heartbeat, in whole milliseconds from 1
+    /// second to 1 day. A shorter lease speeds up failover, but tolerates only shorter outages. Use
+    /// the same value for all brokers of a cluster. Default: 10 s.
     #[must_use]
     pub fn session_ttl(mut self, ttl: Duration) -> Self {
         let ttl = ttl.clamp(SESSION_TTL_MIN, Duration::from_secs(86_400));
@@ -70,9 +71,10 @@ impl Options {
         self
     }
 
-    /// How long to wait for a connection, and for the answer to each call that this crate makes.
-    /// A call that takes longer is cancelled. Your own statements have no timeout, and are
-    /// cancelled when you drop their connection. Default: 5 seconds.
+    /// Sets how long to wait for a connection, and for the answer to each call that this crate
+    /// makes. A call that takes longer is cancelled, so raise the timeout if connecting or
+    /// committing can be slower. Your own statements have no timeout, and are cancelled when you
+    /// drop their connection. Default: 5 s.
     ///
     /// A caller that queues for a busy pool fails if no connection is returned for this long. A new
     /// request is refused while the oldest one in its queue has waited for longer.
@@ -82,35 +84,38 @@ impl Options {
         self
     }
 
-    /// The most connections that a [`FencedStore`](crate::FencedStore) opens for your statements, at
-    /// least 1. It opens up to 4 more for claims, and a few while the server is silent or
-    /// after connections have broken. One for your statements and one for claims stay open.
-    /// Default: 10.
+    /// Sets the maximum number of connections that a [`FencedStore`](crate::FencedStore) opens for
+    /// your statements, at least 1. The store opens up to 4 more for claims, and a few while the
+    /// server is silent or after connections have broken. One for your statements and one for
+    /// claims stay open. Default: 10.
     #[must_use]
     pub fn connections(mut self, count: u16) -> Self {
         self.connections = usize::from(count.max(1));
         self
     }
 
-    /// How long `connect` keeps trying while the server is unreachable, starting or full. Other
-    /// errors, such as a wrong password, end it at once. Default: zero, a single attempt.
+    /// Sets how long `connect` keeps trying while the server is unreachable, starting or full. Use
+    /// it if the server may be down when a broker starts. Other errors, such as a wrong password,
+    /// are returned at once. Default: 0 s, so there is a single attempt.
     #[must_use]
     pub const fn startup_timeout(mut self, timeout: Duration) -> Self {
         self.startup_timeout = timeout;
         self
     }
 
-    /// Another address of the same schema, for the log, heartbeats and claims. Use it to bypass a
-    /// pooler whose connections your own statements can exhaust. Default: the same address.
+    /// Sets another address of the same schema, for the log, heartbeats and claims. Use it to
+    /// bypass a pooler whose connections your own statements can exhaust. Default: none, so all
+    /// connections use the same address.
     #[must_use]
     pub fn engine_address(mut self, address: Address) -> Self {
         self.engine_address = Some(address);
         self
     }
 
-    /// Calls `fetch` for the password of each new connection, such as an IAM token or the content
-    /// of a mounted secret. It overrides all other passwords. It must not block, and its future may
-    /// run on the engine's own tokio runtime.
+    /// Calls `fetch` for the password of each new connection. Use it for passwords that change,
+    /// such as an IAM token or the content of a mounted secret. The result overrides all other
+    /// passwords. The function must not block, and its future may run on the engine's own tokio
+    /// runtime. Default: none.
     ///
     /// # Examples
     ///
@@ -131,8 +136,9 @@ impl Options {
         self
     }
 
-    /// For inspection: nothing is written, and a standby is accepted. The list of members omits the
-    /// sessions that are overdue by the server's clock, so it must not decide a takeover.
+    /// Connects only for inspection: nothing is written, and a standby is accepted. The list of
+    /// members omits the sessions that are overdue by the server's clock, so it must not decide a
+    /// takeover.
     #[doc(hidden)]
     #[must_use]
     pub const fn read_only(mut self) -> Self {
@@ -140,7 +146,8 @@ impl Options {
         self
     }
 
-    /// Never creates or upgrades the schema, and fails if it does not exist.
+    /// Makes connecting fail if the schema does not exist, and never creates or upgrades it.
+    /// Default: off.
     #[must_use]
     pub const fn existing(mut self) -> Self {
         self.may_create = false;

@@ -9,6 +9,8 @@ use crate::planner::error::check_numbers;
 use serde::{Deserialize, Serialize};
 
 /// When a bundle is too big, and how to cut it. The defaults are those of Apache Pulsar 5.
+///
+/// The fields are also the keys of the command's `--set-split`, and of `[splits]` in a scenario.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -27,12 +29,15 @@ pub struct Config {
     /// A bundle is split after more than this many rounds in a row in which it was too big.
     /// Default: 3.
     pub hits: u32,
-    /// A bundle is cut by traffic if it exceeds its limit by this many percent. Default: 10.
+    /// How far a bundle must exceed its limit of messages or bytes, in percent, for
+    /// `flow_or_qps_equally_divide` to cut it. Default: 10.
     pub flow_difference_percent: f64,
-    /// How to cut a bundle. Default: in the middle of its keys.
+    /// The algorithm that chooses where to cut a bundle. Default: `range_equally_divide`, which
+    /// cuts in the middle of the key range. The others are `topic_count_equally_divide`,
+    /// `specified_positions_divide` and `flow_or_qps_equally_divide`.
     pub algorithm: SplitAlgorithm,
-    /// The keys for [`SplitAlgorithm::SpecifiedPositionsDivide`], which cuts a bundle at all of
-    /// them that are strictly inside. Default: none.
+    /// The keys, as numbers, at which the algorithm `specified_positions_divide` cuts. A bundle is
+    /// cut at each of them that is strictly inside its range. Default: none.
     pub positions: Vec<u32>,
 }
 

@@ -93,28 +93,28 @@ impl FromStr for Strategy {
 #[serde(tag = "strategy", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Settings {
-    /// Of [`Strategy::Avg`].
+    /// The settings of [`Strategy::Avg`].
     #[serde(alias = "AvgShedder")]
     Avg(avg::Config),
-    /// Of [`Strategy::Threshold`].
+    /// The settings of [`Strategy::Threshold`].
     #[serde(alias = "ThresholdShedder")]
     Threshold(threshold::Config),
-    /// Of [`Strategy::Overload`].
+    /// The settings of [`Strategy::Overload`].
     #[serde(alias = "OverloadShedder")]
     Overload(overload::Config),
-    /// Of [`Strategy::Uniform`].
+    /// The settings of [`Strategy::Uniform`].
     #[serde(alias = "UniformLoadShedder")]
     Uniform(uniform::Config),
-    /// Of [`Strategy::Transfer`].
+    /// The settings of [`Strategy::Transfer`].
     #[serde(alias = "TransferShedder")]
     Transfer(transfer::Config),
-    /// Of [`Strategy::Global`].
+    /// The settings of [`Strategy::Global`].
     Global(global::Config),
-    /// Of [`Strategy::Payback`].
+    /// The settings of [`Strategy::Payback`].
     Payback(payback::Config),
-    /// Of [`Strategy::Greedy`].
+    /// The settings of [`Strategy::Greedy`].
     Greedy(greedy::Config),
-    /// Of [`Strategy::Count`].
+    /// The settings of [`Strategy::Count`].
     Count(count::Config),
 }
 
@@ -158,7 +158,7 @@ impl Settings {
         }
     }
 
-    /// Builds the strategy, without any memory.
+    /// Builds a new instance of the strategy, with no state from earlier rounds.
     ///
     /// # Errors
     ///

@@ -8,11 +8,14 @@ use crate::state::PARTS_MAX;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Longer leases would overflow the clock.
+/// The longest allowed lease. A longer one would overflow the clock.
 const SESSION_TTL_MAX: Duration = Duration::from_secs(100 * 366 * 24 * 3600);
 
 /// The timeouts, limits and constraints of a broker. Use the same values for all brokers of a
 /// cluster.
+///
+/// Change the fields of `Config::default()`, and pass it to
+/// [`Builder::config`](crate::channel::Builder::config).
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct Config {
@@ -24,8 +27,8 @@ pub struct Config {
     /// How long a takeover waits for writes in flight after a session has expired or was closed.
     /// Default: 100 ms.
     pub expiry_margin: Duration,
-    /// How much longer the leader waits for a dead broker to come back before it reassigns its
-    /// bundles. Default: 0.
+    /// An extra delay before a takeover, during which the leader waits for the dead broker to come
+    /// back. Default: 0 s.
     pub reclaim_grace: Duration,
     /// The interval of the leader's periodic cleanup. Default: 60 s.
     pub monitor_interval: Duration,
@@ -58,8 +61,8 @@ pub struct Config {
     /// overdue ones. Others wait, and their keys may be unserved meanwhile. Default: no limit.
     pub hooks_max: usize,
     /// How long `release` waits for requests in flight, that is for the last
-    /// [`Served`](crate::Served) of the bundle to be dropped. At most half of
-    /// [`hook_limit`](Self::hook_limit) is used. Default: 1 s.
+    /// [`Served`](crate::Served) of the bundle to be dropped. A job gets the same time to finish
+    /// its current item. At most half of [`hook_limit`](Self::hook_limit) is used. Default: 1 s.
     pub request_grace: Duration,
     /// The default timeout of lookups. Default: 30 s.
     #[doc(alias = "lookup_timeout")]
@@ -69,7 +72,8 @@ pub struct Config {
     pub command_limit: Duration,
     /// The delay before a retry, and the unit of all backoffs. Default: 1 s.
     pub retry_interval: Duration,
-    /// How many forced changes the leader has in flight at once. Default: 10,000.
+    /// How many forced changes, such as takeovers, the leader has in flight at once. Default:
+    /// 10,000.
     pub overrides_max: usize,
     /// How many lookups and commands may wait at once. The broker refuses more. Default: 100,000.
     pub waiting_max: usize,
@@ -77,20 +81,23 @@ pub struct Config {
     /// not hand over, and for ending the session. Also how long a forced command waits for
     /// `release`. Default: 2 s.
     pub close_reserve: Duration,
-    /// The time to live of a session's lease. A channel takes it from the registry. Default: 10 s.
+    /// The time to live of a session's lease. A channel ignores this field and uses the registry's
+    /// value, so set it in the engine's `Options`. Default: 10 s.
     pub session_ttl: Duration,
-    /// How long a broker keeps serving its open bundles after its lease has run out without an answer
-    /// from the registry. Default: 0.
+    /// How long a broker keeps serving its open bundles after its lease has run out without an
+    /// answer from the registry. Default: 0 s.
     ///
-    /// **Any other value gives up exclusive ownership.** A broker cannot tell an outage of the engine
-    /// from being cut off alone, so another one may serve the same keys meanwhile, and only
-    /// [fencing](crate::Fence) protects the data. Leave it at 0 if you acknowledge writes before they
-    /// are stored, must never answer from a stale cache, or have side effects that are not fenced.
+    /// **Any other value gives up exclusive ownership.** A broker cannot tell an outage of the
+    /// engine from being cut off alone, so another one may serve the same keys meanwhile, and only
+    /// [fencing](crate::Fence) protects the data. Leave it at 0 if you acknowledge writes before
+    /// they are stored, must never answer from a stale cache, or have side effects that are not
+    /// fenced.
     ///
     /// The broker stops earlier if it learns that its session has ended or that a bundle has moved,
-    /// or if storage [rejects a fencing token](crate::Served::fence_rejected). Until it stops, routes
-    /// name it, its jobs run, and [`lost`](crate::Served::lost) does not complete. But it is not
-    /// [ready](crate::Channel::is_ready), and accepts no commands. Brokers may use different values.
+    /// or if storage [rejects a fencing token](crate::Served::fence_rejected). Until it stops,
+    /// routes name it, its jobs run, and [`lost`](crate::Served::lost) does not complete. But it is
+    /// not [ready](crate::Channel::is_ready), and accepts no commands. Brokers may use different
+    /// values.
     pub serve_in_doubt: Duration,
     /// If set, a lookup in a missing namespace creates it with this many equal bundles. Otherwise
     /// the lookup is refused. Default: `None`.
@@ -98,7 +105,7 @@ pub struct Config {
     /// Which broker may have which bundle, until [`constrain`](crate::Channel::constrain) replaces
     /// it. Placement and balancing obey it, and commands that violate it are refused. The broker
     /// also declines forbidden bundles from members that do not serve their namespace, such as
-    /// gateways. Default: any broker may have any bundle.
+    /// gateways. Default: [`Constraints::default()`], with which any broker may have any bundle.
     pub constraints: Constraints,
     /// Namespaces that the others depend on. Their bundles are taken over and handed over last.
     /// Default: `pulsar/system`.
@@ -138,16 +145,17 @@ impl Default for Config {
 }
 
 impl Config {
-    /// How long a broker may serve after it sent the last accepted renewal. Its clock may be
-    /// slow.
+    /// Returns how long a broker may serve after it sent the last accepted heartbeat. This is
+    /// shorter than the lease, because the broker's clock may be slow.
     #[doc(alias = "lease_duration")]
     #[must_use]
     pub fn certain_for(&self) -> Duration {
         self.session_ttl.mul_f64((1.0 - self.drift).max(0.0))
     }
 
-    /// How long the leader waits, after it first saw a session dead, before it takes bundles from
-    /// it, if the owner may not know of the end. The leader's clock may be fast.
+    /// Returns how long the leader waits between seeing a session dead and taking over its bundles,
+    /// if the owner may not know that its session has ended. The delay allows for a fast clock on
+    /// the leader.
     #[must_use]
     pub fn takeover_delay(&self) -> Duration {
         self.session_ttl
@@ -155,7 +163,8 @@ impl Config {
             .saturating_add(self.takeover_margin)
     }
 
-    /// How long a takeover waits after a session was seen to have ended in this way.
+    /// Returns how long a takeover waits after the leader has seen a session end for the reason
+    /// `end`.
     #[must_use]
     pub fn takeover_delay_after(&self, end: SessionEnd) -> Duration {
         if end.proves_silence() {
@@ -165,20 +174,21 @@ impl Config {
         }
     }
 
-    /// How often a broker renews its session and lists the members: three times in a session's
-    /// [time to live](Self::session_ttl).
+    /// Returns how often a broker renews its session and lists the members: three times in a
+    /// session's [time to live](Self::session_ttl).
     #[must_use]
     pub fn renew_interval(&self) -> Duration {
         self.session_ttl / 3
     }
 
-    /// The longest wait for more brokers after the first one has joined. Without it, a broker in a
-    /// crash loop would extend the wait forever.
+    /// Returns the longest wait for more brokers after the first one has joined a restarted
+    /// cluster. Without this limit, a broker in a crash loop would extend the wait forever.
     pub(crate) const fn restart_wait_max(&self) -> Duration {
         self.retry_interval.saturating_mul(10)
     }
 
-    /// The first field with a value that cannot work, and what it must be.
+    /// Returns the name of the first invalid field and a description of its valid values, or `None`
+    /// if all fields are valid.
     pub(crate) fn invalid_field(&self) -> Option<(&'static str, &'static str)> {
         let positive = [
             ("monitor_interval", self.monitor_interval.is_zero()),
@@ -239,7 +249,8 @@ impl Config {
     }
 }
 
-/// Zero after the first failure and `first` after the second, which then doubles.
+/// Returns an exponential backoff: zero after the first failure, `first` after the second, and then
+/// twice as long each time, up to `doublings_max` times.
 fn doubled(first: Duration, failures: u32, doublings_max: u32) -> Duration {
     let doublings = failures.checked_sub(2);
     doublings.map_or(Duration::ZERO, |count| {

@@ -11,26 +11,37 @@ pub(super) const EVEN_RATIO: f64 = 0.5;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
+    /// Selects `safe`, which adds rules against harmful moves, or `reference`, which decides
+    /// exactly like Apache Pulsar. Default: `safe`.
     pub mode: Mode,
-    /// A difference of this many points between the two brokers of a pair counts as a low hit.
-    /// Default: 15. If this threshold is lower, or neither is above its default, a leader in safe mode
-    /// lowers both to fill a broker of a lightly loaded cluster, and to relieve a saturated one.
+    /// The difference between the scores of a pair of brokers, in points, at which a round counts
+    /// as a low hit. Default: 15.
+    ///
+    /// A leader in safe mode lowers both thresholds to fill a broker of a lightly loaded cluster,
+    /// and to relieve a saturated one. It does so only if this threshold is below its default, or
+    /// if neither is above its default.
     pub low_threshold_points: f64,
-    /// A difference of this many points counts as a high hit too. Default: 40.
+    /// The difference between the scores of a pair of brokers, in points, at which a round also
+    /// counts as a high hit. Default: 40.
     pub high_threshold_points: f64,
-    /// Bundles move after this many low hits in a row. Default: 8.
+    /// Bundles move after a pair has differed by `low_threshold_points` for this many consecutive
+    /// rounds. Default: 8.
     pub low_hits: u32,
-    /// Bundles move after this many high hits in a row. Default: 2.
+    /// Bundles move after a pair has differed by `high_threshold_points` for this many consecutive
+    /// rounds. Default: 2.
     pub high_hits: u32,
     /// The largest share of a pair's difference in traffic that moves. Default: 0.5, which makes
     /// both brokers even. From 0.5 on, safe mode may move up to 1.5 times as much if no bundle fits.
+    ///
+    /// With any value but the default, a broker has only one partner in a round.
     pub unload_ratio_max: f64,
-    /// Traffic moves by messages if more than this many per second should move. Default: 1000.
+    /// Bundles are chosen by their message rate if more than this many messages per second should
+    /// move. Default: 1000.
     pub message_rate_min: f64,
-    /// Otherwise it moves by bytes if more than this many per second should move. Default: 1 MiB.
+    /// If `message_rate_min` is not exceeded, bundles are chosen by their byte rate, provided that
+    /// more than this many bytes per second should move. Default: 1 MiB.
     pub throughput_min: f64,
-    /// The weight of each resource.
+    /// The weight of each resource in a broker's score. Default: [`Weights::default()`].
     pub weights: Weights,
     /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
     /// planning for large clusters. Default: `true`.
@@ -55,8 +66,8 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Whether the thresholds adapt to the load. A raised one is taken literally. A lowered one must
-    /// adapt, or it would tolerate more than the default does.
+    /// Returns whether the thresholds adapt to the load. A raised threshold is used unchanged. A
+    /// lowered one must adapt, or it would tolerate more than the default does.
     pub(super) fn scales_thresholds(&self) -> bool {
         let default = Self::default();
         self.low_threshold_points < default.low_threshold_points

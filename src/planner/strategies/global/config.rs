@@ -7,15 +7,17 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The avg strategy with these settings decides when to act, and gives the plan to beat. It
-    /// always runs in its safe mode. Default: its defaults.
+    /// The settings of the `avg` strategy, which decides when to act, and whose plan sets the
+    /// minimum quality. That strategy always runs in safe mode here. Its `explain_bundles` also
+    /// applies to the global plan. Default: [`avg::Config::default()`].
     pub avg: avg::Config,
     /// The maximum number of moves per round. Default: 1000.
     pub moves_max: usize,
     /// A broker sheds nothing if its score is at most this many points above the level of an even
     /// cluster. Default: 5.
     pub tolerance_points: f64,
-    /// The length of the search, in steps; each step checks one move. Default: 500,000.
+    /// The budget of the search, as a number of evaluated moves. Unlike a time limit, this lets
+    /// every machine find the same plan. Default: 500,000.
     pub steps_max: u64,
 }
 

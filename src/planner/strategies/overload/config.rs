@@ -8,11 +8,12 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
+    /// Selects `safe`, which adds rules against harmful moves, or `reference`, which decides
+    /// exactly like Apache Pulsar. Default: `safe`.
     pub mode: Mode,
-    /// A broker sheds once it reaches this many points. Default: 85.
+    /// The score, in points, at which a broker sheds bundles. Default: 85.
     pub limit_points: f64,
-    /// The weight of each resource.
+    /// The weight of each resource in a broker's score. Default: [`Weights::default()`].
     pub weights: Weights,
     /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
     /// planning for large clusters. Default: `true`.

@@ -11,13 +11,14 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Bundles explain a difference if the coldest broker has at most this share of the hottest one's work.
+/// The coldest broker lacks work if the load of its bundles is at most this fraction of the hottest
+/// broker's.
 const SHARE_OF_HOTTEST_MAX: f64 = 0.75;
 
-/// The default of `history_ratio`: what the shared memory keeps after one minute. The released
-/// field is not optional, so one value has to stand for "not set". This one is harmless if a user
-/// sets it, or if an earlier release reads it: with a round each minute it means the same memory.
-/// Those releases would refuse an invalid marker such as -1.
+/// The default of `history_ratio`: the weight that the 20-minute average gives to history after one
+/// minute. The released field is not optional, so one value has to stand for "not set". This one is
+/// harmless if a user sets it, or if an earlier release reads it: with a round each minute it means
+/// the same memory. Those releases would refuse an invalid marker such as -1.
 const HISTORY_BY_TIME: f64 = 0.9512;
 
 /// The settings of the payback strategy.
@@ -26,15 +27,18 @@ const HISTORY_BY_TIME: f64 = 0.9512;
 #[non_exhaustive]
 pub struct Config {
     /// The strategy acts while two brokers differ by more than this many points, and their lasting
-    /// load by more than 80 % of that. Default: 15. If this is lower, or neither this nor
-    /// `tolerance_points` is above its default, a leader lowers both in a lightly loaded cluster, and
-    /// for a saturated broker.
+    /// load by more than 80 % of that. Default: 15.
+    ///
+    /// A leader lowers this value and `tolerance_points` in a lightly loaded cluster, and for a
+    /// saturated broker. It does so only if this value is below its default, or if neither is above
+    /// its default.
     pub trigger_points: f64,
-    /// The target distance from the even level, in points; at most a tenth of that level.
-    /// Default: 5.
+    /// How close a plan tries to bring each broker to the score of an even cluster, in points. At
+    /// most a tenth of that score is used. Default: 5.
     pub tolerance_points: f64,
-    /// The weight of history in the lasting load in each round, below 1. The default, 0.9512,
-    /// stands for a memory of 20 minutes, whatever the interval of rounds.
+    /// The weight that each round gives to history when it estimates the lasting load. The value
+    /// must be below 1. Default: 0.9512, a special value that selects an average over 20 minutes,
+    /// whatever the interval of rounds.
     pub history_ratio: f64,
     /// A jump in load that lasts at most this many rounds is a burst, and moves nothing. A jump is
     /// a change of a bundle by more than a factor of 1.6. Default: 4.
@@ -48,27 +52,34 @@ pub struct Config {
     /// it takes those of the next broker. Meanwhile balancing pauses, unless a broker exceeds 80 %
     /// of `limit_points`. Set it to the rounds between two restarts. Default: 2.
     pub restart_rounds: u32,
-    /// A move must repay its cost within this time. Default: 300 s.
+    /// The time within which the gain of a move must repay its cost. Each point of gain repays 10
+    /// ms per second. Default: 300 s.
     #[serde(with = "seconds")]
     pub payback: Duration,
-    /// The minimum cost of a move, in seconds. Default: 3.
+    /// The minimum cost of a move: the time for which it is assumed to disturb the bundle, in
+    /// seconds. Default: 3.
     pub move_seconds_min: f64,
     /// The maximum number of moves per round. Default: 1000.
     pub moves_max: usize,
-    /// The weight of each resource.
+    /// The weight of each resource in a broker's score. Default: [`Weights::default()`].
     pub weights: Weights,
-    /// The weights of the application's metrics, by name. Default: 1 for each.
+    /// The weights of the application's metrics, by name. A metric that is not listed has the
+    /// weight 1. Default: empty.
     pub metric_weights: BTreeMap<String, f64>,
-    /// Where the bundles of a namespace belong. Default: anywhere.
+    /// The placement rules of each namespace, which `require` or `prefer` brokers with certain
+    /// labels, or `spread` bundles over the values of a label. Default: none.
     pub places: BTreeMap<Namespace, Places>,
-    /// A preferred broker may be this many points hotter than another one. Default: 20.
+    /// How many points hotter than another broker a broker may be if a rule in `places` prefers it.
+    /// Default: 20.
     pub preference_points: f64,
     /// The failures to keep headroom for: `broker`, or labels such as `zone`. Default: `broker`.
     pub survive: Vec<String>,
-    /// The points that brokers may reach after such a failure, by a preference, or by a spread
-    /// that is not strict. Default: 100.
+    /// The highest score, in points, that a broker may reach after a failure listed in `survive`.
+    /// The limit also applies to moves for `prefer`, for a `spread` that is not strict, and for
+    /// spreading idle bundles. Default: 100.
     pub limit_points: f64,
-    /// Whether the plan explains for each bundle of a hot broker why it stays. Default: `true`.
+    /// Whether the plan explains for each bundle of a hot broker why it stays. This slows down
+    /// planning for large clusters. Default: `true`.
     pub explain_bundles: bool,
 }
 
@@ -96,8 +107,9 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Returns the settings with the thresholds adapted to the load of the cluster. Raised ones are
-    /// taken literally, but a lowered trigger must never tolerate more than the default.
+    /// Returns the settings with the thresholds adapted to the load of the cluster. Raised
+    /// thresholds are used unchanged, but a lowered trigger must never tolerate more than the
+    /// default.
     pub(super) fn for_round(&self, model: &Model<'_>, context: &Context) -> Cow<'_, Self> {
         let default = Self::default();
         let adapts = self.trigger_points < default.trigger_points
@@ -126,7 +138,7 @@ impl Config {
             .with_limit(self.limit_points)
     }
 
-    /// Returns how to smooth a round that comes so long after the one before.
+    /// Returns the smoothing for a round that starts `elapsed` after the previous one.
     pub(super) fn smoothing(&self, elapsed: Option<Duration>) -> Smoothing {
         let rounds =
             elapsed.map(|interval| self.burst_time.div_duration_f64(interval).ceil() as u16);
@@ -142,8 +154,8 @@ impl Config {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] for the first number that is negative or not finite, for a history
-    /// of 1 or more, and for a skew of 0.
+    /// [`Error::OutOfRange`] for the first number that is negative or not finite, for a
+    /// `history_ratio` of 1 or more, and for a `skew_max` of 0.
     pub fn check(&self) -> Result<(), Error> {
         Error::check_non_negative([
             ("trigger_points", self.trigger_points),

@@ -8,18 +8,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
+    /// Selects `safe`, which adds rules against harmful moves, or `reference`, which decides
+    /// exactly like Apache Pulsar. Default: `safe`.
     pub mode: Mode,
-    /// A broker sheds if it is this many points above the average. Default: 10.
+    /// A broker sheds bundles if its score is this many points above the average. Default: 10.
     pub threshold_points: f64,
     /// The weight of the history in a broker's load; the rest is the current report. Default: 0.9.
     pub history_ratio: f64,
-    /// The minimum amount worth moving, in bytes per second. Default: 10 MiB.
+    /// The smallest amount of traffic that is worth moving, in bytes per second. Default: 10 MiB.
     pub throughput_min: f64,
     /// Whether the most loaded broker sheds if no broker is far above the average, but one is far
     /// below it. Default: `false`.
     pub lower_boundary: bool,
-    /// The weight of each resource.
+    /// The weight of each resource in a broker's score. Default: [`Weights::default()`].
     pub weights: Weights,
     /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
     /// planning for large clusters. Default: `true`.

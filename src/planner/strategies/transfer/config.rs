@@ -10,14 +10,16 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
+    /// Selects `safe`, which adds rules against harmful moves, or `reference`, which decides
+    /// exactly like Apache Pulsar. Default: `safe`.
     pub mode: Mode,
-    /// The highest standard deviation of the loads of an even cluster; 1.0 is a fully used
-    /// resource. Default: 0.25.
+    /// The highest standard deviation of the brokers' loads at which the cluster counts as even. A
+    /// load of 1 is an exhausted resource. Default: 0.25.
     pub deviation_target: f64,
     /// Bundles move once the cluster was uneven in more than this many rounds in a row. Default: 3.
     pub rounds_exceeded: u32,
-    /// Whether to choose destinations and to swap bundles. Default: `true`.
+    /// Whether the strategy chooses destinations and swaps bundles. Only reference mode uses this
+    /// setting. Default: `true`.
     pub transfer: bool,
     /// The maximum number of brokers that shed bundles in one round. Default: 3.
     pub brokers_max: usize,
@@ -25,7 +27,7 @@ pub struct Config {
     /// away from it. Default: 3 min.
     #[serde(with = "seconds")]
     pub delay: Duration,
-    /// Reports older than this do not count. Default: 30 min.
+    /// Load reports that are older than this are ignored. Default: 30 min.
     #[serde(with = "seconds")]
     pub report_age_max: Duration,
     /// A broker is overloaded above this many points, if it is also far enough above the average.
@@ -33,9 +35,12 @@ pub struct Config {
     pub limit_points: f64,
     /// The weight of each resource in safe mode. In reference mode brokers weight and smooth their
     /// load themselves: see [`SmootherConfig`](crate::planner::SmootherConfig).
+    ///
+    /// Default: [`Weights::default()`].
     pub weights: Weights,
-    /// Whether to count the bundles that come back in a swap. Apache Pulsar counts them in its
-    /// debug mode only, which changes its decisions. Default: `false`.
+    /// Whether the load that returns in a swap is subtracted from the amount moved. Only reference
+    /// mode uses this setting. Apache Pulsar counts that load only in its debug mode, which changes
+    /// its decisions. Default: `false`.
     pub count_swaps: bool,
     /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
     /// planning for large clusters. Default: `true`.

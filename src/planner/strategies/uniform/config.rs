@@ -8,21 +8,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Whether to apply the safety rules, or to decide exactly like Apache Pulsar. Default: safe.
+    /// Selects `safe`, which adds rules against harmful moves, or `reference`, which decides
+    /// exactly like Apache Pulsar. Default: `safe`.
     pub mode: Mode,
-    /// The busiest broker sheds if it has more messages than the idlest by over this many percent.
-    /// 0 ignores messages. Default: 50.
+    /// The busiest broker sheds bundles if its message rate exceeds that of the idlest by more than
+    /// this percentage. 0 disables this check. Default: 50.
     pub messages_percent: f64,
-    /// Otherwise it sheds if it has over this many times the bytes. 0 ignores bytes. Default: 4.
+    /// The busiest broker also sheds bundles if its byte rate is more than this multiple of the
+    /// idlest broker's. 0 disables this check. Default: 4.
     pub bytes_factor: f64,
     /// The largest share of the difference in traffic that moves. Default: 0.5, which makes both
     /// brokers even; Apache Pulsar 4 and earlier move 0.2.
     pub unload_ratio_max: f64,
-    /// The minimum amount worth moving by messages, per second. Default: 1000.
+    /// The smallest message rate that is worth moving, in messages per second. Default: 1000.
     pub message_rate_min: f64,
-    /// The minimum amount worth moving by bytes, per second. Default: 1 MiB.
+    /// The smallest byte rate that is worth moving, in bytes per second. Default: 1 MiB.
     pub throughput_min: f64,
-    /// The maximum number of bundles that leave in one round. Default: no limit.
+    /// The maximum number of moves per round. Default: no limit.
     pub bundles_max: Option<usize>,
     /// Whether the plan explains for each bundle of a shedding broker why it stays. This slows down
     /// planning for large clusters. Default: `true`.
