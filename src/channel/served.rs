@@ -63,8 +63,9 @@ pub(crate) struct Opened<T> {
     is_released: AtomicBool,
     /// Whether the application has called [`Served::lost`].
     is_watched: AtomicBool,
-    /// Guards the waiters for a change of the ownership. They are completed outside the lock.
-    /// Allocated on first use.
+    /// Guards the callers that wait for a change of the ownership, and the store's attachments.
+    /// Held to read, add or take them; waiters are completed outside the lock. Allocated on first
+    /// use.
     waiters: Mutex<Option<Box<Waiters>>>,
 }
 

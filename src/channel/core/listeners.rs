@@ -43,9 +43,9 @@ type Listener = Box<dyn FnMut(&Notification<'_>) -> Interest + Send>;
 /// The listeners of one table.
 #[derive(Default)]
 pub(crate) struct Listeners {
-    /// Guards the list. [`notify`](Listeners::notify) takes the list out while it calls the
-    /// listeners, so that a listener may add another one. The table may be locked outside it, never
-    /// inside.
+    /// Guards the listeners. Held to add or remove one, or to take them out:
+    /// [`notify`](Listeners::notify) calls them outside the lock, so that a listener may add
+    /// another one. Never lock the table while holding this lock.
     list: Arc<Mutex<List>>,
 }
 
@@ -56,7 +56,8 @@ struct List {
     /// While those are taken out to be called: the numbers to remove when they return.
     removed_meanwhile: Option<Vec<u64>>,
     /// The listeners of single bundles, by number. They stay in the list while they are called, so
-    /// that they can be removed meanwhile. Only the notifying thread locks one.
+    /// that they can be removed meanwhile. Each has its own lock, which only the notifying thread
+    /// takes, for the length of one call.
     by_bundle: IdMap<BundleId, BTreeMap<u64, Arc<Mutex<Listener>>>>,
     added: u64,
     /// Whether the table has stopped changing.

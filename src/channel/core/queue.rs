@@ -75,8 +75,8 @@ pub(crate) enum Job {
 /// The events and hooks that no thread has taken out yet.
 #[derive(Debug, Default)]
 pub(crate) struct Queue {
-    /// Guards the queues and the state of both threads. Held briefly; nothing else is locked
-    /// inside.
+    /// Guards the queued events and hooks, the timers, and the ID of the driving thread. Held to
+    /// add or take some; nothing else is locked inside.
     state: Mutex<State>,
     /// Wakes the reader of the log.
     has_room: Condvar,

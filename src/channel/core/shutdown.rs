@@ -8,9 +8,10 @@ use std::mem;
 /// Tracks `close` from its first call to the end of the broker.
 #[derive(Debug, Default)]
 pub(crate) struct Shutdown {
-    /// Guards the state. No caller is answered while it is held.
+    /// Guards the callers of `close`, and later its report. Held to add or take them; callers are
+    /// answered outside the lock.
     state: Mutex<State>,
-    /// Guards the waiters for any kind of shutdown. It is locked inside `state`.
+    /// Guards the callers of `Channel::closed`. Held inside `state`, to add one or to take all.
     watchers: Mutex<WaitList<()>>,
 }
 

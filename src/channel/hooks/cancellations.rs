@@ -7,7 +7,8 @@ use crate::sync::Mutex;
 /// The async `acquire`, `release` and `split` hooks that are running. Each bundle has at most one.
 #[derive(Debug, Default)]
 pub(crate) struct Cancellations {
-    /// Guards the hooks. Held to add or take one.
+    /// Guards the completer of each running hook, which cancels the hook when it is dropped. Held
+    /// to add or remove one.
     running: Mutex<IdMap<BundleId, Completer<()>>>,
 }
 

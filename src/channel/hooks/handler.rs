@@ -256,7 +256,7 @@ struct OnEnd {
 /// A run of a hook.
 struct Run<R: ?Sized> {
     has_ended: AtomicBool,
-    /// Guards the callback for its end. Held to put or take it.
+    /// Guards the observers to call when the hook ends. Held to add one or to take all.
     on_end: Mutex<Option<OnEnd>>,
     report: R,
 }

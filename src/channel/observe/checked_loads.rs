@@ -26,7 +26,8 @@ pub(crate) struct CheckedLoads {
     store: Arc<dyn LoadStore>,
     broker: BrokerId,
     failures: Arc<Failures>,
-    /// Guards the state of the check and its problem. Never held during a call to the store.
+    /// Guards the state of the check. Held to update that state and the listed problem together,
+    /// but never during a call to the store.
     check: Mutex<Check>,
 }
 

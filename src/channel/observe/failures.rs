@@ -60,7 +60,7 @@ pub(crate) enum Source {
 #[derive(Debug)]
 pub struct Failures {
     clock: Arc<dyn Clock>,
-    /// Guards the failures. Held to replace or copy them.
+    /// Guards the current failure of each kind of background work. Held to replace or copy them.
     by_source: Mutex<BTreeMap<Source, Failure>>,
 }
 

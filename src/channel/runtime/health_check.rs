@@ -12,7 +12,9 @@ use std::time::Duration;
 /// The check itself. It may block.
 pub(crate) type Check = Arc<dyn Fn() -> Result<(), HookError> + Send + Sync>;
 
-/// Runs the check on another thread, so that a hung check blocks no registry call.
+/// Runs the check on another thread, so that a hung check blocks no registry call. The heartbeat
+/// and registry threads share it behind a lock, which is held for one run, until the check returns
+/// or times out.
 pub(crate) struct HealthCheck {
     check: Check,
     timeout: Duration,
