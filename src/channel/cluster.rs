@@ -16,9 +16,10 @@ use std::time::Duration;
 /// Which processes write to a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum LogUse {
-    /// Only this process. The log can be reopened once the last handle is dropped.
+    /// Only this process writes to the log. The log can be reopened once the last handle is
+    /// dropped.
     Exclusive,
-    /// Several processes.
+    /// Several processes may write to the log.
     Shared,
 }
 
@@ -27,7 +28,8 @@ pub(super) enum LogUse {
 pub struct Cluster {
     pub(super) log_use: LogUse,
     pub(super) log: Arc<dyn EventLog>,
-    /// The same log, if this process writes it to files. The leader keeps it from filling the disk.
+    /// The log as a `FileLog`, if this process writes it to files. The leader keeps it from filling
+    /// the disk.
     pub(super) file_log: Option<FileLog>,
     pub(super) registry: Arc<dyn Registry>,
     pub(super) clock: Arc<dyn Clock>,
@@ -125,19 +127,19 @@ impl Cluster {
         self
     }
 
-    /// The store for load reports.
+    /// Returns the store through which brokers exchange load reports.
     #[must_use]
     pub fn loads(&self) -> &Arc<dyn LoadStore> {
         &self.loads
     }
 
-    /// The log.
+    /// Returns the cluster's ownership log.
     #[must_use]
     pub fn log(&self) -> &Arc<dyn EventLog> {
         &self.log
     }
 
-    /// The registry.
+    /// Returns the registry, which tracks the live brokers and the leader.
     #[must_use]
     pub fn registry(&self) -> &Arc<dyn Registry> {
         &self.registry

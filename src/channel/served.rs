@@ -14,7 +14,7 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
-/// A value of a store that is dropped together with an ownership.
+/// A value that a fenced store attaches to an ownership, so that both are dropped together.
 pub(crate) type Attachment = Box<dyn Send + Sync>;
 
 /// A bundle that this broker serves, with its fencing token. It dereferences to the value that
@@ -37,29 +37,32 @@ pub enum Loss {
     Ended,
 }
 
-/// What a store or the tower layer needs to know about the ownership behind a [`Served`].
+/// A view of the ownership behind a [`Served`], with the operations that fenced stores and the
+/// tower layer need.
 #[derive(Debug)]
 pub struct Ownership<'a, T>(pub &'a Served<T>);
 
-/// What the clones of a [`Served`] share.
+/// The state that all clones of a [`Served`] share.
 pub(crate) struct Handle<T> {
     pub(crate) opened: Arc<Opened<T>>,
-    /// Called when the last clone is dropped.
+    /// The callback to run when the last clone of the `Served` is dropped, so that `release` can
+    /// start.
     pub(crate) on_idle: OnceLock<Box<dyn Fn() + Send + Sync>>,
-    /// Values that a store keeps alive until then.
+    /// Values that a fenced store keeps alive until the last clone of the `Served` is dropped.
     _attachments: Box<[Attachment]>,
 }
 
-/// One ownership of a bundle.
+/// An open bundle with its fencing token and the application's value. Each `acquire` creates a new
+/// one.
 pub(crate) struct Opened<T> {
     bundle: BundleId,
     fence: Fence,
     value: T,
     broker: Arc<BrokerLink>,
-    /// `None` unless the broker measures traffic.
+    /// The bundle's traffic counter, or `None` if the broker measures neither traffic nor CPU time.
     traffic: Option<Arc<TrafficCounter>>,
     has_ended: AtomicBool,
-    /// Whether it was passed to an async `release`.
+    /// Whether the bundle has been passed to an async `release` hook.
     is_released: AtomicBool,
     /// Whether the application has called [`Served::lost`].
     is_watched: AtomicBool,
@@ -81,7 +84,7 @@ struct Waiters {
     split_cancelled: WaitList<()>,
     /// Values that a store keeps alive until the ownership is dropped.
     attachments: Vec<Attachment>,
-    /// Alive while a store has a flush in progress.
+    /// A weak reference to the guard from `begin_flush`, which is alive while a store is flushing.
     flush: Weak<()>,
 }
 
@@ -93,7 +96,8 @@ pub(crate) type RejectFence = Arc<dyn Fn(BundleId, Fence) + Send + Sync>;
 pub(crate) struct BrokerLink {
     pub(crate) is_in_doubt: AtomicBool,
     pub(crate) reject_fence: OnceLock<RejectFence>,
-    /// Set if the broker measures traffic.
+    /// The source of traffic counters for new bundles. Set if the broker measures traffic or CPU
+    /// time.
     pub(crate) traffic: OnceLock<Arc<TrafficCounters>>,
 }
 
@@ -110,13 +114,13 @@ impl<T> Served<T> {
         }))
     }
 
-    /// The bundle.
+    /// Returns the ID of the served bundle.
     #[must_use]
     pub fn bundle(&self) -> &BundleId {
         &self.0.opened.bundle
     }
 
-    /// The fencing token. Send it to storage with every write.
+    /// Returns the fencing token of this ownership. Send it to storage with every write.
     #[must_use]
     pub fn fence(&self) -> Fence {
         self.0.opened.fence
@@ -174,8 +178,9 @@ impl<T> Served<T> {
         }
     }
 
-    /// Like [`measure_cpu`](Self::measure_cpu), for a closure, which runs on the calling thread. The
-    /// time for which it blocks does not count.
+    /// Runs a closure on the calling thread, and counts its CPU time towards the load of this
+    /// bundle, as [`measure_cpu`](Self::measure_cpu) does for a future. The time for which it
+    /// blocks does not count.
     ///
     /// # Examples
     ///
@@ -261,19 +266,20 @@ impl<T> Ownership<'_, T> {
         &self.0.0.opened
     }
 
-    /// Whether the broker has stopped serving it for good.
+    /// Returns whether this ownership has ended. An ownership that is only in doubt has not.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.opened().has_ended()
     }
 
-    /// Whether an async `release` has been called for it.
+    /// Returns whether an async `release` hook has been called for this ownership.
     #[must_use]
     pub fn is_released(&self) -> bool {
         self.opened().is_released.load(Ordering::SeqCst)
     }
 
-    /// Waits for its end. Unlike [`Served::lost`], it does not affect how a job's task is stopped.
+    /// Waits until this ownership has ended. Unlike [`Served::lost`], it does not affect how a
+    /// job's task is stopped.
     pub async fn ended(&self) {
         while self.opened().lost().await == Ok(Loss::InDoubt) {
             let _ = self.0.regained().await;
@@ -372,7 +378,7 @@ impl<T> Opened<T> {
         self.is_released.store(true, Ordering::SeqCst);
     }
 
-    /// Completes the waits for the current state of the ownership.
+    /// Wakes the callers of `lost` and `regained` whose condition now holds.
     pub(crate) fn notify(&self) {
         let mut guard = self.waiters.lock();
         let Some(waiters) = guard.as_mut() else {
@@ -423,7 +429,8 @@ impl<T> Opened<T> {
         waiting.complete(());
     }
 
-    /// Returns the answer if there is one already, and joins the list otherwise.
+    /// Returns a completed `Pending` if `answer` already gives a result. Otherwise adds a waiter to
+    /// the wait list that `list` selects.
     fn wait_for<A: Copy>(
         &self,
         answer: impl FnOnce(&Waiters) -> Option<A>,

@@ -1,4 +1,4 @@
-//! The numbers of a status as metrics: one table of names, and their samples.
+//! Defines a broker's metrics, and converts its status into samples of them.
 
 use super::status::Status;
 use crate::protocol::HookTimes;
@@ -30,22 +30,22 @@ impl fmt::Display for MetricKind {
 pub struct Metric {
     /// The name, including the unit. It is stable across releases.
     pub name: &'static str,
-    /// Whether it only grows.
+    /// Whether the metric is a counter or a gauge.
     pub kind: MetricKind,
-    /// The label that distinguishes its samples; `None` if it has one sample.
+    /// The name of the label that distinguishes the metric's samples, or `None` if it has no label.
     pub label: Option<&'static str>,
-    /// What it measures.
+    /// A description of what the metric measures, for use as help text.
     pub help: &'static str,
 }
 
 /// One value of a metric.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
-    /// The metric.
+    /// The metric that this sample belongs to.
     pub metric: &'static Metric,
-    /// The value of its label, if it has one.
+    /// The value of the metric's [label](Metric::label), or `None` if the metric has no label.
     pub label: Option<String>,
-    /// The value.
+    /// The sampled value, in the unit that the metric's name gives.
     pub value: f64,
 }
 
@@ -187,7 +187,7 @@ impl Status {
     }
 }
 
-/// The samples so far.
+/// Collects the samples of a [`Status`].
 struct Samples(Vec<Sample>);
 
 impl Samples {

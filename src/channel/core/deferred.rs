@@ -4,16 +4,16 @@ use crate::clock::Tick;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A request that has failed.
+/// A failed request that waits to be submitted again.
 pub(crate) struct Retry {
-    /// When it is submitted again at the latest.
+    /// The latest time at which the request is submitted again.
     pub(crate) deadline: Tick,
-    /// Whether it is submitted as soon as the broker is ready.
+    /// Whether the request is submitted as soon as the broker is ready, even before the deadline.
     pub(crate) waits_for_readiness: bool,
     pub(crate) submit: Box<dyn FnOnce(RetryReason) + Send>,
 }
 
-/// Why a retry is called.
+/// The reason why the callback of a [`Retry`] is called.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum RetryReason {
     Due,
@@ -21,11 +21,11 @@ pub(crate) enum RetryReason {
     Overflow,
 }
 
-/// The retries that wait, by deadline.
+/// A bounded queue of requests to retry, ordered by deadline.
 #[derive(Debug)]
 pub(crate) struct Deferred {
     waiting: BTreeMap<(Tick, u64), Retry>,
-    /// The keys of those that wait for readiness.
+    /// The keys in `waiting` of the retries that wait until the broker is ready.
     unready: BTreeSet<(Tick, u64)>,
     added: u64,
     capacity: usize,

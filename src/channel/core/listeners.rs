@@ -37,7 +37,7 @@ impl Notification<'_> {
     }
 }
 
-/// Called with one change after another, in log order.
+/// A callback that receives each change of the table, in log order.
 type Listener = Box<dyn FnMut(&Notification<'_>) -> Interest + Send>;
 
 /// The listeners of one table.
@@ -53,7 +53,8 @@ pub(crate) struct Listeners {
 struct List {
     /// The listeners of all bundles, by number.
     listeners: BTreeMap<u64, Listener>,
-    /// While those are taken out to be called: the numbers to remove when they return.
+    /// The numbers of the listeners that were removed while `notify` had taken `listeners` out.
+    /// `None` outside `notify`.
     removed_meanwhile: Option<Vec<u64>>,
     /// The listeners of single bundles, by number. They stay in the list while they are called, so
     /// that they can be removed meanwhile. Each has its own lock, which only the notifying thread
@@ -65,7 +66,8 @@ struct List {
 }
 
 impl List {
-    /// The caller drops the result outside the lock.
+    /// Removes a listener of one bundle and returns it, so that the caller can drop it outside the
+    /// lock.
     fn remove(&mut self, bundle: &BundleId, number: u64) -> Option<Arc<Mutex<Listener>>> {
         let listeners = self.by_bundle.get_mut(bundle)?;
         let removed = listeners.remove(&number);
@@ -82,8 +84,8 @@ impl Listeners {
         self.insert(Box::new(move |notification| listener(notification.change)));
     }
 
-    /// Like [`add`](Self::add), for a listener that retains the shared copy. Dropping the result
-    /// removes it, without waiting for a change that a quiet cluster may never have.
+    /// Adds a listener that can keep the shared copy of each change. Dropping the result removes
+    /// the listener at once, because a quiet cluster may never have another change.
     pub(crate) fn add_shared(
         &self,
         listener: impl FnMut(&Notification<'_>) -> Interest + Send + 'static,

@@ -16,7 +16,8 @@ pub(crate) const STOP_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct Progress {
     next: AtomicU64,
     records: AtomicU64,
-    /// In nanoseconds of the log's clock; 0 before the first time.
+    /// The time at which the reader last reached the end of the log, in nanoseconds of the log's
+    /// clock, or 0 if it never has.
     at_end: AtomicU64,
     /// The error that stopped the reader. A reader never resumes, so there is at most one.
     error: OnceLock<Error>,

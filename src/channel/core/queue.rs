@@ -21,24 +21,25 @@ use std::time::Duration;
 /// How many log events may be queued before the reader blocks.
 const LOG_EVENTS_MAX: usize = 1024;
 
-/// The size of a round of hooks while the backlog is small, so that other brokers can continue with
-/// these bundles meanwhile. With a large backlog, a round has as many as can share an entry.
+/// The number of hooks that the driver thread calls between two batches of events while the backlog
+/// is small, so that other brokers can continue with these bundles meanwhile. With a large backlog,
+/// it calls as many as can share a log entry.
 const SHORT_ROUND: usize = 32;
 
-/// How long a round of hooks may last before the standby thread drives.
+/// How long the driver thread may spend calling hooks before the standby thread handles the events.
 const HOOKS_WAIT: Duration = Duration::from_millis(2);
 
 /// How long the standby thread sleeps if the protocol has no timer.
 const IDLE_WAIT: Duration = Duration::from_secs(3600);
 
-/// What the driving thread handles.
+/// An item in the queue of the thread that drives the protocol.
 #[derive(Debug)]
 pub(crate) enum Message {
     /// An event for the protocol.
     Step(Event),
     /// The last request in flight that this release waited for has ended.
     Idle(HookId),
-    /// A request is to be submitted again once the broker is ready.
+    /// A failed request is to be submitted again later.
     Defer(Retry),
     /// Reading the log has failed permanently.
     ReadFailed(Error),
@@ -68,7 +69,7 @@ pub(crate) enum Job {
     Drive(Vec<Message>),
     /// Call these hooks.
     Hooks(Vec<HookCall>),
-    /// Continue these hooks.
+    /// Continue these hooks, which have been waiting for a claim in storage.
     Resume(Vec<Continuation>),
 }
 
@@ -91,13 +92,14 @@ struct State {
     log_event_count: usize,
     hooks: VecDeque<HookCall>,
     continuations: Vec<Continuation>,
-    /// The thread that drives.
+    /// The thread that is stepping the protocol, if any.
     driving: Option<ThreadId>,
     /// When the protocol's next timer is due, as of the last batch.
     next_timer: Option<Tick>,
-    /// A second timer, in real time.
+    /// The next deadline of a delayed `release`. Unlike `next_timer`, it is in real time even if
+    /// the cluster has a manual clock.
     real_timer: Option<Tick>,
-    /// Whether the driver thread calls hooks.
+    /// Whether the driver thread is currently calling hooks.
     is_in_hooks: bool,
     /// Whether a round of hooks has begun since the standby thread last checked.
     is_new_round: bool,
@@ -107,7 +109,7 @@ struct State {
 }
 
 impl State {
-    /// Whether events wait for a thread.
+    /// Returns whether events are queued and no thread is stepping the protocol.
     fn needs_driving(&self) -> bool {
         self.driving.is_none() && !self.events.is_empty()
     }
@@ -133,7 +135,8 @@ impl State {
         Job::Hooks(take_front(&mut self.hooks, count))
     }
 
-    /// Whether the standby thread must be woken. If so, it counts as awake.
+    /// Returns whether the sleeping standby thread has work or an earlier timer. If so, marks the
+    /// thread as awake, and the caller must wake it.
     fn must_wake_standby(&mut self) -> bool {
         let has_work = self.is_in_hooks && self.needs_driving();
         let timer = self.next_timer;
@@ -143,7 +146,7 @@ impl State {
 }
 
 impl Queue {
-    /// Adds an event.
+    /// Queues a message and wakes a thread to handle it. A closed queue drops the message.
     pub(crate) fn push(&self, event: Message) {
         let mut state = self.state.lock();
         if !state.is_closed {
@@ -172,7 +175,7 @@ impl Queue {
         state.log_event_count < LOG_EVENTS_MAX && !state.is_closed
     }
 
-    /// Waits for room. Returns `false` if the queue is closed.
+    /// Blocks until the queue has room for more log events. Returns `false` if the queue is closed.
     pub(crate) fn wait_for_room(&self) -> bool {
         let mut state = self.state.lock();
         while state.log_event_count >= LOG_EVENTS_MAX && !state.is_closed {
@@ -181,14 +184,16 @@ impl Queue {
         !state.is_closed
     }
 
-    /// Adds hooks, for the thread that drives. They are called after its batch.
+    /// Queues hooks, which are called after the current batch. Only the driving thread calls this,
+    /// so it wakes no thread.
     pub(crate) fn push_hooks(&self, hooks: &mut Vec<HookCall>) {
         if !hooks.is_empty() {
             self.state.lock().hooks.extend(hooks.drain(..));
         }
     }
 
-    /// Adds the rest of a hook. If the queue is closed, the hook fails.
+    /// Queues the continuation of a hook for the driver thread. If the queue is closed, the hook
+    /// fails.
     pub(crate) fn push_continuation(&self, rest: Continuation) {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -265,7 +270,7 @@ impl Queue {
         None
     }
 
-    /// Whether the calling thread drives.
+    /// Returns whether the calling thread is the one that is stepping the protocol.
     pub(crate) fn is_current_thread_driving(&self) -> bool {
         self.state.lock().driving == Some(thread::current().id())
     }
@@ -285,8 +290,8 @@ impl Queue {
         self.state.lock().is_closed
     }
 
-    /// Takes the right to drive, and events for about as many changes as can share an entry. So
-    /// hooks keep pace with the log.
+    /// Makes the calling thread the driving thread, and dequeues a batch of events. The batch has
+    /// about as many changes as fit in one log entry, so that hooks keep pace with the log.
     fn begin_batch(&self, mut state: MutexGuard<'_, State>) -> Vec<Message> {
         state.driving = Some(thread::current().id());
         let mut count = 0;

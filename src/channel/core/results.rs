@@ -11,7 +11,7 @@ pub type CommandResult = Result<Completed, CommandError>;
 /// The result of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Completed {
-    /// The position of the entry that completed it.
+    /// The log position of the entry that completed the command.
     pub position: Position,
     /// The fencing token of the new ownership; only assignments and transfers have one.
     pub fence: Option<Fence>,
@@ -25,7 +25,7 @@ pub type LookUpResult = Result<Owner, LookUpError>;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CommandError {
-    /// Another change came first.
+    /// The command was rejected, because a conflicting change reached the log first.
     #[error("conflict with another change: {rejection}")]
     Conflict {
         /// Why this change was rejected.
@@ -37,28 +37,28 @@ pub enum CommandError {
     /// The command was accepted, but a later change superseded it before it completed.
     #[error("superseded by a later change of the bundle")]
     Superseded {
-        /// The present row.
+        /// The bundle's current row, or `None` if it has none.
         row: Option<Row>,
     },
-    /// Nothing was written.
+    /// The broker refused the command, and wrote nothing to the log.
     #[error("nothing was written: {0}")]
     Refused(#[from] Refused),
     /// The command timed out. It may still take effect.
     #[error("timed out; the command may still take effect")]
     TimedOut {
-        /// The row at that time.
+        /// The bundle's row when the command timed out, if there was one.
         last_seen: Option<Row>,
     },
     /// The drain timed out while the broker still held bundles. The drain continues.
     #[error("drain timed out with {} bundles left; it continues", left.len())]
     NotEmpty {
-        /// The bundles that it still held or was being assigned, in order.
+        /// The bundles that the drained broker still held or was being assigned, in order.
         left: Vec<BundleId>,
     },
     /// The broker lost its session. The command may have taken effect.
     #[error("the broker lost its session; the command may have taken effect")]
     Unknown {
-        /// The row at that time.
+        /// The bundle's row when the session was lost, if there was one.
         last_seen: Option<Row>,
     },
     /// The channel closed before the result was known. The command may have taken effect.
@@ -81,7 +81,7 @@ pub enum CommandError {
 pub struct Owner {
     /// The bundle that was looked up, or the one that contains the key.
     pub bundle: BundleId,
-    /// The broker that serves it; `None` if it has no owner.
+    /// The broker that serves the bundle, or `None` if the bundle has no owner.
     pub broker: Option<BrokerId>,
 }
 
@@ -102,7 +102,7 @@ pub enum LookUpError {
     /// The lookup timed out.
     #[error("timed out waiting for the owner")]
     TimedOut {
-        /// The row at that time.
+        /// The bundle's row when the lookup timed out, if there was one.
         last_seen: Option<Row>,
     },
     /// The broker lost its session, or can no longer read the log.

@@ -22,7 +22,7 @@ enum State {
     Closing(Vec<Completer<CloseReport>>),
     /// The last handle was dropped during `close`, so no caller can join the broker's threads.
     Detached(Vec<Completer<CloseReport>>),
-    /// There is no report if the broker was stopped, or has panicked.
+    /// The broker has ended. There is no report if it was stopped without `close`, or has panicked.
     Ended(Option<CloseReport>),
 }
 
@@ -65,12 +65,14 @@ impl Shutdown {
         true
     }
 
-    /// Answers the callers if a handle is left. Dropping that handle waits for the threads.
+    /// Completes the calls of `close` and `closed`, unless the last `Channel` was dropped while
+    /// closing. They need not wait for the threads, because dropping the remaining handle does.
     pub(crate) fn finish_unless_detached(&self, report: Option<&CloseReport>) {
         self.finish_if(report, |state| !matches!(state, State::Detached(_)));
     }
 
-    /// Answers the callers: no thread of the broker holds the log any more.
+    /// Completes the calls of `close` and `closed`. Call it once no thread of the broker holds the
+    /// log any more.
     pub(crate) fn finish(&self, report: Option<&CloseReport>) {
         self.finish_if(report, |_| true);
     }
@@ -90,7 +92,8 @@ impl Shutdown {
     }
 }
 
-/// Without a report the completers are dropped, which tells callers that the outcome is unknown.
+/// Sends the report to the callers of `close`. Without a report, their waits are abandoned, which
+/// tells them that the outcome is unknown.
 fn answer(callers: impl IntoIterator<Item = Completer<CloseReport>>, report: Option<&CloseReport>) {
     for caller in callers {
         if let Some(report) = report {

@@ -17,7 +17,8 @@ impl Cancellations {
         self.running.lock().is_empty()
     }
 
-    /// Adds the hook of a bundle. The result is abandoned when the hook is removed.
+    /// Registers the running hook of a bundle. Returns its cancellation signal, a `Pending` that is
+    /// abandoned when the hook is removed.
     pub(crate) fn add(&self, bundle: &BundleId) -> Pending<()> {
         let (completer, cancelled) = pending::channel();
         let _earlier = self.running.lock().insert(bundle.clone(), completer);

@@ -98,7 +98,7 @@ pub(crate) enum HookCall {
 }
 
 impl HookCall {
-    /// The ID of the hook run, if the call has a completion.
+    /// Returns the ID of the hook run, or `None` for `cancel`, which reports no result.
     pub(crate) const fn id(&self) -> Option<HookId> {
         match self {
             Self::Hook(id, _) | Self::Preparation(Preparation::Begin { id, .. }) => Some(*id),
@@ -166,8 +166,8 @@ fn call_hook(handler: &dyn OwnershipHandler, hook: &Hook, done: Completion) {
 }
 
 thread_local! {
-    /// The address of the run whose hook this thread is calling. If the hook panics, the caller
-    /// reports that with the panic message.
+    /// The address of the `Run` whose hook this thread is calling, or 0. If the hook panics, its
+    /// dropped `Completion` then reports nothing, so that the caller can report the panic message.
     static CALLING: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -201,8 +201,8 @@ pub(crate) trait HookReport: Send + Sync + 'static {
     /// Called each time an async hook is woken.
     fn woken(&self) {}
 
-    /// Makes the hook cancellable, if its driver cancels hooks: the result resolves when it is
-    /// overdue.
+    /// Makes the hook cancellable, and returns a signal that resolves when it is overdue. Returns
+    /// `None` if the driver does not cancel this hook.
     fn overdue(&self) -> Option<Pending<()>> {
         None
     }
@@ -235,7 +235,7 @@ impl fmt::Debug for Continuation {
     }
 }
 
-/// Is told whether a hook has succeeded.
+/// A callback that is told, when a hook ends, whether it has succeeded.
 pub(crate) trait EndObserver: Send + Sync {
     fn on_end(&self, bundle: &BundleId, has_succeeded: bool);
 }
@@ -246,14 +246,15 @@ impl<F: Fn(&BundleId, bool) + Send + Sync> EndObserver for F {
     }
 }
 
-/// Many hooks can share an observer, so this needs no allocation.
+/// A node in the list of observers of a hook's end. Many hooks can share an observer, so the first
+/// node needs no allocation.
 struct OnEnd {
     observer: Arc<dyn EndObserver>,
     bundle: BundleId,
     earlier: Option<Box<OnEnd>>,
 }
 
-/// A run of a hook.
+/// The shared state of one hook invocation, behind its `Completion`.
 struct Run<R: ?Sized> {
     has_ended: AtomicBool,
     /// Guards the observers to call when the hook ends. Held to add one or to take all.

@@ -9,12 +9,12 @@ use crate::sync::thread_local;
 use std::cell::RefCell;
 use std::mem;
 
-/// The attachments of one ownership, by how long they live.
+/// The values that fenced stores have attached to one ownership, grouped by how long they live.
 #[derive(Default)]
 pub(crate) struct Attachments {
-    /// Until the last `Served` is dropped, including that of `release`.
+    /// Values that live until the last `Served` is dropped, including the one passed to `release`.
     pub(crate) for_ownership: Vec<Attachment>,
-    /// Until the ownership has ended and no request holds it.
+    /// Values that live until the ownership has ended and no request holds it.
     pub(crate) for_requests: Vec<Attachment>,
 }
 
@@ -76,8 +76,9 @@ pub fn is_in_release() -> bool {
     CURRENT.with(|current| matches!(*current.borrow(), CurrentHook::Release))
 }
 
-/// If the caller is about to open this ownership, keeps the result of `create` until its `acquire`
-/// fails or its last `Served` is dropped. Otherwise `create` is not called.
+/// Attaches the result of `create` to an ownership, if the caller is the `acquire` hook that is
+/// opening it. The value is kept until that hook fails or the last `Served` is dropped. For any
+/// other caller, `create` is not called.
 pub fn attach_in_acquire<A: Send + Sync + 'static>(
     ownership: (&BundleId, Fence),
     create: impl FnOnce() -> A,
@@ -108,7 +109,8 @@ fn with_attachments(ownership: (&BundleId, Fence), add: impl FnOnce(&mut Attachm
     });
 }
 
-/// Takes the attachments for the bundle that the current hook is opening. It accepts no more.
+/// Takes the attachments for the bundle that the current hook is opening. The hook cannot attach
+/// further values afterwards.
 pub(crate) fn take_attachments() -> Attachments {
     CURRENT.with(|current| {
         let mut current = current.borrow_mut();

@@ -7,7 +7,8 @@ use crate::protocol::{Ask, Protocol, Request};
 use crate::state::{AttemptState, Record};
 use std::collections::BTreeMap;
 
-/// After this many failures in a row, a partition has failed on this broker, as if in `acquire`.
+/// The number of consecutive task failures after which a partition moves to another broker, as if
+/// its `acquire` had failed.
 const FAILURES_MAX: u32 = 5;
 
 /// Checks all partitions once in each retry interval. Every broker that runs a job does this, so it
@@ -64,7 +65,8 @@ impl Keeper {
     }
 }
 
-/// The request that a partition needs in order to run, if any.
+/// Returns the request that creates, assigns or moves a partition so that it can run, or `None` if
+/// it needs none.
 fn repair(protocol: &Protocol, bundle: &BundleId) -> Option<Ask> {
     let namespace = || bundle.namespace().clone();
     let Some(row) = protocol.table().get(bundle) else {
@@ -96,7 +98,8 @@ fn move_away(bundle: BundleId) -> Ask {
 }
 
 impl Runner {
-    /// The partitions that no broker serves, and those whose task is in its backoff here.
+    /// Returns the partitions that no broker serves, and those whose task is waiting on this broker
+    /// to be restarted.
     pub(crate) fn idle(&self, now: Tick, is_served: impl Fn(&BundleId) -> bool) -> Vec<BundleId> {
         let is_unserved = |bundle: &&BundleId| !is_served(bundle);
         let unserved = self.partitions.keys().filter(is_unserved).cloned();
@@ -108,7 +111,7 @@ impl Runner {
         idle
     }
 
-    /// One sentence for each job whose tasks fail on this broker.
+    /// Returns a problem description for each job whose tasks fail on this broker.
     pub(crate) fn problems(&self, now: Tick) -> Vec<String> {
         let mut by_job = BTreeMap::new();
         for Failing { bundle, error, .. } in self.failing(now) {

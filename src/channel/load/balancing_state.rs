@@ -1,4 +1,4 @@
-//! What other threads can see of a balancer.
+//! The snapshot of a balancer's state that other threads can read.
 
 use crate::balance::{
     LeaderBalancer, MoveReport, RecentReports, Round, SplitReport, Switch, Transfer,
@@ -11,16 +11,16 @@ use std::sync::Arc;
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Balancing {
-    /// Whether it is on.
+    /// Whether the balancer is on, off or paused.
     pub switch: Switch,
     /// Whether the last round failed, because the strategy panicked or did not return in time. The
     /// next round starts with a new copy of the strategy.
     pub failed: bool,
-    /// Why it failed.
+    /// The reason why the last round failed, or `None` if it did not.
     pub failure: Option<String>,
     /// The last plan, with the reason for each decision.
     pub last: Option<Round>,
-    /// The strategy's findings in that round: named scores, and spare capacity for failures.
+    /// The strategy's findings in the last round: named scores, and spare capacity for failures.
     pub findings: Option<Findings>,
     /// The moves in flight.
     #[doc(alias = "in_flight")]
@@ -40,7 +40,8 @@ pub struct Balancing {
 pub(super) struct PublishedState {
     switch: Switch,
     failure: Option<String>,
-    /// Shared, so that a reader can copy a large plan without holding up the balancer.
+    /// The last planned round. It is shared, so that a reader can copy a large plan without holding
+    /// up the balancer.
     last: Option<Arc<Round>>,
     findings: Option<Findings>,
     in_flight: Vec<Transfer>,
@@ -79,7 +80,7 @@ impl PublishedState {
         self.findings = balancer.findings().cloned();
     }
 
-    /// Copies what changes between rounds.
+    /// Copies the state that changes between rounds, such as the moves in flight and their reports.
     pub(super) fn update(&mut self, balancer: &LeaderBalancer, failure: Option<String>) {
         self.switch = balancer.switched();
         self.failure = failure;

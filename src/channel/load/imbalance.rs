@@ -9,42 +9,45 @@ use crate::planner::{
 };
 use std::collections::BTreeMap;
 
-/// An imbalance is a problem after this many rounds without a move.
+/// The number of consecutive rounds without a move after which an imbalance is listed as a problem.
 const ROUNDS_TOLERATED: u32 = 10;
 
-/// A description is renewed if the difference changes by this many points. Every new description
-/// is an event in the broker's log, so it must not follow the noise.
+/// The change of the score difference, in points, at which the description of an imbalance is
+/// updated. Every new description is an event in the broker's log, so it must not follow the noise.
 const CHANGE_POINTS: f64 = 5.0;
 
-/// With fewer busy bundles for each broker, a single one can exceed the default thresholds.
+/// The average number of busy bundles per broker below which a cluster may be too small to balance.
+/// With fewer, a single bundle can exceed the default thresholds.
 const BUSY_BUNDLES_MIN: usize = 4;
 
-/// From this share of its capacity on, a broker needs relief however few bundles there are.
+/// The usage, in percent of capacity, from which a hot broker is reported even in a cluster with
+/// few bundles.
 const BUSY_POINTS: f64 = 50.0;
 
-/// Follows the plans of one leader.
+/// Detects an imbalance that lasts for many rounds of one leader without causing a move.
 #[derive(Debug, Default)]
 pub(super) struct ImbalanceCheck {
     epoch: Option<Epoch>,
     /// Consecutive rounds with an imbalance and without a move.
     rounds: u32,
     listed: Option<Imbalance>,
-    /// From the reports of the current round.
+    /// The workload of each broker, from the load reports of the current round.
     workloads: BTreeMap<BrokerId, Workload>,
     pub(super) peers: Peers,
 }
 
-/// What a broker's score does not tell about its report.
+/// The facts from a broker's load report that its score does not show.
 #[derive(Clone, Debug, Default)]
 struct Workload {
-    /// How many of its bundles have any load.
+    /// The number of the broker's bundles that have any load.
     busy_bundles: usize,
-    /// Whether all its load comes from jobs. Their workers spread those, not the leader.
+    /// Whether all of the broker's load comes from jobs. Their workers spread those, not the
+    /// leader.
     has_only_jobs: bool,
-    /// Without a limit, a metric is scored against the average broker. A single connection can
-    /// then make 100 points.
+    /// Whether the broker reports a limit for any metric. Without a limit, a metric is scored
+    /// against the average broker. A single connection can then make 100 points.
     has_metric_limit: bool,
-    /// Its busiest bundle, and that bundle's share of its load.
+    /// The broker's busiest bundle, and that bundle's share of the broker's load, from 0 to 1.
     busiest: Option<(BundleId, f64)>,
 }
 
@@ -55,7 +58,8 @@ struct Imbalance {
     description: String,
 }
 
-/// A broker that takes part in balancing, with its lasting score.
+/// A broker that takes part in balancing, with its smoothed score, or its current one if the
+/// strategy does not smooth.
 struct Scored<'a> {
     broker: &'a BrokerId,
     verdict: &'a BrokerVerdict,
@@ -102,7 +106,8 @@ fn has_only_jobs(report: &Reported, profile: Option<&Profile>) -> bool {
     has_job
 }
 
-/// Compares bundles by the application's number for load, or else by their messages.
+/// Returns a broker's busiest bundle and its share of the load, by the metric `load`, or by message
+/// rate if that is not reported.
 fn busiest_bundle(report: &Reported, profile: Option<&Profile>) -> Option<(BundleId, f64)> {
     let metric = profile.and_then(|profile| profile.metrics.get(MEASURED_METRIC));
     let amounts = report.load.bundles.iter().filter_map(|(bundle, load)| {
@@ -152,8 +157,8 @@ impl ImbalanceCheck {
         Some(self.listed.as_ref()?.description.clone())
     }
 
-    /// Compares the hottest broker with its peers, then the hottest of the others with its own, and
-    /// so on.
+    /// Returns the first imbalance between a broker and the peers that could take its load,
+    /// starting with the hottest broker.
     fn find(&self, plan: &Plan, spread_tolerated: Option<f64>) -> Option<Imbalance> {
         let verdicts = plan.brokers.iter();
         let mut scored =
@@ -178,8 +183,9 @@ impl ImbalanceCheck {
 }
 
 impl Imbalance {
-    /// The `peers` include `hot`, and begin with the coldest. Without a tolerated spread, there is
-    /// an imbalance if the hot broker should shed.
+    /// Returns the imbalance between `hot` and its coldest peer, if there is one to report. `peers`
+    /// includes `hot`, and is sorted from cold to hot. Without a tolerated spread, there is an
+    /// imbalance if the hot broker should shed.
     fn among(
         hot: &Scored<'_>,
         peers: &[&Scored<'_>],
@@ -229,7 +235,7 @@ impl Imbalance {
         })
     }
 
-    /// Whether the strategy is still waiting to see if it lasts.
+    /// Returns whether the strategy is still waiting to see if the imbalance lasts.
     const fn is_awaited(&self) -> bool {
         matches!(
             self.reason,
@@ -246,7 +252,8 @@ impl Imbalance {
 }
 
 impl<'a> Scored<'a> {
-    /// Returns `None` for a broker without a score, or one that is kept empty on purpose.
+    /// Takes a broker's score from its verdict. Returns `None` for a broker without a score, or one
+    /// that is kept empty on purpose.
     fn new(broker: &'a BrokerId, verdict: &'a BrokerVerdict) -> Option<Self> {
         use StopReason::{Avoided, Drained, OnHold, Restarted};
         if matches!(
@@ -288,7 +295,8 @@ fn is_too_small_to_balance(
     has_few && are_spread && !needs_relief
 }
 
-/// Counts the bundles that may not move at all, which a broker's own reason does not mention.
+/// Describes how many of a broker's bundles are cooling down, pinned or excluded. The broker's own
+/// stop reason does not mention them.
 fn describe_immovable(verdict: &BrokerVerdict) -> String {
     let rules = [
         (KeepReason::RecentlyMoved, "in their cool-down"),

@@ -6,12 +6,14 @@ use crate::ids::{BrokerId, BundleId};
 use crate::planner::{BrokerLoad, ClusterLoad, Constraints, Profile, Rules, Traffic};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For each broker, those that may have one of its bundles. One that is not listed has all as peers.
+/// Maps each broker to its peers, the brokers that may take one of its bundles. A broker without an
+/// entry has all brokers as peers.
 #[derive(Debug, Default)]
 pub(super) struct Peers(BTreeMap<BrokerId, BTreeSet<BrokerId>>);
 
 impl Peers {
-    /// The `constraints` of a round include the namespaces that each member serves.
+    /// Finds the peers of each broker. `constraints` must be those of the round, which include the
+    /// namespaces that each member serves.
     pub(super) fn find(
         balancer: &LeaderBalancer,
         load: &ClusterLoad,
@@ -54,7 +56,8 @@ impl Peers {
     }
 }
 
-/// Skips jobs, which the leader does not move, and bundles without load if others have some.
+/// Returns one reported bundle from each namespace. Skips jobs, which the leader does not move, and
+/// bundles without load if others have some.
 fn one_of_each_namespace<'a>(
     report: &'a BrokerLoad,
     profile: Option<&Profile>,

@@ -11,16 +11,18 @@ use crate::log::Members;
 use crate::protocol::Protocol;
 use crate::sync::atomic::{AtomicU64, Ordering};
 
-/// Besides the leader, about this many brokers read the reports in each interval, however large the cluster is.
+/// The approximate number of brokers besides the leader that read all load reports in each
+/// interval, however large the cluster is.
 const READERS: usize = 5;
 
-/// With which of its own reports a broker that does not lead reads those of all brokers.
+/// The condition under which a broker other than the leader reads all load reports after publishing
+/// its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reads {
     Always,
-    /// If the log has changed since its last read.
+    /// The broker reads if the log has changed since its last read.
     AfterChanges,
-    /// The same, but only when it has its turn.
+    /// The broker reads if it is its turn, and the log has changed since its last read.
     InTurns,
 }
 
@@ -58,8 +60,8 @@ impl ReadSchedule {
     }
 }
 
-/// Whether a broker that does not lead may read with its next report, after it has published this
-/// many. It always reads with its first.
+/// Returns whether it is a broker's turn to read all load reports, given how many it has
+/// `published` before. A broker always reads with its first report.
 fn has_turn(members: &Members, broker: &BrokerId, published: u64) -> bool {
     // Gateways are listed as draining, and read no reports.
     let readers = members.sessions().values().filter(|it| !it.draining);

@@ -7,7 +7,7 @@ use crate::planner::split::{NoSplitReason, SplitPlan};
 use crate::planner::{BrokerLoad, Mode, StopReason, Traffic, Weights, score};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many brokers a problem names.
+/// The maximum number of brokers that a problem description names.
 const NAMES_MAX: usize = 3;
 
 /// Compares the reports of each round with the strategy's verdicts.
@@ -99,7 +99,8 @@ impl ReportCheck {
         }
     }
 
-    /// The brokers with the first kind of defect that occurs, and its description.
+    /// Returns the brokers whose reports the strategy cannot use, and a description of the defect.
+    /// If there are several kinds of defect, only the first is returned.
     fn unusable<'a>(
         &self,
         balancer: &LeaderBalancer,
@@ -165,8 +166,9 @@ pub(super) fn bundles_without_topics(load: &BrokerLoad) -> Vec<BundleId> {
         .collect()
 }
 
-/// The splitter leaves a bundle with fewer than two topics whole. But one that exceeds a limit
-/// cannot have none, so its report has left the count out.
+/// Returns a problem if an oversized bundle is not split because its report counts no topics. The
+/// splitter leaves a bundle with fewer than two topics whole. But one that exceeds a limit cannot
+/// have none, so its report has left the count out.
 pub(super) fn split_problem(plan: &SplitPlan, without_topics: &[BundleId]) -> Option<String> {
     let stays_whole =
         |bundle: &&BundleId| plan.whole.get(*bundle) == Some(&NoSplitReason::OneTopic);

@@ -77,7 +77,7 @@ fn lists_cpu(controllers: &str) -> bool {
     controllers.split(',').any(|name| name == "cpu")
 }
 
-/// `mountinfo` writes spaces and backslashes as octal escapes.
+/// Decodes a path from `mountinfo`, which writes spaces and backslashes as octal escapes.
 fn unescape(path: &str) -> PathBuf {
     path.replace(r"\040", " ").replace(r"\134", r"\").into()
 }

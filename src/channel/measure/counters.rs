@@ -25,7 +25,7 @@ pub(crate) struct TrafficCounter {
     bytes: AtomicU64,
     /// The only key that has been routed to the bundle, [`NO_KEY`] or [`SEVERAL_KEYS`].
     routed_key: AtomicU64,
-    /// `None` unless the broker measures the CPU time of bundles.
+    /// The counter of requests and CPU time, or `None` unless the broker uses `balance_by_cpu`.
     pub(crate) work: Option<Arc<WorkCounter>>,
 }
 
@@ -62,7 +62,7 @@ impl TrafficCounter {
         Tick::from_nanos(self.opened_at.load(Relaxed))
     }
 
-    /// Returns what was recorded since the last call.
+    /// Returns the messages and bytes recorded since the last call, and resets both counts.
     pub(crate) fn take(&self) -> Counts {
         Counts {
             messages: self.messages.swap(0, Relaxed),
@@ -90,7 +90,8 @@ impl Counts {
         self.messages == 0 && self.bytes == 0
     }
 
-    /// Recorded traffic has no direction, so all of it is reported as incoming.
+    /// Converts the counts into rates per second. Recorded traffic has no direction, so all of it
+    /// is reported as incoming.
     pub(crate) fn rate_over(self, time: Duration) -> Traffic {
         Traffic {
             message_rate_in: self.messages as f64 / time.as_secs_f64(),
@@ -121,7 +122,7 @@ impl TrafficCounters {
         }
     }
 
-    /// Its counters also count requests and CPU time.
+    /// Creates a source of counters that count requests and CPU time as well as traffic.
     pub(crate) fn with_work(clock: Arc<dyn Clock>) -> Self {
         Self {
             counts_work: true,

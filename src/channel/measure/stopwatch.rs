@@ -1,9 +1,10 @@
 //! Charges the CPU time of each thread to one account at a time, without a lock.
 //!
-//! A thread publishes whom it works for, and since which reading of its CPU clock. Whoever replaces
-//! that reading gets the time in between: the thread when it stops, or the meter while it still runs.
-//! So a closure that runs for hours is in every report, and no time counts twice. While a thread
-//! works for another bundle inside such a closure, the closure's own time waits for a later report.
+//! A thread publishes the account that it works for, and since which reading of its CPU clock.
+//! Whoever replaces that reading gets the time in between: the thread when it stops, or the meter
+//! while it still runs. So a closure that runs for hours is in every report, and no time counts
+//! twice. While a thread works for another bundle inside such a closure, the closure's own time
+//! waits for a later report.
 
 use crate::clock::{FastCpuClock, ThreadCpuClock};
 use std::cell::Cell;
@@ -11,12 +12,13 @@ use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, LazyLock};
 
-/// Identifies what time is charged to.
+/// Identifies the `WorkCounter` that CPU time is charged to, by its address.
 pub(super) type Account = usize;
 
 const NO_ACCOUNT: Account = 0;
 
-/// In place of a reading. It is later than any, so no time has passed since.
+/// The value of `ThreadState::since` while nothing is measured. It is later than any clock reading,
+/// so the elapsed time is zero.
 const STOPPED: u64 = u64::MAX;
 
 /// The threads that have measured something, by the address of their state. A thread adds itself
@@ -28,11 +30,13 @@ thread_local! {
     static STOPWATCH: Stopwatch = Stopwatch::register();
 }
 
-/// It is aligned so that no two threads write to one cache line.
+/// The part of a thread's stopwatch that the meter reads. It is aligned so that no two threads
+/// write to one cache line.
 #[repr(align(128))]
 struct ThreadState {
     clock: Option<ThreadCpuClock>,
-    /// It changes only while `since` is [`STOPPED`].
+    /// The account that the thread's CPU time is charged to. It changes only while `since` is
+    /// [`STOPPED`].
     account: AtomicUsize,
     since: AtomicU64,
 }
@@ -40,7 +44,7 @@ struct ThreadState {
 struct Stopwatch {
     clock: FastCpuClock,
     state: Arc<ThreadState>,
-    /// [`Lap::began`] of the running lap.
+    /// The number of the meter's interval in which the thread's current work began.
     began: Cell<u64>,
 }
 
@@ -49,7 +53,7 @@ struct Stopwatch {
 pub(super) struct Lap {
     pub(super) account: Account,
     pub(super) nanos: u64,
-    /// The interval of the meter in which its work began.
+    /// The number of the meter's interval in which the measured work began.
     pub(super) began: u64,
 }
 
@@ -103,7 +107,8 @@ pub(super) fn start(lap: Lap, is_part_of: impl FnOnce(u64) -> bool) -> Option<La
     STOPWATCH.try_with(start).ok()?
 }
 
-/// Ends the lap of this thread and returns its nanoseconds. The interrupted one continues.
+/// Ends this thread's current lap and returns its CPU time in nanoseconds. The `interrupted` lap
+/// then continues.
 pub(super) fn stop(interrupted: Lap) -> u64 {
     let ended = STOPWATCH.try_with(|watch| watch.switch(interrupted));
     ended.map_or(0, |lap| lap.nanos)

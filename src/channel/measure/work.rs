@@ -1,8 +1,9 @@
 //! Counts the requests and the CPU time of one ownership of a bundle.
 //!
-//! A measurement is a *request* at first, and a *long task* once it began before the window of the
-//! next report. One that runs inside a request of its bundle is only a part of that request. One that
-//! runs inside a long task, such as a connection, is a request of its own.
+//! A measurement is a *request* at first, and becomes a *long task* once it is older than the
+//! period of the next report. A measurement that runs inside a request of its bundle is only a part
+//! of that request. One that runs inside a long task, such as a connection, is a request of its
+//! own.
 //!
 //! Nothing tells a new connection from a slow request. So for its first 30 to 60 seconds, a wrapped
 //! connection counts as one request, with the time of all requests inside it. It hangs while it is
@@ -17,16 +18,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The totals since the last measurement. [`Work`] describes them; here, times are nanoseconds.
+/// A bundle's requests and CPU time since the meter last read them. [`Work`] describes the fields;
+/// here, times are in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct WorkCounter {
-    /// How many measurements have been taken.
+    /// The number of the current interval, which increases each time the meter reads the totals.
     interval: AtomicU64,
     /// Whether the tower layer has run a request. What the application measures itself is then a
     /// part of a request, or background work. As a request of its own, it would lower their cost.
     has_layer: AtomicBool,
     requests: AtomicU64,
-    /// It is negative if more responses of the last interval have broken off than new ones began.
+    /// The responses that began successfully, minus those that broke off. It is negative if more
+    /// responses of the last interval have broken off than new ones began.
     answered: AtomicI64,
     finished: AtomicU64,
     parts: AtomicU64,
@@ -37,21 +40,24 @@ pub(crate) struct WorkCounter {
     failed_time: AtomicU64,
 }
 
-/// What was measured for a bundle. Times are CPU seconds.
+/// The requests and CPU time that were measured for a bundle. Times are CPU seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Work {
-    /// The requests that began. Counting them then also covers those that hang forever.
+    /// The number of requests that began. Counting them at their start includes those that hang
+    /// forever.
     pub(crate) requests: f64,
     /// The responses that began with success, less those that broke off. Their bodies may be open.
     pub(crate) answered: f64,
     /// The requests that ended with success.
     pub(crate) finished: f64,
-    /// The parts that finished outside their request. It is not known whose parts they were.
+    /// The number of finished measurements that are not requests themselves, such as tasks that a
+    /// request has spawned. Which request they belong to is not known.
     pub(crate) parts: f64,
     /// How often other work, or a request that has become a long task, was resumed.
     pub(crate) steps: f64,
     pub(crate) time: f64,
-    /// The whole time of the finished requests, of those parts, and of all that failed or was dropped.
+    /// The total CPU seconds of the finished requests. `part_time` is the total for `parts`, and
+    /// `failed_time` for all work that failed or was dropped.
     pub(crate) finished_time: f64,
     pub(crate) part_time: f64,
     pub(crate) failed_time: f64,
@@ -63,14 +69,15 @@ pub(crate) struct Work {
 pub struct CpuMeasurement {
     counter: Arc<WorkCounter>,
     is_request: bool,
-    /// The interval in which it first ran, other than as a part of a request.
+    /// The number of the interval in which the work first ran, not counting runs nested in a
+    /// request. `None` until then.
     began: Option<u64>,
     is_finished: bool,
     is_incomplete: bool,
     nanos: u64,
 }
 
-/// Stops the stopwatch, also in a panic.
+/// A guard that stops the stopwatch and records the CPU time when it is dropped, also in a panic.
 struct Running<'a> {
     measurement: &'a mut CpuMeasurement,
     interrupted: Lap,
@@ -99,7 +106,7 @@ impl WorkCounter {
         }
     }
 
-    /// Returns what was counted since the last call.
+    /// Returns the totals since the last call, resets them, and begins the next interval.
     pub(crate) fn take(&self) -> Work {
         let count = |total: &AtomicU64| total.swap(0, Relaxed) as f64;
         let time = |total: &AtomicU64| Duration::from_nanos(total.swap(0, Relaxed)).as_secs_f64();
@@ -124,12 +131,13 @@ impl Work {
     }
 
     /// The requests that have finished, or whose response is still streaming. Streams of an earlier
-    /// window that break off must not cancel out finished requests.
+    /// period that break off must not cancel out finished requests.
     pub(crate) const fn succeeded(&self) -> f64 {
         self.answered.max(self.finished)
     }
 
-    /// The average time of a request that succeeds, with its parts, if one has succeeded.
+    /// Returns the average CPU seconds of a successful request, including its `parts`, or `None` if
+    /// no request has succeeded.
     pub(crate) fn request_time(&self) -> Option<f64> {
         let succeeded = self.succeeded();
         // A request can fail before its part or after it. This is exact if each request has one
@@ -191,8 +199,8 @@ impl CpuMeasurement {
         }
     }
 
-    /// Whether it has begun, and is not a long task, whose total says nothing about the cost of a
-    /// request.
+    /// Returns whether the work began within the period of the next report. Older work is a long
+    /// task, whose total time says nothing about the cost of a request.
     fn is_recent(&self) -> bool {
         let interval = self.counter.interval.load(Relaxed);
         self.began.is_some_and(|began| !is_long(began, interval))
@@ -215,7 +223,8 @@ impl CpuMeasurement {
         };
         let is_part_of = |outer| !self.is_request || !is_long(outer, interval);
         let Some(mut interrupted) = stopwatch::start(lap, is_part_of) else {
-            // A part stays one, or a request that hangs for long would count again with each part.
+            // Work that first ran inside a request never counts as a request. Otherwise a request
+            // that hangs for long would count again with each of its parts.
             self.is_request &= self.began.is_some();
             return None;
         };
@@ -252,7 +261,8 @@ impl CpuMeasurement {
     }
 }
 
-/// Whether work began before the window of the report that ends this interval.
+/// Returns whether work that began in interval `began` is a long task in `interval`: it is older
+/// than the two intervals that a report covers.
 const fn is_long(began: u64, interval: u64) -> bool {
     began + 1 < interval
 }

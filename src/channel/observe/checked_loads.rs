@@ -12,8 +12,8 @@ use crate::planner::{BrokerLoad, LoadReport, Profile, Profiles};
 use crate::sync::Mutex;
 use std::sync::Arc;
 
-/// How many reports may come back without a profile. The store may still hold an earlier one that
-/// had none, and more may be on their way to it.
+/// How many load reports may be read back without their profile before that is listed as a problem.
+/// The store may still hold an earlier one that had none, and more may be on their way to it.
 const BARE_REPORTS_MAX: u32 = 3;
 
 const PROBLEM: &str = "the load store drops the metrics and labels of load reports, such as the \
@@ -35,12 +35,13 @@ pub(crate) struct CheckedLoads {
 enum Check {
     /// The broker's last report had no profile to lose.
     Unneeded,
-    /// This many reports have come back without their profile, the last of them at this time.
+    /// The check is waiting for a profile. `bare_reports` reports were read back without one, and
+    /// `last_at` is the timestamp of the latest.
     Running {
         bare_reports: u32,
         last_at: Option<Tick>,
     },
-    /// A profile has come back.
+    /// The store has returned this broker's profile, so it keeps profiles.
     Passed,
 }
 

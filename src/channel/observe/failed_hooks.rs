@@ -16,11 +16,11 @@ const FAILURES_MAX: usize = 100;
 pub struct FailedHook {
     /// The hook's name: `prepare`, `acquire`, `release` or `split`.
     pub kind: &'static str,
-    /// The bundle.
+    /// The bundle that the hook was called for.
     pub bundle: BundleId,
     /// The application's error message.
     pub reason: String,
-    /// How long ago it failed.
+    /// The time since the hook failed.
     pub ago: Duration,
 }
 

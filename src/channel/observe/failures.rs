@@ -7,18 +7,18 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Work that is retried is listed once its attempts have failed for this long. A broken connection
-/// or an election in the store takes less.
+/// How long retried work may keep failing before it is listed as a problem. A broken connection or
+/// an election in the store takes less.
 const TOLERATED: Duration = Duration::from_secs(5);
 
-/// Work that is not attempted again for this long is no longer needed. The slowest periodic work
-/// runs once a minute.
+/// How long a failure of retried work is kept after the last attempt. Work that is not attempted
+/// again by then is no longer needed. The slowest periodic work runs once a minute.
 const RETRY_RETENTION: Duration = Duration::from_secs(150);
 
 /// How long a single event is listed: long enough for an alert to fire.
 const EVENT_RETENTION: Duration = Duration::from_secs(600);
 
-/// What has failed. Each source has at most one problem.
+/// The kind of background work that has failed. Each source has at most one problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
     /// The thread with this name has panicked.
@@ -55,8 +55,8 @@ pub(crate) enum Source {
     Cancel,
 }
 
-/// Where background work reports its failures, for [`Status::problems`](crate::Status::problems).
-/// Each broker has one, and so has each connection of an engine.
+/// The current failures of background work, which [`Status::problems`](crate::Status::problems)
+/// lists. Each broker has one, and so has each connection of an engine.
 #[derive(Debug)]
 pub struct Failures {
     clock: Arc<dyn Clock>,
@@ -66,7 +66,8 @@ pub struct Failures {
 
 #[derive(Debug)]
 struct Failure {
-    /// `None` while it is tolerated.
+    /// The description of the problem, or `None` while retried work has failed for less than
+    /// [`TOLERATED`].
     text: Option<String>,
     since: Tick,
     expires: Option<Tick>,
@@ -90,7 +91,7 @@ impl Failures {
         Self { clock, by_source }
     }
 
-    /// One sentence for each problem.
+    /// Returns the source and description of each current problem.
     pub(crate) fn list(&self) -> Vec<(Source, String)> {
         let now = self.clock.now();
         let by_source = self.by_source.lock();

@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 #[must_use = "the route must be awaited or waited for"]
 pub struct Routing<T = ()>(pub(crate) Answer<T>);
 
-/// A known route needs no allocation.
+/// A route that is either known or pending. The known case avoids allocating a `Pending`.
 pub(crate) enum Answer<T> {
     Known(Route<T>),
     Later(Pending<Route<T>>),

@@ -24,18 +24,20 @@ const PERIOD_MIN: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Compaction {
     log: Arc<dyn EventLog>,
-    /// The same log, if it is in files.
+    /// The log as a `FileLog`, if it is stored in files.
     file_log: Option<FileLog>,
     is_on_server: bool,
     policy: Policy,
-    /// Its thread starts with the first compaction.
+    /// The compactor, whose thread starts with the first compaction, and again after a failure.
     compactor: Option<Compactor>,
     running: Option<Pending<Result<Report, compactor::Error>>>,
-    /// How many records had been read when the last attempt began, and the last successful one.
+    /// The number of records that had been read when the last attempt began. `compacted_at` is that
+    /// number for the last successful attempt.
     requested_at: u64,
     compacted_at: u64,
-    /// How many rows the table had at those two times. A snapshot that lies behind the end has
-    /// other rows, but the history after it must not make the next compaction due any sooner.
+    /// The number of rows in the table when the last attempt began. `compacted_rows` is that number
+    /// for the last successful attempt. A snapshot that lies behind the end has other rows, but the
+    /// history after it must not make the next compaction due any sooner.
     requested_rows: u64,
     compacted_rows: u64,
     /// The number of changes minus the number of entries read since the last attempt began.
@@ -91,7 +93,7 @@ impl Compaction {
     }
 
     /// Records the result of the last attempt, and starts another if one is due. Returns when the
-    /// next periodic one is.
+    /// next periodic compaction is due, if one is scheduled.
     pub(crate) fn check(
         &mut self,
         now: Tick,

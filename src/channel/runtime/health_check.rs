@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The check itself. It may block.
+/// The application's health check function. It may block.
 pub(crate) type Check = Arc<dyn Fn() -> Result<(), HookError> + Send + Sync>;
 
 /// Runs the check on another thread, so that a hung check blocks no registry call. The heartbeat
@@ -18,7 +18,7 @@ pub(crate) type Check = Arc<dyn Fn() -> Result<(), HookError> + Send + Sync>;
 pub(crate) struct HealthCheck {
     check: Check,
     timeout: Duration,
-    /// The last run. No other one starts before it has returned.
+    /// The result of the last run of the check. No new run starts before it has returned.
     last: Option<Pending<Result<(), String>>>,
 }
 
@@ -37,7 +37,8 @@ impl HealthCheck {
         self.last.as_ref().is_some_and(|last| last.get().is_none())
     }
 
-    /// Returns why the application is unhealthy, if it is.
+    /// Runs the check, and waits for it until the timeout. Returns the reason if it fails, panics
+    /// or times out, or if the previous run still hangs.
     pub(crate) fn run(&mut self) -> Result<(), String> {
         let timeout = self.timeout;
         let timed_out = || format!("it did not return within {timeout:?}");

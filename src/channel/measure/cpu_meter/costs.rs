@@ -7,17 +7,17 @@ use crate::log::Members;
 use crate::planner::{CPU_METER_LABEL, Profile, Profiles};
 use std::fmt;
 
-/// The first word of the label. Stored; keep stable.
+/// The format version, which is the first word of the label. Stored; keep stable.
 const VERSION: &str = "1";
 
 /// Averages over the requests of a broker, in CPU seconds. 0 means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Costs {
-    /// The requests and steps per second that the averages rest on.
+    /// The requests and polls of background work per second, over which the averages were taken.
     pub(super) rate: f64,
-    /// The time outside all measurements.
+    /// The CPU seconds per request that the process spends outside all measured work.
     pub(super) overhead: f64,
-    /// The time of a finished request, with its overhead.
+    /// The CPU seconds of a finished request, including its overhead.
     pub(super) request: f64,
 }
 
@@ -36,8 +36,8 @@ impl Costs {
         Self::median(peers.map(|profile| &**profile))
     }
 
-    /// The medians of these brokers. They are weighted by rate, because the overhead of a nearly
-    /// idle broker is mostly its base load.
+    /// Returns the median costs of the brokers with these profiles. They are weighted by rate,
+    /// because the overhead of a nearly idle broker is mostly its base load.
     fn median<'a>(profiles: impl Iterator<Item = &'a Profile>) -> Self {
         let labels = profiles.filter_map(|profile| profile.labels.get(CPU_METER_LABEL));
         let all = Vec::from_iter(labels.filter_map(|label| Self::parse(label)));

@@ -1,4 +1,5 @@
-//! The arithmetic of the meter, on windows of one second. Results are in thousandths of a core.
+//! Tests the arithmetic of the meter, on periods of one second. Results are in thousandths of a
+//! core.
 
 use super::*;
 
@@ -10,7 +11,7 @@ const LISTED: Presence = Presence::Listed { open_for: SECOND };
 struct Broker {
     meter: CpuMeter,
     demands: [Demand; 2],
-    /// What the application records for each bundle.
+    /// The number of messages that the application records for each bundle.
     messages: u64,
 }
 
@@ -37,7 +38,7 @@ fn failed(requests: f64, millis: f64) -> Work {
 }
 
 impl Broker {
-    /// On the other brokers, a request takes 3 ms, of which 1 ms is overhead.
+    /// Creates a broker whose peers need 3 ms for a request, of which 1 ms is overhead.
     fn with_peers() -> Self {
         let mut broker = Self::default();
         broker.meter.peers = Costs {

@@ -86,11 +86,11 @@ impl Default for SubscriptionConfig {
 /// ```
 pub struct Subscription {
     queue: Queue<Item>,
-    /// Removes its listener.
+    /// A guard that removes the subscription's listener from the table when it is dropped.
     guard: Option<OnDrop>,
 }
 
-/// An item of the queue.
+/// An item in a subscription's queue: one change, or a marker for changes that were merged.
 enum Item {
     Changed(Arc<RowChange>),
     Lagged(Arc<Gap>),
@@ -100,7 +100,8 @@ enum Item {
 /// updates, and then `Closed`.
 pub(crate) struct UpdateSender {
     queue: Queue<Item>,
-    /// Where changes are merged, if the subscriber is too slow.
+    /// The buffer into which changes are merged while the subscriber lags, or `None` while it keeps
+    /// up.
     gap: Option<Arc<Gap>>,
 }
 
@@ -149,11 +150,11 @@ impl Subscription {
         Ok(item.map(Update::from))
     }
 
-    /// Waits for the next update, with the timeout `limit`.
+    /// Waits for the next update. Returns `None` if none arrives within `limit`.
     ///
     /// # Errors
     ///
-    /// As [`try_next`](Self::try_next).
+    /// [`Closed`] if the channel has ended and no update is left.
     pub fn next_for(&self, limit: Duration) -> Result<Option<Update>, Closed> {
         let item = self.queue.take_for(limit)?;
         Ok(item.map(Update::from))
@@ -170,7 +171,7 @@ impl Subscription {
     ///
     /// # Errors
     ///
-    /// As [`try_next`](Self::try_next).
+    /// [`Closed`] if the channel has ended and no update is left.
     pub fn try_batch(&self) -> Result<Vec<Update>, Closed> {
         let items = self.queue.try_batch()?;
         Ok(items.into_iter().map(Update::from).collect())
@@ -194,7 +195,7 @@ impl Subscription {
         })
     }
 
-    /// The state of its queue.
+    /// Returns the state of the subscription's receiver queue.
     #[must_use]
     pub fn status(&self) -> QueueStatus {
         self.queue.status()
@@ -227,7 +228,8 @@ impl Future for NextUpdate {
 }
 
 impl From<Item> for Update {
-    /// Taking a marker ends the merging: later changes are kept one by one again.
+    /// Converts a queue item into an update. Converting a marker ends the merging, so later changes
+    /// are queued one by one again.
     fn from(item: Item) -> Self {
         match item {
             Item::Changed(change) => Self::Changed(Arc::unwrap_or_clone(change)),
