@@ -22,7 +22,7 @@ impl<T: Clone + Send + 'static> Pending<T> {
     }
 }
 
-/// Passes a result to a function when it is woken.
+/// A waker that passes the result of a [`Pending`] to a function.
 struct Callback<T, F>(Pending<T>, F);
 
 impl<T: Clone, F: Fn(Result<T, Abandoned>)> Wake for Callback<T, F> {

@@ -32,7 +32,7 @@ pub struct Abandoned;
 
 /// The result of an asynchronous operation. Cheap to clone; every clone receives the result.
 ///
-/// Dropping it does not cancel the operation.
+/// Dropping a `Pending` does not cancel the operation.
 ///
 /// # Examples
 ///
@@ -51,7 +51,7 @@ pub struct Abandoned;
 #[must_use = "the result must be awaited or waited for"]
 pub struct Pending<T>(Arc<Shared<T>>, Option<Arc<OnDrop>>);
 
-/// The side that provides the result, once.
+/// The sending half of a [`Pending`], which provides its result once.
 pub struct Completer<T>(Option<Arc<Shared<T>>>);
 
 /// Creates a completer and its pending result.
@@ -107,7 +107,8 @@ impl<T> Completer<T> {
             .is_some_and(|shared| Arc::strong_count(shared) > 1)
     }
 
-    /// Passes the driver role to a thread that waits for this result. Returns `false` if none does.
+    /// Chooses a thread that waits for this result to run the [`SharedWork`] next. Returns `false`
+    /// if none does.
     pub(crate) fn choose_driver(&self) -> bool {
         let Some(shared) = &self.0 else { return false };
         match &mut *shared.state.lock() {

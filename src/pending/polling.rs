@@ -5,11 +5,12 @@ use crate::sync::{Condvar, MutexGuard, thread};
 use std::cell::Cell;
 use std::time::Duration;
 
-/// The longest poll: a few times what it costs to wake a thread on another CPU.
+/// How long a thread polls at most before it sleeps: a few times what it costs to wake a thread on
+/// another CPU.
 const POLL_MAX: Duration = Duration::from_micros(60);
 
 thread_local! {
-    /// Whether this thread's last wait was shorter than that.
+    /// Whether this thread's last wait was shorter than [`POLL_MAX`].
     static WAS_SHORT: Cell<bool> = const { Cell::new(false) };
 }
 

@@ -24,9 +24,9 @@ pub(super) enum State<T> {
 pub(super) struct Waiting {
     pub(super) wakers: Vec<Waker>,
     pub(super) work: Option<Arc<dyn SharedWork>>,
-    /// Whether a thread waits that can drive the work.
+    /// Whether a thread is blocked on this result, and could run the work that produces it.
     pub(super) has_driver_candidate: bool,
-    /// Whether one such thread was chosen to drive.
+    /// Whether a thread that is blocked on this result was chosen to run the work next.
     pub(super) is_chosen: bool,
 }
 
@@ -42,7 +42,8 @@ impl<T> State<T> {
 /// Work that produces results and that one thread at a time drives. A thread that waits for a
 /// result can be the driver itself. That saves waking another thread.
 pub(crate) trait SharedWork: Send + Sync {
-    /// Makes the caller the driver; returns `false` if there already is one.
+    /// Makes the calling thread the driver, which runs the work. Returns `false` if there already
+    /// is one.
     fn try_drive(&self) -> bool;
 
     /// Does part of the work and passes the driver role on: to a waiting thread by

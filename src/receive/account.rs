@@ -11,24 +11,27 @@ use super::limit::MemoryLimit;
 /// The maximum number of bytes that a queue reserves in advance.
 pub const RESERVE_BYTES_MAX: u64 = 65_536;
 
-/// A queue whose reserve would be smaller than this keeps none.
+/// The smallest amount that a queue reserves in advance, in bytes. A queue whose reserve would be
+/// smaller keeps none.
 const RESERVE_BYTES_MIN: u64 = 1_024;
 
-/// All reserves together are at most twice the limit divided by this number.
+/// The divisor that gives a queue's advance reservation from its equal share of the limit. All such
+/// reserves together are at most twice the limit divided by this number.
 const RESERVE_DIVISOR: u64 = 128;
 
-/// The account of a queue with its memory limit.
+/// Tracks the bytes that one queue holds, and those it has reserved from the shared memory limit.
 #[derive(Debug)]
 pub(super) struct QueueAccount {
     limit: MemoryLimit,
-    /// How much is reserved from the limit: at least as much as is charged.
+    /// The bytes reserved from the memory limit, which are never fewer than the bytes charged for
+    /// items.
     reserved: u64,
     charged: u64,
     /// Whether the queue is closed for new items. It keeps no reserve then.
     is_closed: bool,
-    /// How many halvings of the limit the queue has followed.
+    /// How many of the memory limit's requests to halve all queues this queue has applied.
     halvings: u64,
-    /// How many overruns of the limit the queue has seen.
+    /// How often the memory limit had been exceeded when this queue last checked.
     overruns: u64,
     /// The last value of the limit's counter of shrink requests that this queue has seen.
     shrink_requests: u64,
@@ -96,7 +99,8 @@ impl QueueAccount {
         self.charged <= self.limit.fair_share() / 2
     }
 
-    /// Charges a new item. Returns whether it needed memory beyond the limit.
+    /// Charges the `bytes` of a new item to the account. Returns whether it needed memory beyond
+    /// the limit.
     pub(super) fn charge(&mut self, bytes: u64) -> bool {
         self.charged += bytes;
         if self.charged <= self.reserved {
@@ -120,20 +124,22 @@ impl QueueAccount {
         idle - reserve
     }
 
-    /// Closes the account for new items. Returns how much to release after the lock of the queue is
-    /// released.
+    /// Closes the account for new items. Returns how many bytes to release after the lock of the
+    /// queue is released.
     pub(super) fn end(&mut self) -> u64 {
         self.is_closed = true;
         self.refund(0)
     }
 
-    /// How many halvings there were since the last call.
+    /// Returns how often the memory limit has asked all queues to halve their size since the last
+    /// call.
     pub(super) fn take_halvings(&mut self) -> u64 {
         let halvings = self.limit.halvings();
         halvings - std::mem::replace(&mut self.halvings, halvings)
     }
 
-    /// How much to reserve in advance. The more queues share the limit, the less it is.
+    /// Returns how many bytes to reserve in advance, which is fewer the more queues share the
+    /// limit.
     fn reserve_size(&self) -> u64 {
         if self.is_closed {
             return 0;

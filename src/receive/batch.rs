@@ -8,7 +8,7 @@ pub const BATCH_COUNT_MAX: usize = 100;
 /// The default limit for the bytes in a batch. A single larger item still makes a batch.
 pub const BATCH_BYTES_MAX: usize = 10 << 20;
 
-/// When a batch is complete: as soon as one of the three limits is reached.
+/// The limits of a batch of items. A batch is complete as soon as one of the three is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Batch {
     /// The maximum number of items. 0 is treated as 1. Default: [`BATCH_COUNT_MAX`].
@@ -37,7 +37,8 @@ impl Batch {
         count >= self.count_max.max(1) || bytes >= self.bytes_max
     }
 
-    /// How many of the items with these weights go into the batch.
+    /// Returns how many of the leading items fit into one batch, given their sizes in bytes. The
+    /// first always fits.
     pub(super) fn count_fitting(&self, weights: impl Iterator<Item = usize>) -> usize {
         let mut sum = 0_usize;
         weights

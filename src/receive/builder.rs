@@ -43,15 +43,15 @@ impl<T> QueueBuilder<T> {
         }
     }
 
-    /// The maximum size, in items. 0 is treated as 1. Default: [`QUEUE_SIZE_MAX`].
+    /// Sets the queue's maximum size, in items. 0 is treated as 1. Default: [`QUEUE_SIZE_MAX`].
     pub fn size_max(mut self, items: usize) -> Self {
         self.size_max = items;
         self
     }
 
-    /// The minimum size, in items, capped at the maximum size. The memory limit never reduces the
-    /// size below it. A queue that other queues feed should have at least one item for each of
-    /// them. Default: 1.
+    /// Sets the queue's minimum size, in items, capped at the maximum size. The memory limit never
+    /// reduces the size below it. A queue that other queues feed should have at least one item for
+    /// each of them. Default: 1.
     pub fn size_min(mut self, items: usize) -> Self {
         self.size_min = items;
         self
@@ -98,10 +98,10 @@ impl<T> QueueBuilder<T> {
     }
 
     /// Configures a remote producer, for example one behind a connection. `on_grant` receives the
-    /// number of additional items that it may send: first the initial permits, then more whenever
-    /// half of the size has been consumed or the size has grown. It is called on the consuming
-    /// thread with no locks held; the numbers can be added in any order. Granted permits stay valid
-    /// if the queue shrinks. Default: the producers are in this process.
+    /// number of additional items that the producer may send: first the initial permits, then more
+    /// whenever half of the size has been consumed or the size has grown. It is called on the
+    /// consuming thread with no locks held; the numbers can be added in any order. Granted permits
+    /// stay valid if the queue shrinks. Default: the producers are in this process.
     pub fn remote(mut self, on_grant: impl Fn(usize) + Send + Sync + 'static) -> Self {
         self.on_grant = Some(Box::new(on_grant));
         self

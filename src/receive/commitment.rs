@@ -11,17 +11,18 @@
 use super::flow::Flow;
 use super::limit::MemoryLimit;
 
-/// Roughly how many recent items determine the average weight.
+/// Roughly how many recent items determine the moving average of the item size.
 const WINDOW: u32 = 32;
 
-/// What one queue would hold if its producer used all its permits.
+/// An estimate of the memory that a queue would use if its remote producer used all its permits.
 #[derive(Debug)]
 pub(super) struct Commitment {
     limit: MemoryLimit,
     average_weight: f64,
     /// How many items the average covers, up to [`WINDOW`].
     samples: u32,
-    /// The slots and the bytes that the limit has on record for this queue.
+    /// The number of items from which `bytes`, the amount last reported to the memory limit, was
+    /// computed.
     slots: usize,
     bytes: u64,
 }
@@ -37,7 +38,8 @@ impl Commitment {
         }
     }
 
-    /// The largest size that the commitments of the other queues leave room for.
+    /// Returns the largest queue size, in items, that fits beside the memory that other queues have
+    /// committed.
     pub(super) fn size_allowed(&self, flow: &Flow) -> usize {
         if self.average_weight == 0.0 {
             return usize::MAX;
@@ -47,7 +49,8 @@ impl Commitment {
         (fitting as usize).max(flow.size_min().saturating_mul(2))
     }
 
-    /// The size after the next growth, or `None` if there is no room to grow.
+    /// Returns the queue's size, in items, after the next growth, or `None` if there is no room to
+    /// grow.
     pub(super) fn next_size(&self, flow: &Flow) -> Option<usize> {
         if flow.size_doubled() <= self.size_allowed(flow) {
             return Some(flow.size_doubled());
@@ -62,8 +65,9 @@ impl Commitment {
         self.average_weight += (bytes as f64 - self.average_weight) / f64::from(self.samples);
     }
 
-    /// Updates the limit's record. All queues share that, so a change of the average weight alone
-    /// waits for the next grant.
+    /// Reports the queue's committed bytes to the memory limit. All queues contend for that total,
+    /// so if only the average item size has changed, the report waits for the next grant of
+    /// permits.
     pub(super) fn update(&mut self, flow: &Flow, has_granted: bool) {
         let slots = flow.slots();
         if self.samples == 0 || (slots == self.slots && !has_granted) {

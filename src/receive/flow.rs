@@ -1,4 +1,5 @@
-//! The size of a queue, how it adapts, and the permits that follow from it. Pure.
+//! Flow control: the size of a queue, how it adapts, and the permits that follow from it. This
+//! module uses no threads or clocks.
 //!
 //! Every permit is in one of three places: with the producer (`held`), with an item in the queue
 //! (`queued`), or returned by an item that left (`spent`) and not yet granted again. Their sum is
@@ -24,9 +25,9 @@
 /// Where the producer is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Side {
-    /// In this process. Its permits can be revoked when the size shrinks.
+    /// The producer is in this process. Its permits can be revoked when the size shrinks.
     Local,
-    /// In another process. Permits that were sent to it cannot be revoked.
+    /// The producer is in another process. Permits that were sent to it cannot be revoked.
     Remote,
 }
 
@@ -34,7 +35,7 @@ pub(crate) enum Side {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flow {
     size_min: usize,
-    /// The usual size at the start: the minimum, or more if a full batch needs that.
+    /// The queue's usual initial size, in items: the minimum, or more if a full batch needs that.
     size_initial: usize,
     size_max: usize,
     size: usize,
@@ -42,13 +43,13 @@ pub(crate) struct Flow {
     held: usize,
     queued: usize,
     spent: usize,
-    /// The hint for growing: the last put filled the queue, and no consumer has found it empty
-    /// since.
+    /// Whether the last put filled the queue, and no consumer has found it empty since. Only then
+    /// can the queue grow.
     was_full: bool,
 }
 
 impl Flow {
-    /// A queue of its initial size, with all permits granted.
+    /// Creates the flow control of an empty queue at its initial size, with all permits granted.
     pub(crate) fn new(size_min: usize, size_for_batch: usize, size_max: usize, side: Side) -> Self {
         let size_max = size_max.max(1);
         let size_min = size_min.clamp(1, size_max);
@@ -66,7 +67,8 @@ impl Flow {
         }
     }
 
-    /// Starts at the minimum size instead. The producer must not have been sent any permits yet.
+    /// Makes the queue start at its minimum size instead of its usual initial size. The producer
+    /// must not have been sent any permits yet.
     pub(crate) fn start_small(&mut self) {
         self.size = self.size_min;
         self.held = self.size_min;
@@ -77,17 +79,17 @@ impl Flow {
         self.size
     }
 
-    /// The largest possible size.
+    /// Returns the queue's maximum size, in items.
     pub(crate) fn size_max(&self) -> usize {
         self.size_max
     }
 
-    /// The smallest possible size.
+    /// Returns the queue's minimum size, in items.
     pub(crate) fn size_min(&self) -> usize {
         self.size_min
     }
 
-    /// The size after the next growth.
+    /// Returns twice the queue's current size, capped at its maximum.
     pub(crate) fn size_doubled(&self) -> usize {
         self.size.saturating_mul(2).min(self.size_max)
     }
@@ -116,7 +118,7 @@ impl Flow {
         self.queued
     }
 
-    /// How many items may still come.
+    /// Returns the number of unused permits that the producer holds.
     pub(crate) fn held(&self) -> usize {
         self.held
     }
@@ -146,8 +148,8 @@ impl Flow {
         self.grant()
     }
 
-    /// Returns permits that brought no item, because it was a duplicate or unreadable. Returns how
-    /// many permits this grants. Counts no more permits than the producer held.
+    /// Takes back permits that brought no item, because it was a duplicate or unreadable. Returns
+    /// how many permits this grants. Counts no more permits than the producer held.
     pub(crate) fn skip(&mut self, count: usize) -> usize {
         let count = count.min(self.held);
         self.held -= count;
@@ -197,8 +199,10 @@ impl Flow {
         self.drop_excess_permits();
     }
 
-    /// Revokes the permits of a local producer that halving would not revoke in time. Queues have
-    /// been halved only twice when usage reaches twice the limit.
+    /// Shrinks a queue with a local producer to the items that it holds, but not below its initial
+    /// size, which revokes the other permits. This applies only above four times the initial size,
+    /// where halving is too slow: queues have been halved only twice when usage reaches twice the
+    /// limit.
     pub(crate) fn revoke_permits(&mut self) {
         if self.side == Side::Local && self.size > self.size_initial.saturating_mul(4) {
             self.shrink_to(self.queued.max(self.size_initial));
@@ -212,7 +216,8 @@ impl Flow {
         self.held
     }
 
-    /// Grants the returned permits again, once they are half the size.
+    /// Grants the spent permits again once they amount to half the queue's size. Returns how many
+    /// it granted.
     fn grant(&mut self) -> usize {
         self.drop_excess_permits();
         if self.spent < (self.size / 2).max(1) {

@@ -10,8 +10,8 @@ use std::time::Duration;
 /// A [`Channel`](crate::channel::Channel) with this registry never owns a bundle and never becomes
 /// the leader. It can still look up owners, subscribe, and issue every command.
 ///
-/// [`Channel::guest`](crate::Channel::guest) uses it. Give each guest a unique name that no broker
-/// uses.
+/// [`Channel::guest`](crate::Channel::guest) uses this registry. Give each guest a unique name that
+/// no broker uses.
 #[derive(Clone, Debug)]
 pub struct GuestRegistry(Arc<dyn Registry>);
 

@@ -27,13 +27,13 @@ pub enum Error {
     /// The session has ended and cannot be revived. Register again.
     #[error("session {session} has ended; register again")]
     SessionLost {
-        /// The session.
+        /// The session that has ended.
         session: SessionToken,
     },
     /// The epoch has ended.
     #[error("epoch {epoch} has ended")]
     EpochLost {
-        /// The epoch.
+        /// The epoch that has ended.
         epoch: Epoch,
     },
     /// The registry is unreachable or cannot write. The change may or may not have taken effect.
@@ -43,12 +43,13 @@ pub enum Error {
     /// [health check](crate::channel::Builder::health_check) failed. No registry returns this.
     #[error("the health check failed: {reason}")]
     Unhealthy {
-        /// The error of the check.
+        /// The error message of the health check.
         reason: String,
     },
 }
 
-/// The request may have been a read or a heartbeat, and its caller has no entry to append again.
+/// Describes an append error for a registry message, without the advice to append again. The
+/// request may have been a read or a heartbeat, whose caller has no entry to retry.
 fn cause(error: &AppendError) -> String {
     match error {
         AppendError::Unknown(Indeterminate::NoAnswer) => "no response".to_owned(),
@@ -70,10 +71,10 @@ fn cause(error: &AppendError) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Registration {
-    /// The newest protocol version that it supports. Default: 1.
+    /// The newest protocol version that the broker supports. Default: 1.
     #[doc(alias = "protocol_version")]
     pub rules: u32,
-    /// Whether the session is draining from the start, so that it is never a destination. Default:
+    /// Whether the session is draining from the start, so that it never gets bundles. Default:
     /// `false`.
     pub is_guest: bool,
 }
@@ -95,7 +96,7 @@ impl Registration {
         }
     }
 
-    /// Marks the registration as a guest's.
+    /// Marks the registration as that of a guest: a client that never gets bundles.
     #[must_use]
     pub const fn as_guest(self) -> Self {
         Self {
@@ -119,10 +120,10 @@ impl Registration {
 ///   step, unless the log [declares](crate::log::Limits::members_in_order) that it has none. The
 ///   record's position is the session token or the epoch.
 ///
-/// Its member lists should also include the [protocol version](Members::with_rules) of each
-/// session, and how sessions [ended](Members::with_ends). Without the versions the cluster stays on
-/// version 1, which brokers report as a [problem](crate::Status::problems). Without the ends each
-/// takeover waits for a whole session TTL.
+/// A registry's member lists should also include the [protocol version](Members::with_rules) of
+/// each session, and how sessions [ended](Members::with_ends). Without the versions the cluster
+/// stays on version 1, which brokers report as a [problem](crate::Status::problems). Without the
+/// ends each takeover waits for a whole session TTL.
 pub trait Registry: Send + Sync + Debug {
     /// How long a session lives without a renewal.
     ///
@@ -205,8 +206,8 @@ pub trait Registry: Send + Sync + Debug {
     /// [`Error::SessionLost`] if the session has ended; [`Error::Unavailable`].
     fn campaign(&self, session: SessionToken) -> Result<Option<Epoch>, Error>;
 
-    /// Announces that the session is about to leave, so that it is no longer a destination. It is
-    /// listed as draining until it ends, can still be renewed, and expires like any other.
+    /// Announces that the session is about to leave, so that it gets no new bundles. It is listed
+    /// as draining until it ends, can still be renewed, and expires like any other.
     ///
     /// # Errors
     ///

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// One item of the list.
+/// One item of a table's retry state, which a snapshot stores as a sorted list.
 #[derive(Clone, Debug)]
 pub(super) enum Item {
     Bundle(BundleId, BundleAttempts),
@@ -22,7 +22,7 @@ pub(super) enum Item {
     StopOrder(BundleId, StopOrder),
 }
 
-/// What the list is sorted by.
+/// The key by which the items of the retry state are sorted in a snapshot.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Key {
     Bundle(BundleId),
@@ -57,7 +57,7 @@ pub(super) struct StoredOrder {
     namespace: u32,
     lower: u32,
     upper: u32,
-    /// An index into [`ORDERS`].
+    /// The kind of pending command, as an index into [`ORDERS`].
     order: u32,
 }
 
@@ -71,7 +71,7 @@ pub(super) struct StoredBundle {
     refusals: u32,
     began: u64,
     tried: Vec<u32>,
-    /// An index into [`STATES`].
+    /// The state of the current attempt, as an index into [`STATES`].
     current: u32,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct StoredBundle {
 pub(super) struct StoredStreak {
     broker: u32,
     namespace: Option<u32>,
-    /// An index into [`KINDS`].
+    /// The kind of failure, as an index into [`KINDS`].
     kind: u32,
     failures: u32,
     closings: u32,
@@ -163,7 +163,8 @@ impl Item {
 }
 
 impl StoredItem {
-    /// An upper bound for its size, without the names that it introduces.
+    /// Returns an upper bound for the item's encoded size in bytes, without the names that it
+    /// introduces.
     pub(super) fn bytes_max(&self) -> usize {
         let tried = match self {
             Self::Bundle(bundle) => bundle.tried.len(),

@@ -13,14 +13,14 @@ pub enum Error {
     /// The first block does not belong to a snapshot.
     #[error("the first block is not a snapshot header")]
     NotASnapshot,
-    /// Written by a newer library.
+    /// The snapshot was written by a newer library, in a format that this one cannot read.
     #[error(
         "the snapshot is newer (version {version}) than this library reads ({known}); upgrade before opening"
     )]
     NewerFormat {
-        /// Its version.
+        /// The format version of the snapshot.
         version: u32,
-        /// The newest version known.
+        /// The newest format version that this library reads.
         known: u32,
     },
     /// A block is damaged or in the wrong place.
@@ -28,45 +28,45 @@ pub enum Error {
         "block {block} of the snapshot breaks the checksum chain: found {found:#010x}, expected {expected:#010x}"
     )]
     BadChain {
-        /// The number of the block.
+        /// The zero-based index of the block whose checksum does not match.
         block: u64,
-        /// The expected chain value.
+        /// The checksum computed from this block and the previous block's checksum.
         expected: u32,
-        /// The chain value in the block.
+        /// The checksum stored in the block.
         found: u32,
     },
     /// The snapshot is stored under a different horizon than it was written for.
     #[error("the snapshot was written for horizon {found}, not for {expected}")]
     WrongHorizon {
-        /// The horizon under which it is stored.
+        /// The horizon under which the snapshot is stored.
         expected: Position,
-        /// The horizon for which it was written.
+        /// The horizon for which the snapshot was written.
         found: Position,
     },
-    /// The content of a block cannot be decoded although its chain value matches.
+    /// The content of a block cannot be decoded although its checksum matches.
     #[error("block {block} of the snapshot cannot be decoded: {source}")]
     Codec {
-        /// The number of the block.
+        /// The zero-based index of the block that cannot be decoded.
         block: u64,
-        /// What is wrong with it.
+        /// The decoding error.
         source: codec::Error,
     },
     /// The blocks, or the items in them, are in the wrong order.
     #[error("block {block} of the snapshot is out of order")]
     NotInOrder {
-        /// The number of the block.
+        /// The zero-based index of the block that is out of order.
         block: u64,
     },
     /// The last block is missing: the snapshot was never finished.
     #[error("the snapshot is truncated after {blocks} blocks")]
     Unfinished {
-        /// How many blocks there are.
+        /// The number of blocks that were found.
         blocks: u64,
     },
     /// The number of rows differs from the count in the last block.
     #[error("the snapshot has {found} rows, but declares {expected}")]
     WrongCount {
-        /// The count in the last block.
+        /// The number of rows that the last block declares.
         expected: u64,
         /// The number of rows found.
         found: u64,
@@ -74,7 +74,7 @@ pub enum Error {
     /// More data follows the last block.
     #[error("unexpected data after block {block}, the last of the snapshot")]
     Trailing {
-        /// The number of the last block.
+        /// The zero-based index of the snapshot's last block.
         block: u64,
     },
 }

@@ -1,26 +1,30 @@
 //! The extension of a block: data that earlier releases skip.
 //!
-//! Their readers refuse unknown parts and trailing bytes, but accept names that no row uses. So the
-//! extension is stored in hex, as reserved broker names (docs/decisions/stored-records.md).
+//! The readers of those releases refuse unknown parts and trailing bytes, but accept names that no
+//! row uses. So the extension is stored in hex, as reserved broker names
+//! (docs/decisions/stored-records.md).
 
 use super::attempts::StoredItem;
 use crate::ids::BrokerId;
 use crate::log::StoredName;
 use crate::log::codec::{self, Dictionary};
 
-/// How many bytes one name carries. Their digits and the prefix must fit into a name.
+/// How many bytes of extension data one reserved broker name carries. Their hex digits and the
+/// prefix must fit into a name.
 const CHUNK_BYTES: usize = 100;
 
 /// An upper bound for the factor by which hex and prefixes enlarge the data.
 pub(super) const EXPANSION: usize = 3;
 
-/// The start of the names in the block that follows this chain value. The value keeps them unique,
-/// and apart from the name of any real broker. Stored; keep stable.
+/// Returns the prefix of the reserved names that carry a block's extension. `chain` is the previous
+/// block's checksum, which keeps the names unique, and distinct from that of any real broker.
+/// Stored; keep stable.
 fn prefix(chain: u32) -> String {
     format!("deedbook-signals:extension-1:{chain:08x}:")
 }
 
-/// Adds the items to the names that the next block introduces.
+/// Encodes `items` as reserved broker names, and adds them to the names that the next block
+/// introduces.
 pub(super) fn store(
     names: &mut Dictionary,
     chain: u32,
@@ -39,7 +43,7 @@ pub(super) fn store(
     Ok(())
 }
 
-/// Decodes the items among the names that a block introduces.
+/// Decodes the extension items that are encoded in the reserved names that a block introduces.
 pub(super) fn load(introduced: &[StoredName], chain: u32) -> Result<Vec<StoredItem>, codec::Error> {
     let prefix = prefix(chain);
     let mut bytes = Vec::new();

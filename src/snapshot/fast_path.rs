@@ -1,17 +1,17 @@
 //! A fast path for the most frequent block: rows without splits, whose names are already defined.
 //!
 //! The general path decodes a block with serde, and encodes it again to check that it is canonical,
-//! which takes a quarter of the time to open a large table. This one gives the same result or `None`,
-//! and the caller then falls back. Only the stored types define the format.
+//! which takes a quarter of the time to open a large table. The fast path gives the same result or
+//! `None`, and the caller then falls back. Only the stored types define the format.
 
 use super::format::{StoredPart, StoredRow};
 use crate::log::StoredState;
 use crate::log::codec::Cursor;
 
-/// The size of the smallest row: five numbers and a tag.
+/// The size of the smallest encoded row, in bytes: five numbers and a tag.
 const ROW_BYTES_MIN: usize = 6;
 
-/// Reads the body of a block.
+/// Decodes a block of rows without splits or new names. Returns `None` for any other block.
 pub(super) fn read(body: &[u8]) -> Option<StoredPart> {
     let mut bytes = Cursor::new(body)?;
     bytes.expect_tag(0)?; // no new names

@@ -25,7 +25,7 @@ pub const BLOCK_BYTES: usize = 64 << 10;
 /// is larger than [`ENTRY_BYTES_MAX`].
 pub const BLOCK_BYTES_MAX: usize = ENTRY_BYTES_MAX / 2;
 
-/// Stored; keep stable.
+/// The magic bytes at the start of a snapshot's first block. Stored; keep stable.
 pub(super) const MAGIC: [u8; 8] = *b"deedsnap";
 
 /// The most bytes that a stored number takes: a tag and eight bytes.
@@ -58,7 +58,7 @@ pub(super) enum StoredPart {
     Offers(Vec<StoredOffer>),
 }
 
-/// Stored since version 2; keep stable.
+/// The serialised form of an offer and its bundle. Stored since version 2; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredOffer {
     namespace: u32,
@@ -67,7 +67,8 @@ pub(super) struct StoredOffer {
     kind: StoredOfferKind,
 }
 
-/// Stored since version 2; keep stable.
+/// The serialised form of what an offer proposes: a transfer or a merge. Stored since version 2;
+/// keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 enum StoredOfferKind {
     Transfer { destination: u32 },
@@ -82,14 +83,15 @@ pub(super) struct StoredNumbers {
     pub(super) rules_version: u32,
 }
 
-/// Stored; keep stable.
+/// The serialised form of a namespace's phase. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum StoredPhase {
     Live,
     BeingDeleted,
 }
 
-/// Each bundle occurs in a single row, so it gets no number. Stored; keep stable.
+/// The serialised form of a row. Each bundle occurs only once, so its range is stored inline
+/// instead of in the dictionary. Stored; keep stable.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct StoredRow {
     pub(super) namespace: u32,
@@ -119,7 +121,7 @@ impl From<StoredPhase> for Phase {
 }
 
 impl StoredRow {
-    /// An upper bound for the size of a row without cuts: ten numbers and tags.
+    /// An upper bound for the size of a row without cuts, in bytes: ten numbers and tags.
     const BYTES_MAX: usize = 10 * NUMBER_BYTES_MAX;
 
     pub(super) fn store(dictionary: &mut Dictionary, bundle: &BundleId, row: &Row) -> Self {
@@ -145,7 +147,7 @@ impl StoredRow {
         Ok((bundle, row))
     }
 
-    /// An upper bound for the size of a row, without the names that it introduces.
+    /// An upper bound for the size of a row in bytes, without the names that it introduces.
     pub(super) fn bytes_max(row: &Row) -> usize {
         let cuts = match &row.record {
             Record::Splitting { cuts, .. } => cuts.as_slice().len(),

@@ -1,8 +1,8 @@
 //! Encodes a table as a sequence of blocks, and decodes it.
 //!
-//! It builds on the [`log`](crate::log), which treats a snapshot as a sequence of opaque blocks
-//! with a horizon. A snapshot holds a [`table`](crate::table). Reading and writing both stream:
-//! they keep only one block, and the names of brokers and namespaces, in memory.
+//! This module builds on the [`log`](crate::log), which treats a snapshot as a sequence of opaque
+//! blocks with a horizon. A snapshot holds a [`table`](crate::table). Reading and writing both
+//! stream: they keep only one block, and the names of brokers and namespaces, in memory.
 //!
 //! # Layout
 //!

@@ -12,19 +12,19 @@ use crate::state::{Attempts, Facts, Offer, Row};
 use std::collections::BTreeMap;
 use std::vec;
 
-/// A snapshot whose facts were read and whose rows are still to be read.
+/// A snapshot whose metadata has been read and whose rows are still to be read.
 #[derive(Debug)]
 pub struct Snapshot {
-    /// The next position to read after it.
+    /// The first log position that the snapshot does not cover.
     pub horizon: Position,
     /// The table's metadata.
     pub facts: Facts,
-    /// The rows.
+    /// An iterator that reads the snapshot's rows in order.
     pub rows: Rows,
 }
 
 impl Snapshot {
-    /// Reads everything before the first row.
+    /// Opens a snapshot, and reads its header and metadata.
     ///
     /// # Errors
     ///
@@ -90,7 +90,7 @@ impl Rows {
         Ok(rows)
     }
 
-    /// The offers. They follow the rows, so read all rows first.
+    /// Returns the snapshot's offers. They follow the rows, so read all rows first.
     #[must_use]
     pub fn into_offers(self) -> BTreeMap<BundleId, Offer> {
         self.offers
@@ -173,12 +173,12 @@ impl Iterator for Rows {
     }
 }
 
-/// The blocks of a snapshot, and the state that the next block builds on.
+/// Reads a snapshot's blocks in order, and tracks their checksum chain and dictionary of names.
 #[derive(Debug)]
 struct BlockReader {
     source: Box<dyn SnapshotSource>,
     dictionary: Dictionary,
-    /// The items of the extensions so far.
+    /// The retry state that was decoded from the blocks read so far.
     attempts: BTreeMap<Key, Item>,
     chain: u32,
     /// The number of the next block.
@@ -186,7 +186,7 @@ struct BlockReader {
 }
 
 impl BlockReader {
-    /// Reads the first block.
+    /// Creates a reader, which reads and validates the snapshot's header block.
     fn open(source: Box<dyn SnapshotSource>) -> Result<Self, Error> {
         let mut blocks = Self {
             source,
@@ -274,7 +274,7 @@ impl BlockReader {
         Ok(())
     }
 
-    /// Checks that nothing follows.
+    /// Checks that no block follows the snapshot's end marker.
     fn expect_end(&mut self) -> Result<(), Error> {
         match self.source.next_block()? {
             None => Ok(()),

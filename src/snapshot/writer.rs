@@ -12,7 +12,7 @@ use crate::log::codec::{self, Dictionary};
 use crate::log::{SnapshotError, SnapshotSink};
 use crate::state::{Attempts, Facts, Offer, Row};
 
-/// A snapshot that is being written. Dropping it removes it.
+/// A snapshot that is being written. Dropping the writer discards the snapshot.
 ///
 /// Pass the rows in order, each one once, as [`Table::rows`](crate::table::Table::rows) returns
 /// them. Those rows and the table's facts leave out the history of failures, so prefer
@@ -22,16 +22,17 @@ use crate::state::{Attempts, Facts, Offer, Row};
 pub struct Writer {
     pub(super) blocks: BlockWriter,
     rows: Vec<StoredRow>,
-    /// An upper bound for the size of the buffered rows as a block.
+    /// An upper bound for the size of the buffered rows as a block, in bytes.
     buffered_bytes: usize,
     pub(super) row_count: u64,
     block_bytes: usize,
-    /// The attempts that no block has taken yet.
+    /// The items of the retry state that have not been added to a block yet.
     attempts: std::vec::IntoIter<Item>,
     attempts_per_row: usize,
 }
 
-/// A snapshot that is written completely but not yet visible. Dropping it removes it.
+/// A snapshot that is written completely but not yet visible. Dropping this value discards the
+/// snapshot.
 #[derive(Debug)]
 pub struct Sealed {
     sink: Box<dyn SnapshotSink>,
@@ -192,19 +193,19 @@ impl Writer {
 }
 
 impl Sealed {
-    /// How many rows it has.
+    /// Returns the number of rows in the snapshot.
     #[must_use]
     pub fn row_count(&self) -> u64 {
         self.row_count
     }
 
-    /// How many bytes its blocks take.
+    /// Returns the total size of the snapshot's blocks, in bytes.
     #[must_use]
     pub fn byte_count(&self) -> u64 {
         self.byte_count
     }
 
-    /// Publishes it as the newest snapshot, atomically and durably.
+    /// Publishes this snapshot as the log's newest, atomically and durably.
     ///
     /// # Errors
     ///
@@ -214,12 +215,12 @@ impl Sealed {
     }
 }
 
-/// The blocks that were written, and the state that the next block builds on.
+/// Writes a snapshot's blocks in order, and tracks their checksum chain and dictionary of names.
 #[derive(Debug)]
 pub(super) struct BlockWriter {
     sink: Box<dyn SnapshotSink>,
     pub(super) dictionary: Dictionary,
-    /// The extension of the next block.
+    /// The items of the retry state that the next block will carry.
     extension: Vec<StoredItem>,
     chain: u32,
     /// The number of the next block.
@@ -228,7 +229,7 @@ pub(super) struct BlockWriter {
 }
 
 impl BlockWriter {
-    /// Writes the first block.
+    /// Creates a writer, which writes the snapshot's header block.
     fn begin(sink: Box<dyn SnapshotSink>, horizon: Position, version: u32) -> Result<Self, Error> {
         let mut blocks = Self {
             sink,

@@ -14,19 +14,21 @@ use crate::storage::{self, Access, Lock, Storage};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How often the copy restarts because a live log removed files, before it fails.
+/// The maximum number of attempts to copy a live log that keeps removing files.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// How many bytes to copy at a time.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Which history the copy belongs to.
+/// Whether a copy keeps the ID of the original log, or gets a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Identity {
-    /// The same history: a backup, to read or to restore, never to write.
+    /// The copy keeps the original's log ID. It is a backup, which may be read or restored, but
+    /// must never be written.
     Same,
-    /// A new history that starts where the copy ends. Later positions of the original refer to
-    /// different entries, so readers of the original reject the copy.
+    /// The copy gets a new log ID, and its own history from the position where it ends. Later
+    /// positions of the original refer to different entries, so readers of the original reject the
+    /// copy.
     ///
     /// The copy issues those positions again, and with them the original's fencing tokens. To
     /// continue safely, save the table to [`create_log`](super::repair::create_log) at a position
@@ -46,13 +48,13 @@ pub enum CopyError {
     /// The target directory is not empty.
     #[error("{} is not empty; specify an empty or new directory", path.display())]
     NotEmpty {
-        /// The target.
+        /// The target directory.
         path: PathBuf,
     },
     /// The log was trimmed faster than it could be copied.
     #[error("{} was trimmed while it was copied, {attempts} times; try again later", path.display())]
     Overtaken {
-        /// The log.
+        /// The directory of the log that was being copied.
         path: PathBuf,
         /// How many attempts were made.
         attempts: u32,
@@ -65,24 +67,24 @@ impl From<storage::Error> for CopyError {
     }
 }
 
-/// A finished copy.
+/// The summary of a finished copy of a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Copied {
-    /// The id of the copy's history.
+    /// The log ID of the copy.
     pub log: LogId,
-    /// Its first retained position.
+    /// The first position that the copy retains.
     pub first: Position,
-    /// The next position to be written to it.
+    /// The position after the copy's last record.
     pub end: Position,
-    /// The horizon of its newest snapshot, or zero without one.
+    /// The horizon of the copy's newest snapshot, or zero without one.
     pub horizon: Position,
     /// How many files the copy has.
     pub files: usize,
-    /// Their size in bytes.
+    /// The total size of the copy's files, in bytes.
     pub bytes: u64,
 }
 
-/// A copy in progress. Each [`step`](Self::step) copies one file.
+/// A copy of a file log in progress. Each [`step`](Self::step) copies one file.
 ///
 /// The copy holds everything that was acknowledged when it started. Another process may write,
 /// rotate and compact concurrently. Every frame and block is verified. An unfinished copy may look
@@ -95,11 +97,11 @@ pub struct Copying {
     plan: Plan,
     next: usize,
     copied: Copied,
-    /// Keeps other writers out of the target.
+    /// The lock of the target directory, which keeps other writers out.
     _lock: Box<dyn Lock>,
 }
 
-/// What to copy.
+/// The files to copy, as they were listed at the start of the current attempt.
 #[derive(Debug)]
 struct Plan {
     listing: Listing,
@@ -124,14 +126,15 @@ enum FileKind {
     Snapshot {
         horizon: Position,
     },
-    /// The marker of a restore.
+    /// The empty marker file that records the position at which the log was restored.
     Restored {
         start: Position,
     },
 }
 
 impl Plan {
-    /// Orders the segments oldest first, as a trim removes them, and then the other files.
+    /// Lists the files to copy: the segments oldest first, which is the order in which a trim
+    /// removes them, and then the other files.
     fn new(source: &dyn Storage) -> Result<Self, OpenError> {
         let listing = directory::list(source)?;
         let stat = inspect::stat(source)?;
@@ -176,7 +179,7 @@ impl Copying {
     ///
     /// # Errors
     ///
-    /// [`CopyError`].
+    /// [`CopyError`] if the source cannot be read, or the target cannot be locked or is not empty.
     pub fn begin(
         source: Arc<dyn Storage>,
         target: Arc<dyn Storage>,
@@ -211,14 +214,15 @@ impl Copying {
         self.plan.files.iter().map(|file| file.bytes).sum()
     }
 
-    /// How many of them were read so far.
+    /// Returns the total size of the source files that have been copied so far, in bytes.
     #[must_use]
     pub fn bytes_done(&self) -> u64 {
         let done = self.plan.files.iter().take(self.next);
         done.map(|file| file.bytes).sum()
     }
 
-    /// Copies the next file. After the last one it makes the copy durable and describes it.
+    /// Copies the next file and returns `None`. Once no file is left, makes the copy durable and
+    /// returns its summary.
     ///
     /// # Errors
     ///
@@ -262,7 +266,8 @@ impl Copying {
         Ok(())
     }
 
-    /// Copies the raw bytes, then reads the copy and truncates it after its last complete frame.
+    /// Copies the raw bytes of a segment, then reads the copy and truncates it after its last
+    /// complete frame.
     fn copy_segment(
         &mut self,
         first: Position,

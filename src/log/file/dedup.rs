@@ -12,17 +12,17 @@ use std::sync::Arc;
 /// The ids and positions of retained entries.
 ///
 /// Sessions count their entries upwards, and positions grow. So a new id nearly always belongs at
-/// the end of its session's list, and a batch is one item of it.
+/// the end of its session's list, and a batch is one run in that list.
 #[derive(Debug, Default)]
 pub(super) struct DedupIndex {
-    /// The runs of each session, by counter.
+    /// The entries of each session, as runs of consecutive counters, sorted by counter.
     sessions: BTreeMap<SessionToken, Vec<Run>>,
 }
 
 /// Entries with consecutive counters at consecutive positions.
 #[derive(Debug)]
 struct Run {
-    /// The first counter.
+    /// The counter of the run's first entry.
     counter: u64,
     positions: Range<u64>,
 }
@@ -127,7 +127,7 @@ mod tests {
     }
 
     proptest! {
-        /// Compares it with a plain map, for batches in any order and cuts at both ends.
+        /// Compares the index with a plain map, for batches in any order and cuts at both ends.
         #[test]
         fn dedup_index_matches_a_map(
             steps in vec((0..2_u64, 0..35_u64, 1..6_u64, 0..60_u64, 0..3_u64), 0..40)

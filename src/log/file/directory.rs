@@ -4,37 +4,38 @@ use crate::ids::Position;
 use crate::log::ReadError;
 use crate::storage::{self, Storage};
 
-/// The next segment while it is being prepared: zeroed, or a retired segment that still holds old
-/// frames.
+/// The file name of the next segment while it is being prepared: zeroed, or a retired segment that
+/// still holds old frames.
 pub(super) const SPARE_RAW: &str = "spare.raw";
 
-/// The next segment, ready for use: durable zeroes.
+/// The file name of the next segment once it is filled with zeroes and synced.
 pub(super) const SPARE_READY: &str = "spare.ready";
 
 const SEGMENT: &str = "log";
 const SNAPSHOT: &str = "snapshot";
-/// A snapshot that is being written. It is discarded after a crash.
+/// The file extension of a snapshot that is being written. Such a file is discarded after a crash.
 const PART: &str = "part";
-/// The marker that replaces the first segment of a restored log.
+/// The file extension of the marker that, after a trim, replaces the first segment of a restored
+/// log.
 const RESTORED: &str = "restored";
 const DIGITS: usize = 20;
 
 /// The suffix of a damaged snapshot that was set aside.
 const DAMAGED: &str = "damaged";
 
-/// How often a read is retried while the directory changes.
+/// The maximum number of attempts to read a directory that keeps changing.
 const ATTEMPTS_MAX: usize = 8;
 
-/// What a directory holds.
+/// The files in a log's directory, grouped by kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Listing {
     /// The first positions of segments, in order.
     pub(super) segments: Vec<Position>,
     /// The horizons of snapshots, in order.
     pub(super) snapshots: Vec<Position>,
-    /// Snapshots that were never committed.
+    /// The file names of snapshots that were never committed.
     pub(super) parts: Vec<String>,
-    /// The positions in the markers of restores, in order.
+    /// The positions at which the log was restored, according to its marker files, in order.
     pub(super) restores: Vec<Position>,
 }
 
@@ -50,7 +51,8 @@ pub(super) fn restored_name(start: Position) -> String {
     format!("{start:0DIGITS$}.{RESTORED}")
 }
 
-/// The name of this process's snapshot number `attempt` while it is being written.
+/// Returns the temporary file name of a snapshot that is being written. `attempt` makes it unique
+/// within this process.
 pub(super) fn part_name(horizon: Position, attempt: u64) -> String {
     format!("{horizon:0DIGITS$}-{attempt}.{PART}")
 }
@@ -103,8 +105,9 @@ pub(super) fn list(storage: &dyn Storage) -> Result<Listing, storage::Error> {
     Ok(listing)
 }
 
-/// Whether [`part_name`] writes this stem. Parts get deleted, and other programs use the same suffix
-/// for their unfinished downloads and copies.
+/// Returns whether a file stem has the form that [`part_name`] produces. The extension is not
+/// enough: such files get deleted, and other programs use it for their unfinished downloads and
+/// copies.
 fn is_part_stem(stem: &str) -> bool {
     stem.split_once('-').is_some_and(|(horizon, attempt)| {
         let is_number = !attempt.is_empty() && attempt.bytes().all(|byte| byte.is_ascii_digit());

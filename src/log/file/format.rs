@@ -8,7 +8,7 @@ use crate::log::ENTRY_BYTES_MAX;
 /// The version of the layout of segments and snapshots.
 pub(super) const FORMAT_VERSION: u32 = 1;
 
-/// How payloads are encoded. 1 is the codec of this library, with numbers for names.
+/// The ID of the payload encoding, as stored in each file header.
 pub(super) const CODEC: u32 = 1;
 
 /// The first bytes of a segment.
@@ -17,7 +17,7 @@ pub(super) const SEGMENT_MAGIC: [u8; 8] = *b"deedlog\n";
 /// The first bytes of a snapshot.
 pub(super) const SNAPSHOT_MAGIC: [u8; 8] = *b"deedsnp\n";
 
-/// The header of a file.
+/// The byte offsets of the fields in a file's header.
 pub(super) mod header {
     pub(in super::super) const MAGIC: usize = 0;
     pub(in super::super) const VERSION: usize = MAGIC + size_of::<[u8; 8]>();
@@ -31,7 +31,7 @@ pub(super) mod header {
     const ZEROES_BYTES: usize = 12;
 }
 
-/// A frame of a segment: a header, then records.
+/// The byte offsets of the fields in a frame, which is a header followed by records.
 pub(super) mod frame {
     pub(in super::super) const LENGTH: usize = 0;
     pub(in super::super) const CRC: usize = LENGTH + size_of::<u32>();
@@ -42,13 +42,14 @@ pub(super) mod frame {
     pub(in super::super) const SYNCED_BEFORE: u32 = 1 << 31;
 }
 
-/// A block of a snapshot, and the footer that follows the last block.
+/// The byte offsets of the fields in a snapshot's block, and in the footer that follows the last
+/// block.
 pub(super) mod block {
     pub(in super::super) const LENGTH: usize = 0;
     pub(in super::super) const CRC: usize = LENGTH + size_of::<u32>();
     pub(in super::super) const PAYLOAD: usize = CRC + size_of::<u32>();
 
-    /// The length that marks the footer.
+    /// The value of a block's length field that marks it as the footer.
     pub(in super::super) const FOOTER: u32 = u32::MAX;
     pub(in super::super) const FOOTER_COUNT: usize = CRC + size_of::<u32>();
     pub(in super::super) const FOOTER_TOTAL: usize = FOOTER_COUNT + size_of::<u64>();
@@ -59,10 +60,11 @@ pub(super) mod block {
 /// file to it cannot overflow.
 pub(super) const START_MAX: u64 = 1 << 63;
 
-/// The most bytes that the length of a record takes.
+/// The maximum size of a record's length prefix, in bytes.
 pub(super) const RECORD_LENGTH_BYTES_MAX: usize = 3;
 
-/// The most bytes of records in a frame. A group is closed once it holds half of that.
+/// The maximum total size of the records in a frame, in bytes. A group commit takes no more appends
+/// once it has reached half of that.
 pub(super) const FRAME_PAYLOAD_BYTES_MAX: usize = 2 * (ENTRY_BYTES_MAX + RECORD_LENGTH_BYTES_MAX);
 
 /// The largest frame, in bytes.
@@ -85,24 +87,26 @@ const _: () = assert!(FRAME_PAYLOAD_BYTES_MAX < frame::SYNCED_BEFORE as usize);
 pub(super) enum FormatError {
     /// The bytes are corrupt, with a description.
     Damage(&'static str),
-    /// Written by a newer library.
+    /// The file was written by a newer library.
     Newer {
-        /// The version found.
+        /// The format version in the file's header.
         version: u32,
     },
 }
 
-/// The fixed number of bytes at `offset`, if they are there.
+/// Returns the `N` bytes at `offset`, or `None` if `bytes` is too short.
 pub(super) fn array_at<const N: usize>(bytes: &[u8], offset: usize) -> Option<[u8; N]> {
     bytes.get(offset..)?.first_chunk().copied()
 }
 
-/// The number at `offset`, or zero if the bytes end before it. Callers have checked the length.
+/// Reads the little-endian `u32` at `offset`, or zero if the bytes end before it. Callers have
+/// checked the length.
 pub(super) fn u32_at(bytes: &[u8], offset: usize) -> u32 {
     array_at(bytes, offset).map_or(0, u32::from_le_bytes)
 }
 
-/// The number at `offset`, or zero if the bytes end before it. Callers have checked the length.
+/// Reads the little-endian `u64` at `offset`, or zero if the bytes end before it. Callers have
+/// checked the length.
 pub(super) fn u64_at(bytes: &[u8], offset: usize) -> u64 {
     array_at(bytes, offset).map_or(0, u64::from_le_bytes)
 }

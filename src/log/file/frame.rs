@@ -8,14 +8,14 @@
 use super::format::{FRAME_PAYLOAD_BYTES_MAX, RECORD_LENGTH_BYTES_MAX, frame, put, u32_at};
 use crate::ids::Position;
 
-/// Builds one frame.
+/// Builds one frame: the checksummed records of a single write to a segment.
 #[derive(Debug, Default)]
 pub(super) struct FrameBuilder {
     /// Room for the header, then the records so far.
     bytes: Vec<u8>,
 }
 
-/// Where a frame belongs.
+/// The place of a frame in the log: its segment, and the position of its first record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FrameAddress {
     /// The first position of the segment.
@@ -29,7 +29,7 @@ pub(super) struct FrameAddress {
 pub(super) enum SyncState {
     /// The whole log before this frame was synced.
     Synced,
-    /// A part of it may not have been synced.
+    /// Part of the log before this frame may not have been synced.
     Unsynced,
 }
 
@@ -43,14 +43,15 @@ pub(super) enum Parsed<'a> {
         /// How many bytes are needed, from the start of the frame.
         needed: usize,
     },
-    /// A whole frame that belongs here.
+    /// A complete frame with a valid checksum and the expected position.
     Frame {
-        /// Its records.
+        /// The encoded records of the frame.
         payload: &'a [u8],
-        /// What was durable before it.
+        /// Whether the log before the frame was synced when the frame was written.
         before: SyncState,
     },
-    /// Not a frame, or one with another address, with the reason.
+    /// The bytes are not a valid frame, or the frame belongs to another position. The text gives
+    /// the reason.
     Invalid(&'static str),
 }
 
@@ -73,7 +74,7 @@ impl FrameBuilder {
         frame::PAYLOAD + RECORD_LENGTH_BYTES_MAX + record_bytes
     }
 
-    /// The size of the frame, with its header.
+    /// The size of the frame, in bytes, including its header.
     pub(super) fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -202,11 +203,11 @@ pub(super) fn find_synced_frame(bytes: &[u8], address: FrameAddress) -> Option<u
     })
 }
 
-/// The records of a frame's payload.
+/// An iterator over the length-prefixed records in a frame's payload.
 #[derive(Clone, Debug)]
 pub(super) struct Records<'a>(&'a [u8]);
 
-/// The records of a frame.
+/// Returns an iterator over the records in a frame's payload.
 pub(super) fn records(payload: &[u8]) -> Records<'_> {
     Records(payload)
 }

@@ -7,8 +7,9 @@ use super::{directory, inspect};
 use crate::storage::{Access, Storage};
 use std::sync::Arc;
 
-/// The size of a write that must fit: a few hundred changes. A log whose writes are refused usually
-/// has some bytes left, so asking for a single byte would miss it.
+/// The size, in bytes, of a write that must fit for a log not to count as full: a few hundred
+/// changes. A log whose writes are refused usually has some bytes left, so asking for a single byte
+/// would miss it.
 const WRITE_BYTES: u64 = 16 << 10;
 
 /// Whether a log refuses entries for lack of space, or can neither grow nor be compacted.

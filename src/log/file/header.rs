@@ -6,9 +6,9 @@ use crate::ids::LogId;
 /// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A segment: entries.
+    /// A segment file, which holds the log's records.
     Segment,
-    /// A snapshot: the state below a horizon.
+    /// A snapshot file, which holds the table as of one position.
     Snapshot,
 }
 
@@ -21,11 +21,11 @@ impl Kind {
     }
 }
 
-/// The content of a header.
+/// The decoded header of a segment or snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) kind: Kind,
-    /// The history that the file belongs to.
+    /// The ID of the log that the file belongs to.
     pub(super) log: LogId,
     /// The first position of a segment, or the horizon of a snapshot. The name of the file repeats
     /// it.

@@ -30,7 +30,7 @@ pub enum OpenError {
     /// The directory holds no log, and this call does not create one.
     #[error("{} holds no log", .path.display())]
     Empty {
-        /// The directory.
+        /// The directory that holds no log.
         path: PathBuf,
     },
 }

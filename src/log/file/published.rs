@@ -6,10 +6,12 @@ use crate::log::Payload;
 use crate::log::wakers::Wakers;
 use std::collections::VecDeque;
 
-/// The most encoded bytes of recent payloads that stay in memory for tails.
+/// The maximum encoded size, in bytes, of the recent payloads that are cached in memory for
+/// readers.
 const RECENT_BYTES_MAX: usize = 4 << 20;
 
-/// What readers may see.
+/// The part of an open log that is visible to readers: its end, its segments, and a cache of recent
+/// payloads.
 #[derive(Debug)]
 pub(super) struct Published {
     /// The next position to be written. Everything before it was acknowledged.
@@ -18,7 +20,8 @@ pub(super) struct Published {
     pub(super) segments: Vec<Position>,
     pub(super) is_closed: bool,
     pub(super) wakers: Wakers,
-    /// The newest groups, up to `end`, each with its first position.
+    /// A cache of the most recently written groups of payloads, up to `end`, each with its first
+    /// position.
     recent: VecDeque<(Position, Written)>,
     recent_bytes: usize,
 }

@@ -21,11 +21,12 @@ pub const PENDING_APPENDS_MAX: usize = 1 << 16;
 /// The longest time that an append stays in the queue while nothing waits for its result.
 const LINGER: Duration = Duration::from_millis(1);
 
-/// The submitted appends and the state of the driver.
+/// The queue of unwritten appends. It also tracks the *driver*: the one thread that currently
+/// writes them.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
-    /// Held while waiters are called, which locks the state of their results. No other lock is
-    /// taken while it is held.
+    /// Guards the queued appends and the driver role. It is held while the next driver is chosen,
+    /// which locks the state of the waiters' results. No other lock is taken while it is held.
     state: Mutex<State>,
     /// Wakes the worker, or the thread that closes the log.
     changed: Condvar,
@@ -36,28 +37,29 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct State {
     queued: VecDeque<Submission>,
-    /// Swaps places with `queued`, to reuse its memory.
+    /// An empty queue that is swapped with `queued`, so that its memory is reused.
     spare_queue: VecDeque<Submission>,
     has_driver: bool,
     is_closed: bool,
-    /// A caller that cannot drive awaits a result.
+    /// Whether the worker must write at once, because a caller that cannot write itself, such as an
+    /// async task, awaits a result.
     is_urgent: bool,
-    /// When to sync what was written.
+    /// The deadline of the next sync, or `None` if none is scheduled.
     sync_due: Option<Tick>,
     worker: Worker,
     /// How many groups were taken from the queue.
     group_count: u64,
-    /// How many of them the worker has seen.
+    /// The value of `group_count` when the worker last checked the queue.
     seen_count: u64,
 }
 
 /// The state of the log's own thread.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Worker {
-    /// It will check the queue again soon, or does not exist.
+    /// The worker thread will check the queue again soon, or does not exist.
     #[default]
     Awake,
-    /// It sleeps until it is woken.
+    /// The worker thread sleeps until it is woken.
     Asleep,
 }
 
@@ -86,13 +88,14 @@ impl Queue {
         Ok(())
     }
 
-    /// Makes the caller the driver; false if there is one already.
+    /// Makes the calling thread the driver, which writes the queued appends. Returns `false` if
+    /// there already is one.
     pub(super) fn try_drive(&self) -> bool {
         let has_driver = &mut self.state.lock().has_driver;
         !std::mem::replace(has_driver, true)
     }
 
-    /// Takes all submissions, for the driver.
+    /// Takes all queued submissions. Only the thread that is about to write them may call this.
     pub(super) fn take(&self) -> VecDeque<Submission> {
         let state = &mut *self.state.lock();
         state.group_count += 1;
@@ -121,7 +124,8 @@ impl Queue {
         self.wake_if(should_wake);
     }
 
-    /// Tells the worker that a caller that cannot drive awaits a result.
+    /// Asks the worker thread to write at once, for a caller that awaits a result but cannot write
+    /// itself.
     pub(super) fn wake_worker(&self) {
         let mut state = self.state.lock();
         let should_wake = !state.queued.is_empty() && !state.is_urgent;
@@ -142,7 +146,7 @@ impl Queue {
         }
     }
 
-    /// Waits until a sync is due. False once the log is closed.
+    /// Blocks until a sync is due, and returns `true`. Returns `false` once the log is closed.
     pub(super) fn wait_for_sync(&self, clock: &dyn Clock) -> bool {
         let mut state = self.state.lock();
         while !state.is_closed {
@@ -155,8 +159,8 @@ impl Queue {
         false
     }
 
-    /// Waits until the worker is to write, and makes it the driver. False once the log is closed
-    /// and everything is written.
+    /// Blocks the worker thread until it has to write, makes it the driver, and returns `true`.
+    /// Returns `false` once the log is closed and everything is written.
     pub(super) fn wait_for_group(&self) -> bool {
         let is_idle = |state: &mut State| !state.is_urgent && !state.is_closed;
         poll_before(&mut self.state.lock(), is_idle, |state| {

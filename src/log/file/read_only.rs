@@ -30,9 +30,9 @@ pub struct ReadOnlyFileLog {
 #[derive(Clone, Copy, Debug)]
 enum SnapshotChoice {
     Newest,
-    /// The newest one whose horizon is not above this position.
+    /// The newest snapshot whose horizon is not above this position.
     UpTo(Position),
-    /// The oldest one after which no entry is missing, or none if the log was never trimmed.
+    /// The oldest snapshot after which no entry is missing, or none if the log was never trimmed.
     Oldest,
 }
 

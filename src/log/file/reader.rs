@@ -55,7 +55,8 @@ impl LogReader {
             .is_some()
     }
 
-    /// Reads the next payloads, with their positions. None at the current end of the log.
+    /// Reads the next payloads, with their positions. The result is empty at the current end of the
+    /// log.
     pub(super) fn read(
         &mut self,
         segments: ListSegments<'_>,
@@ -69,7 +70,7 @@ impl LogReader {
         Ok(payloads)
     }
 
-    /// Passes the next payloads to `visit`; false at the current end of the log.
+    /// Passes the next payloads to `visit`. Returns `false` at the current end of the log.
     pub(super) fn replay(
         &mut self,
         segments: ListSegments<'_>,
@@ -116,7 +117,7 @@ impl LogReader {
         }
     }
 
-    /// Opens the segment that holds the next position; false if there is none yet.
+    /// Opens the segment that holds the next position. Returns `false` if there is none yet.
     fn open_next_segment(&mut self, list_segments: ListSegments<'_>) -> Result<bool, ReadError> {
         for _ in 0..ATTEMPTS_MAX {
             let segments = list_segments()?;

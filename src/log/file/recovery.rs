@@ -21,11 +21,11 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(alias = "TornWrite")]
 pub struct Cut {
-    /// The segment.
+    /// The segment file that holds the torn write.
     pub path: PathBuf,
-    /// Where the torn write begins in the segment.
+    /// The byte offset in the segment at which the torn write begins.
     pub offset: u64,
-    /// The number of bytes from there to the last non-zero byte.
+    /// The length of the torn write in bytes, from `offset` to the last non-zero byte.
     pub bytes: u64,
     /// The position at which the torn write would have started. It will be reused.
     pub position: Position,
@@ -38,11 +38,11 @@ pub(super) struct Chain {
     pub(super) segments: Vec<Position>,
     /// Segments that a trim removed and a crash brought back.
     pub(super) leftovers: Vec<Position>,
-    /// Where the log began, if it was made from an older one.
+    /// The position at which a restore, a copy or a repair created the log, if one did.
     pub(super) restored_at: Option<Position>,
 }
 
-/// The end of a log.
+/// The state at the end of a recovered or new log, from which the writer continues.
 #[derive(Debug)]
 pub(super) struct LogEnd {
     pub(super) segment: ActiveSegment,
@@ -51,7 +51,8 @@ pub(super) struct LogEnd {
     pub(super) cut: Option<Cut>,
 }
 
-/// Puts the segments in order by their headers. None if there is no log yet.
+/// Lists the log's segments in order, and checks by their headers that none is missing. Returns
+/// `None` if there is no log yet.
 ///
 /// Each header names the segment before it. So a missing segment is found without reading the
 /// others. The newest snapshot must cover everything before the first segment.
@@ -107,7 +108,7 @@ pub(super) fn chain(
     }
 }
 
-/// The segments of a log. It is an error if there is no log.
+/// Returns the log's validated sequence of segments, or [`OpenError::Empty`] if there is no log.
 pub(super) fn require_chain(storage: &dyn Storage, listing: &Listing) -> Result<Chain, OpenError> {
     chain(storage, listing, None)?.ok_or_else(|| OpenError::Empty {
         path: storage.path().to_owned(),
@@ -118,8 +119,8 @@ pub(super) fn require_chain(storage: &dyn Storage, listing: &Listing) -> Result<
 ///
 /// # Errors
 ///
-/// The damage, if the log needs the damaged snapshot: the entries after the next older snapshot
-/// are gone.
+/// Fails with the snapshot's error if the log cannot do without it, because the entries after the
+/// next older snapshot are gone.
 pub(super) fn quarantine_damaged_snapshots(
     storage: &dyn Storage,
     listing: &mut Listing,
@@ -162,7 +163,7 @@ pub(super) fn check_end(expected: Position, end: Position) -> Result<(), ReadErr
     Ok(())
 }
 
-/// The last segment, as far as it can be trusted.
+/// The last segment of a log, read up to the end of its last valid frame.
 pub(super) struct LastSegment {
     reader: SegmentReader,
     /// The offset of the last frame with the flag `SYNCED_BEFORE`.

@@ -130,7 +130,7 @@ fn find_snapshot(
 }
 
 impl Salvage {
-    /// The id of the history.
+    /// Returns the ID of the damaged log.
     #[must_use]
     pub fn log(&self) -> LogId {
         self.log
@@ -152,7 +152,7 @@ impl Salvage {
     ///
     /// # Errors
     ///
-    /// The corruption after which nothing is readable.
+    /// Returns the error for the first corruption, after which nothing is readable.
     pub fn read(&mut self) -> Result<Option<(Position, Payload)>, ReadError> {
         if self.ready.is_empty() {
             let segments = &self.listing.segments;
@@ -189,7 +189,8 @@ impl Salvage {
         Ok(beyond.max(Position::new(last.get().saturating_add(file.size()?))))
     }
 
-    /// A reader takes the end of a truncated file for a torn write, which would lose nothing.
+    /// Fails if the last segment file was truncated. The reader alone would mistake that for a torn
+    /// write, which loses nothing.
     fn check_length(&self) -> Result<(), ReadError> {
         self.listing.segments.last().map_or(Ok(()), |&last| {
             recovery::read_tail(&*self.storage, last, self.log)?.check_length()
@@ -230,8 +231,8 @@ impl SnapshotSink for NewLogSink {
         self.writer.write_block(block)
     }
 
-    /// A crash before the segment is created leaves a snapshot without a segment, which is not a
-    /// valid log.
+    /// Publishes the snapshot, and then creates the log's first segment. A crash before the segment
+    /// is created leaves a snapshot without a segment, which is not a valid log.
     fn commit(mut self: Box<Self>) -> Result<(), SnapshotError> {
         self.writer.write_footer()?;
         self.writer.sync()?;

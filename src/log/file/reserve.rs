@@ -1,21 +1,23 @@
 //! The free space that segments leave on the volume, so that a full log can still be compacted.
 //!
-//! It is not a file, which would add to the size of every log. So it protects a log from itself,
-//! but not from other programs on the volume.
+//! The reserve is not a file, which would add to the size of every log. So it protects a log from
+//! itself, but not from other programs on the volume.
 
 use crate::storage::Storage;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// Estimates what the next compaction needs, and compares that with the free space.
+/// The disk space that a log leaves free for its next compaction. This type estimates that amount,
+/// and compares it with the volume's free space.
 #[derive(Debug)]
 pub(super) struct Reserve {
     storage: Arc<dyn Storage>,
-    /// The space that is needed beside the snapshot. `None` if nothing is reserved.
+    /// The bytes to keep free in addition to the next snapshot, or `None` if the log reserves no
+    /// space.
     margin: Option<u64>,
-    /// The size of the newest snapshot, or 0.
+    /// The size of the newest snapshot in bytes, or 0 if unknown.
     snapshot_bytes: AtomicU64,
-    /// The size of the next snapshot according to the log's user, or 0.
+    /// The size of the next snapshot in bytes, as the log's user estimates it, or 0 if unknown.
     expected_bytes: AtomicU64,
     /// Whether entries were refused to protect the reserve since the last trim.
     is_reached: AtomicBool,
@@ -32,7 +34,8 @@ impl Reserve {
         }
     }
 
-    /// Whether the reserve remains after `bytes` more are used. True if the free space is unknown.
+    /// Returns whether `bytes` more can be written while leaving enough disk space for a
+    /// compaction. True if the free space is unknown.
     pub(super) fn allows(&self, bytes: u64) -> bool {
         self.margin.is_none_or(|margin| {
             let needed = bytes + margin + self.next_snapshot_bytes();
@@ -40,8 +43,9 @@ impl Reserve {
         })
     }
 
-    /// Whether the table has outgrown the reserve, even with the `unused` bytes that a compaction
-    /// frees by ending the current segment.
+    /// Returns whether the next snapshot no longer fits on the volume, even with the `unused` bytes
+    /// that a compaction frees by ending the current segment. Returns `false` if even the margin is
+    /// not free.
     pub(super) fn is_outgrown(&self, unused: u64) -> bool {
         let missing = self.next_snapshot_bytes().saturating_sub(unused);
         // Less than the margin is free only if other programs fill the volume. Refusing entries
@@ -79,7 +83,8 @@ impl Reserve {
         self.is_reached.store(self.is_left(), Ordering::Relaxed);
     }
 
-    /// Whether other programs have left the reserve alone.
+    /// Returns whether at least half of the margin is known to be free, which shows that other
+    /// programs have not taken the reserved disk space.
     pub(super) fn is_left(&self) -> bool {
         let free = self.storage.free_bytes();
         // Segments for membership records come out of the margin, so not all of it need be left.

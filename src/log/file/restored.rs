@@ -19,9 +19,10 @@ pub(super) fn find(listing: &Listing, oldest: &SegmentReader) -> Option<Position
     marked(listing, first)
 }
 
-/// The position in the marker of a log whose retained segments begin at `first`.
+/// Returns the position of the last restore according to the marker files, for a log whose retained
+/// segments begin at `first`.
 pub(super) fn marked(listing: &Listing, first: Position) -> Option<Position> {
-    // A higher one is left from another log in this directory.
+    // A marker with a higher position is left from another log in this directory.
     listing
         .restores
         .iter()
@@ -29,7 +30,8 @@ pub(super) fn marked(listing: &Listing, first: Position) -> Option<Position> {
         .rfind(|start| *start < first)
 }
 
-/// Makes the marker durable. Call it before the segment at `start` is removed.
+/// Durably creates the marker file that records a restore at `start`. Call it before the segment at
+/// `start` is removed.
 pub(super) fn mark(
     storage: &dyn Storage,
     listing: &Listing,

@@ -38,7 +38,7 @@ pub(super) struct SegmentReader {
     /// A reused buffer for replayed entries.
     run: Run,
     buffer: Vec<u8>,
-    /// Where the buffer begins in the file.
+    /// The file offset at which `buffer` begins.
     buffer_start: u64,
     /// How many bytes to read next time.
     chunk_bytes: usize,
@@ -53,7 +53,7 @@ pub(super) struct SegmentReader {
 /// The result of reading the next frame.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// A frame.
+    /// A valid frame was read.
     Frame(Frame),
     /// Nothing was written here yet.
     Unwritten,
@@ -64,20 +64,21 @@ pub(super) enum Step {
 /// A frame that was read.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Frame {
-    /// Where it begins in the file.
+    /// The byte offset at which the frame begins in the file.
     pub(super) offset: u64,
-    /// What was durable when it was written.
+    /// Whether the log before the frame was synced when the frame was written.
     pub(super) before: SyncState,
 }
 
 /// What to do with the records of a frame.
 pub(super) enum RecordSink<'a> {
-    /// Decode them into owned payloads. Of those below `from`, keep only the names.
+    /// Decode the records into owned payloads. Records below `from` only add their names to the
+    /// dictionary.
     Collect {
         from: Position,
         payloads: &'a mut VecDeque<(Position, Payload)>,
     },
-    /// Pass them to a visitor by reference.
+    /// Pass the records to a visitor by reference.
     Replay(&'a mut dyn FnMut(Position, Replayed<'_>)),
 }
 
@@ -161,12 +162,12 @@ impl SegmentReader {
         Position::new(self.header.origin)
     }
 
-    /// Where the last frame that was read begins.
+    /// Returns the file offset of the last frame that was read.
     pub(super) fn frame_offset(&self) -> u64 {
         self.frame_offset
     }
 
-    /// Where the next frame begins.
+    /// Returns the file offset of the next frame.
     pub(super) fn offset(&self) -> u64 {
         self.offset
     }
@@ -186,7 +187,8 @@ impl SegmentReader {
         to_read_error(&self.path, self.offset, FormatError::Damage(found))
     }
 
-    /// Reads the next frame, if there is one, and keeps only its names.
+    /// Reads and validates the next frame, if there is one. Adds its names to the dictionary, and
+    /// discards its records.
     pub(super) fn check_frame(&mut self) -> Result<Step, ReadError> {
         self.read_frame(&mut RecordSink::Replay(&mut |_, _| {}))
     }
@@ -260,7 +262,8 @@ impl SegmentReader {
         Ok(rest)
     }
 
-    /// Finds a later frame that proves that the bytes at the current offset were once durable.
+    /// Returns the file offset of a later frame that proves that the bytes at the current offset
+    /// were once durable.
     pub(super) fn find_synced_frame(&self) -> Result<Option<u64>, ReadError> {
         let rest = self.read_rest()?;
         Ok(frame::find_synced_frame(&rest, self.address())

@@ -37,9 +37,9 @@ pub(super) struct SnapshotWriter {
 /// What to do with a damaged snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnDamagedSnapshot {
-    /// Use it, so that readers get an error that names the damage.
+    /// Use the damaged snapshot, so that readers get an error that names the damage.
     Fail,
-    /// Use an older one instead.
+    /// Use an older snapshot instead.
     Skip,
 }
 
@@ -84,12 +84,12 @@ impl SnapshotReader {
         })
     }
 
-    /// The id of the history that it belongs to.
+    /// Returns the ID of the log that the snapshot belongs to.
     pub(super) fn log(&self) -> LogId {
         self.header.log
     }
 
-    /// The epoch of the leader that wrote it.
+    /// Returns the epoch of the leader that wrote the snapshot.
     pub(super) fn epoch(&self) -> Epoch {
         Epoch::new(self.header.origin)
     }
@@ -158,7 +158,8 @@ impl SnapshotSource for SnapshotReader {
 }
 
 impl SnapshotWriter {
-    /// Begins this process's snapshot number `attempt`.
+    /// Creates a snapshot file under a temporary name, and writes its header. `attempt` makes the
+    /// name unique within this process.
     pub(super) fn create(
         storage: Arc<dyn Storage>,
         log: LogId,
@@ -186,7 +187,7 @@ impl SnapshotWriter {
         Ok(writer)
     }
 
-    /// The next position to read after it.
+    /// Returns the first log position that the snapshot does not cover.
     pub(super) fn horizon(&self) -> Position {
         self.cursor.horizon
     }
@@ -217,8 +218,8 @@ impl SnapshotWriter {
 
     /// Gives the finished snapshot its final name, durably.
     ///
-    /// A crash before the rename leaves a part, which the next opening removes. A crash after it
-    /// leaves the part or the whole snapshot, because its bytes were synced before.
+    /// A crash before the rename leaves a temporary file, which the next opening removes. A crash
+    /// after it leaves that file or the whole snapshot, because its bytes were synced before.
     pub(super) fn publish(&mut self) -> Result<(), SnapshotError> {
         let name = snapshot_name(self.cursor.horizon);
         self.storage.rename(&self.name, &name)?;

@@ -17,11 +17,13 @@ use std::sync::Arc;
 /// The factor by which a segment is larger than the previous one, until the full size is reached.
 const GROWTH: u64 = 4;
 
-/// The same factor once the sizes have started small again. Each compaction discards the unused
-/// zeroes of the current segment and of the spare, and slower growth wastes fewer of them.
+/// The growth factor of segments after their size was reset, for example by a compaction. Each
+/// compaction discards the unused zeroes of the current segment and of the spare, and slower growth
+/// wastes fewer of them.
 const REGROWTH: u64 = 2;
 
-/// The size of a segment that is taken from the reserve. It holds hundreds of membership records.
+/// The size, in bytes, of a segment that is taken from the reserved space when the disk is full. It
+/// holds hundreds of membership records.
 const EMERGENCY_BYTES: u64 = 4096;
 
 /// The sizes of a log's segments, in bytes.
@@ -49,9 +51,10 @@ pub(super) struct Spare {
     storage: Arc<dyn Storage>,
     pub(super) sizes: Sizes,
     pub(super) reserve: Reserve,
-    /// Held while the files `spare.*` change.
+    /// Guards the size and readiness of the next segment. Held while the files `spare.*` change.
     state: Mutex<State>,
-    /// The request to the worker. No other lock is taken while it is held.
+    /// Guards the request to the thread that prepares segments. No other lock is taken while it is
+    /// held.
     request: Mutex<Request>,
     requested: Condvar,
 }
@@ -65,9 +68,9 @@ enum Request {
 
 #[derive(Debug)]
 struct State {
-    /// The size of the next segment.
+    /// The size of the next segment, in bytes.
     bytes: u64,
-    /// Whether `spare.ready` is known to exist with that size.
+    /// Whether `spare.ready` is known to exist with the size of the next segment.
     is_ready: bool,
     growth: u64,
 }
@@ -81,7 +84,8 @@ impl State {
 }
 
 impl Spare {
-    /// `last_bytes` is the size of the log's last segment, or 0 for a new log.
+    /// Creates the allocator of a log's segments. `last_bytes` is the size of the log's last
+    /// segment, or 0 for a new log.
     pub(super) fn new(storage: Arc<dyn Storage>, sizes: Sizes, last_bytes: u64) -> Self {
         let margin = (!sizes.is_fixed()).then(|| 2 * sizes.first);
         Self {
@@ -137,13 +141,14 @@ impl Spare {
         self.prepare_locked(&mut self.state.lock())
     }
 
-    /// Prepares the first segment of a log, which needs no reserve.
+    /// Prepares the first segment of a log, without leaving disk space for a compaction.
     pub(super) fn prepare_first(&self) -> Result<(), storage::Error> {
         self.fill(&mut self.state.lock(), |_| true)
     }
 
-    /// Prepares a segment of the first size, from which the sizes grow again. If the disk is full,
-    /// prepares a tiny one from the reserve. It is for the steps of opening and compacting a log.
+    /// Prepares a segment of the initial size, from which the sizes grow again. If the disk is
+    /// full, prepares a tiny one from the reserved space. This is used when opening and compacting
+    /// a log.
     pub(super) fn prepare_small(&self) -> Result<(), storage::Error> {
         let mut state = self.state.lock();
         state.restart_at(self.sizes.first);
@@ -156,7 +161,7 @@ impl Spare {
         }
     }
 
-    /// Fails unless the reserve remains after `bytes` more are used.
+    /// Fails if writing `bytes` more would leave too little disk space for a compaction.
     pub(super) fn check_reserve(&self, bytes: u64) -> Result<(), storage::Error> {
         if self.reserve.allows(bytes) {
             Ok(())
@@ -313,7 +318,8 @@ impl Spare {
         }
     }
 
-    /// Keeps a trimmed segment for reuse if segments have its size, or removes it.
+    /// Keeps a trimmed segment for reuse if it has the full size, the next segment needs that size,
+    /// and no other file awaits reuse. Otherwise removes it.
     pub(super) fn retire(&self, first: Position) -> Result<(), storage::Error> {
         let state = self.state.lock();
         let name = segment_name(first);
@@ -329,10 +335,10 @@ impl Spare {
     }
 }
 
-/// Why there is no next segment.
+/// Why the spare file could not become the next segment.
 #[derive(Debug)]
 pub(super) enum TakeError {
-    /// It could not be prepared. The log is unchanged.
+    /// The segment file could not be prepared. The log is unchanged.
     Prepare(storage::Error),
     /// The segment has its name, but the name may not be durable.
     SyncDirectory(storage::Error),

@@ -157,9 +157,9 @@ impl LiveTail {
 
 /// Where the next payloads are.
 enum Source {
-    /// There are none yet.
+    /// No further payload has been written yet.
     Empty,
-    /// In memory.
+    /// The payloads were found in the cache of recent writes.
     Memory(Vec<Payload>),
     Files,
 }
@@ -235,8 +235,8 @@ impl Tail for LiveTail {
 
 /// Follows a log in a directory to which another process may write.
 ///
-/// It only sees whole frames. Some of them may not be acknowledged yet; they stay visible unless
-/// the machine itself fails.
+/// The tail only sees whole frames. Some of them may not be acknowledged yet; they stay visible
+/// unless the machine itself fails.
 #[derive(Debug)]
 pub(super) struct DirectoryTail {
     storage: Arc<dyn Storage>,
@@ -244,7 +244,8 @@ pub(super) struct DirectoryTail {
     reader: LogReader,
     buffer: ReadBuffer,
     live_at: Tick,
-    /// Never notified: the tail waits on it with a timeout in order to sleep.
+    /// A condition variable that is never notified. The tail waits on it with a timeout in order to
+    /// sleep between polls.
     idle: (Mutex<()>, Condvar),
 }
 

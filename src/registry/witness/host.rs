@@ -9,7 +9,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// After this time the unlocked witness of another log is removed: that log may no longer exist.
+/// The age at which an unlocked witness file of another log is removed, because that log may no
+/// longer exist.
 const ABANDONED_AFTER: Duration = Duration::from_secs(24 * 3600);
 
 /// Guards the ids of this process's witnesses. Held to add one, or to copy them. Brokers with the
@@ -20,7 +21,8 @@ static OWN_WITNESSES: LazyLock<Mutex<Vec<String>>> = LazyLock::new(Mutex::defaul
 pub(super) struct Host {
     pub(super) registry: Arc<dyn Registry>,
     pub(super) log: LogId,
-    /// It is opened for each use, because it may have been deleted and created again.
+    /// The path of the witness directory. It is opened for each use, because it may have been
+    /// deleted and created again.
     pub(super) path: PathBuf,
     /// Called with each session before it is ended early.
     pub(super) on_exit: Box<dyn Fn(SessionToken) + Send + Sync>,
@@ -64,8 +66,8 @@ impl Host {
         }
     }
 
-    /// Expires the sessions of the processes that have exited, unless the brake is on, and removes
-    /// the witnesses that are no longer needed.
+    /// Expires the sessions of the processes that have exited, unless another session has expired
+    /// recently, and removes the witnesses that are no longer needed.
     pub(super) fn expire_exited(&self) -> Result<(), Error> {
         let Ok(directory) = WitnessDir::open(&self.path) else {
             return Ok(());
@@ -101,7 +103,8 @@ impl Host {
         Ok(())
     }
 
-    /// There are several if brokers of this process created theirs at the same moment.
+    /// Returns this process's witness files for this log. There are several if brokers of this
+    /// process created theirs at the same moment.
     fn own_witnesses(&self, directory: &WitnessDir) -> Vec<Witness> {
         let ids = OWN_WITNESSES.lock().clone();
         let log = self.log.to_string();

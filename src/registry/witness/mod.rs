@@ -2,13 +2,14 @@
 //!
 //! Every failure in this module has the same result: the session ends with its lease.
 //!
-//! The *brake* ends no session early while the member list shows an expired one. Its limits:
+//! The *brake* prevents a cascade of crashes: no session is ended early while the member list shows
+//! an expired one. The brake has these limits:
 //!
 //! - Sessions that are found dead together end together. Of two processes that die a moment apart,
 //!   the second may have to wait for its lease.
 //! - etcd keeps only the last end for each broker name. So the brake ends sooner there if the crashed
 //!   broker restarts and then closes gracefully.
-//! - The end of a guest, such as a gateway or an interrupted command, does not apply it.
+//! - The end of a guest, such as a gateway or an interrupted command, does not apply the brake.
 
 mod host;
 mod watcher;
@@ -23,18 +24,21 @@ use std::time::Duration;
 use std::{fmt, io};
 use watcher::Watcher;
 
-/// Wraps a broker's registry. It announces this process's witness, and watches those of others.
+/// A registry wrapper that ends the sessions of exited processes on this host early. It announces
+/// this process's witness, a file that stays locked until the process exits, and watches those of
+/// others.
 pub(crate) struct WitnessRegistry {
     host: Arc<Host>,
     watcher: Watcher,
     report: Report,
 }
 
-/// Called at each registration, with the reason if the session has no witness.
+/// A callback that is called at each registration, with the reason if the session has no witness.
 type Report = Box<dyn Fn(Option<&io::Error>) + Send + Sync>;
 
 impl WitnessRegistry {
-    /// Fails if the watcher's thread cannot be spawned.
+    /// Wraps `registry`, and starts the thread that watches the witness files in `path`. Fails if
+    /// the watcher's thread cannot be spawned.
     pub(crate) fn start(
         registry: Arc<dyn Registry>,
         log: LogId,

@@ -10,13 +10,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the witnesses of neighbours are tested.
+/// How often the witness files of other processes on this host are checked for a released lock.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How often this process touches its own witness.
+/// How often this process updates the modification time of its own witness file.
 const TOUCH_INTERVAL: Duration = Duration::from_secs(3600);
 
-/// Dropping it ends the thread.
+/// A handle to the thread that polls the witness files of other processes. Dropping it ends the
+/// thread.
 #[derive(Debug)]
 pub(super) struct Watcher {
     messages: Sender<Message>,
@@ -25,7 +26,7 @@ pub(super) struct Watcher {
 
 #[derive(Debug)]
 enum Message {
-    /// The ids of all members' witnesses.
+    /// Replaces the watched witness files with those that have these IDs.
     Watch(Vec<String>),
     Stop,
 }
@@ -41,7 +42,8 @@ impl Watcher {
     /// Replaces the members to watch.
     pub(super) fn watch(&self, members: &Members) {
         let ids = if members.has_expired_session() {
-            // While the brake is on, a proof is of no use.
+            // No session is ended early while another has just expired, so there is nothing to
+            // watch.
             Vec::new()
         } else {
             members.witnesses().map(|(_, id)| id.to_owned()).collect()
@@ -60,6 +62,7 @@ impl Drop for Watcher {
     }
 }
 
+/// Runs the watcher's loop, which expires the sessions of exited processes until it is stopped.
 /// Processes exit and files age in real time, so this does not use the cluster's clock.
 fn run(host: &Host, messages: &Receiver<Message>) {
     let mut watched = Vec::new();

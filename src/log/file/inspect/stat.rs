@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// The content of a log's directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stat {
-    /// The id of the history.
+    /// The ID of the log.
     pub log: LogId,
     /// The segments, in order. There is at least one.
     pub segments: Vec<SegmentStat>,
@@ -28,25 +28,25 @@ pub struct Stat {
     pub cut: Option<Cut>,
 }
 
-/// One segment.
+/// The path, first position and size of one segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentStat {
-    /// The file.
+    /// The path of the segment file.
     pub path: PathBuf,
-    /// Its first position.
+    /// The log position at which the segment begins.
     pub first: Position,
-    /// Its size, with the zeroes at its end.
+    /// The size of the file in bytes, including the preallocated zeroes at its end.
     pub bytes: u64,
 }
 
-/// One snapshot.
+/// The path, horizon and size of one snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotStat {
-    /// The file.
+    /// The path of the snapshot file.
     pub path: PathBuf,
-    /// The next position to read after it.
+    /// The first log position that the snapshot does not cover.
     pub horizon: Position,
-    /// Its size.
+    /// The size of the file, in bytes.
     pub bytes: u64,
 }
 
@@ -66,8 +66,8 @@ impl Stat {
         newest.map_or(Position::ZERO, |snapshot| snapshot.horizon)
     }
 
-    /// The lowest `next` of a table that can still be rebuilt: the horizon of the oldest snapshot
-    /// whose following entries are all there, or 1 if the log was never trimmed.
+    /// Returns the earliest position as of which a table can still be rebuilt: the horizon of the
+    /// oldest snapshot whose following entries are all there, or 1 if the log was never trimmed.
     #[must_use]
     pub fn rebuilt_from(&self) -> Position {
         let first = self.first();

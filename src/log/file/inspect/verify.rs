@@ -10,14 +10,14 @@ use crate::log::{ReadError, SnapshotError};
 use crate::storage::{Access, Storage};
 use std::path::PathBuf;
 
-/// How often a verification restarts because the directory changed, before a mismatch counts as a
-/// fault.
+/// The maximum number of attempts to verify a directory that keeps changing. After that, a mismatch
+/// counts as a fault.
 const ATTEMPTS_MAX: u32 = 8;
 
 /// The content of a log's files, and all faults in them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// The id of the history; `None` if no segment has a readable header.
+    /// The ID of the log; `None` if no segment has a readable header.
     pub log: Option<LogId>,
     /// The segments, in order.
     pub segments: Vec<SegmentReport>,
@@ -25,35 +25,36 @@ pub struct Report {
     pub snapshots: Vec<SnapshotReport>,
     /// A torn write at the end, which the next opening truncates. It is not corruption.
     pub cut: Option<Cut>,
-    /// A segment is missing or belongs to another log.
+    /// The fault in the sequence of segments, if any: for example, one is missing or belongs to
+    /// another log.
     pub flaw: Option<ReadError>,
 }
 
-/// One segment.
+/// The result of verifying one segment file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SegmentReport {
-    /// The file.
+    /// The path of the segment file.
     pub path: PathBuf,
-    /// Its first position.
+    /// The log position at which the segment begins.
     pub first: Position,
-    /// The position after its last readable record.
+    /// The position after the segment's last readable record.
     pub end: Position,
-    /// How many bytes its header and frames take.
+    /// How many bytes the segment's header and frames take.
     pub used_bytes: u64,
-    /// What is wrong with it, if anything is.
+    /// The fault found in the segment, or `None` if it is intact.
     pub flaw: Option<ReadError>,
 }
 
-/// One snapshot.
+/// The result of verifying one snapshot file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotReport {
-    /// The next position to read after it.
+    /// The first log position that the snapshot does not cover.
     pub horizon: Position,
-    /// The epoch of the leader that wrote it, if the header is readable.
+    /// The epoch of the leader that wrote the snapshot, if the header is readable.
     pub epoch: Option<Epoch>,
     /// How many blocks are readable.
     pub block_count: u64,
-    /// What is wrong with it, if anything is.
+    /// The fault found in the snapshot, or `None` if it is intact.
     pub flaw: Option<SnapshotError>,
 }
 
@@ -71,7 +72,7 @@ impl Report {
     }
 }
 
-/// Reads every byte of every file of a log.
+/// Verifies a log by reading every byte of every file, and reports the faults.
 ///
 /// # Errors
 ///
@@ -84,8 +85,8 @@ pub fn verify(storage: &dyn Storage) -> Result<Report, OpenError> {
 
 /// A verification in progress. Each [`step`](Self::step) reads one file.
 ///
-/// It works while another process writes: it skips files that are trimmed in the meantime, and
-/// restarts if files were added or removed and the result is inconsistent.
+/// Verification works while another process writes: it skips files that are trimmed in the
+/// meantime, and restarts if files were added or removed and the result is inconsistent.
 #[derive(Debug)]
 pub struct Verification<'a> {
     storage: &'a dyn Storage,
@@ -100,7 +101,7 @@ pub struct Verification<'a> {
 }
 
 impl<'a> Verification<'a> {
-    /// Lists the files and reads their headers.
+    /// Starts a verification: lists the log's files, and reads the headers of its segments.
     ///
     /// # Errors
     ///
@@ -156,13 +157,13 @@ impl<'a> Verification<'a> {
         self.bytes
     }
 
-    /// How many of them were read so far.
+    /// Returns the total size of the files that have been verified so far, in bytes.
     #[must_use]
     pub fn bytes_done(&self) -> u64 {
         self.bytes_done
     }
 
-    /// Reads the next file; false if there is none.
+    /// Verifies the next file. Returns `false` once the verification is complete.
     ///
     /// # Errors
     ///
@@ -195,7 +196,7 @@ impl<'a> Verification<'a> {
     }
 
     /// Checks that the files are consistent. If they are not, and the directory has changed,
-    /// restarts.
+    /// restarts the verification and returns `true`.
     fn check_consistency(&mut self) -> Result<bool, OpenError> {
         let newest = self.listing.snapshots.last().copied().unwrap_or_default();
         if let Some(last) = self.report.segments.last()
@@ -220,15 +221,16 @@ impl<'a> Verification<'a> {
         Ok(true)
     }
 
-    /// The report.
+    /// Ends the verification, and returns the report on the files read so far.
     #[must_use]
     pub fn finish(self) -> Report {
         self.report
     }
 }
 
-/// A segment with a successor must hold frames up to the successor, then zeroes. The last segment
-/// may have a torn end.
+/// Verifies one segment, and returns its report and its torn write, if any. A segment with a
+/// successor must hold frames up to the successor, then zeroes. The last segment may have a torn
+/// end.
 fn verify_segment(
     storage: &dyn Storage,
     first: Position,
