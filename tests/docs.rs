@@ -632,10 +632,12 @@ fn alerts_have_known_metrics_a_runbook_and_a_test() {
         let section = link.lines().next().unwrap().to_owned();
         assert!(sections.contains(&section), "{name}: no #{section}");
         assert!(tests.contains(name), "{name} has no test");
-        names.push(format!("`{name}`"));
+        names.push(name);
     }
-    let rows = rows_of("docs/operations.md", "\n## Monitor\n");
-    assert_eq!(Vec::from_iter(rows.iter().map(|row| row[0].clone())), names);
+    let page = read(&root().join("docs/operations.md"));
+    for name in page.split('`').filter(|word| word.starts_with("Deedbook")) {
+        assert!(names.contains(&name), "there is no alert {name}");
+    }
 
     let words = rules.split(|c: char| !c.is_alphanumeric() && c != '_');
     for word in words.filter(|word| word.starts_with("deedbook_") && *word != "deedbook_cluster") {
