@@ -7,8 +7,8 @@ use super::{
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Shows a strategy the same load round after round, until a bundle moves or the strategy waits for
-/// nothing more.
+/// A dry run of a strategy: plans rounds with the same load until a bundle would move, or until
+/// more rounds would change nothing.
 pub struct DryRun {
     settings: Settings,
     shedder: Box<dyn Shedder>,
@@ -19,21 +19,23 @@ pub struct DryRun {
     context: Context,
 }
 
-/// What a strategy would do.
+/// The result of a dry run: what a strategy would do if the load stayed the same.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DryRunResult {
     /// The strategy and its settings.
     pub settings: Settings,
-    /// The number of rounds. Either a bundle moves in the last one, or none ever does.
+    /// The number of rounds that were planned. If the last round moves no bundle, later ones would
+    /// not either.
     pub rounds: u32,
-    /// The final plan. If a broker has to wait for its next turn, its stop reason of the last turn
-    /// is given instead.
+    /// The plan of the last round. If that round only says that a broker must wait for more rounds,
+    /// the broker keeps the more specific verdict of an earlier round.
     pub plan: Plan,
-    /// The effect of that plan.
+    /// The expected effect of the final plan on the brokers' scores.
     pub effect: Effect,
 }
 
-/// Returns what each strategy would do about a load, in the given order.
+/// Makes a dry run of each strategy with the same load, and returns the results in the order of
+/// `strategies`.
 ///
 /// # Errors
 ///
@@ -71,7 +73,7 @@ pub fn compare(
 }
 
 impl DryRun {
-    /// Prepares the dry run of a strategy without memory.
+    /// Creates a dry run of a strategy that has seen no earlier rounds.
     ///
     /// # Errors
     ///
@@ -89,7 +91,7 @@ impl DryRun {
         })
     }
 
-    /// Shows the strategy these metrics, labels and move costs too.
+    /// Sets the context of every round, with the brokers' metrics, labels and move costs.
     #[must_use]
     pub fn with_context(mut self, context: Context) -> Self {
         self.context = context;
@@ -102,10 +104,11 @@ impl DryRun {
         self.findings.as_ref()
     }
 
-    /// Runs one more round. Returns whether another round may show something new.
+    /// Plans one more round. Returns `true` if no bundle has moved yet, but a later round may move
+    /// one.
     ///
-    /// The new plan replaces the previous one, except where it only says that a count started
-    /// again: the reason that stopped a broker in its turn tells more.
+    /// The new plan replaces the previous one. However, a broker or pair that has only started to
+    /// wait again keeps its earlier verdict, which says why it could not shed.
     pub fn round(&mut self, load: &ClusterLoad, constraints: &Constraints) -> bool {
         self.rounds += 1;
         let (plan, findings) = plan_round(&mut *self.shedder, load, constraints, &self.context);
@@ -131,7 +134,7 @@ impl DryRun {
         !moves && self.rounds < self.rounds_max && self.plan.brokers.values().any(waits)
     }
 
-    /// Returns the result for the load shown.
+    /// Ends the dry run, and returns its last plan with the effect of that plan on `load`.
     #[must_use]
     pub fn finish(self, load: &ClusterLoad) -> DryRunResult {
         DryRunResult {

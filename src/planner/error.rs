@@ -31,7 +31,7 @@ pub enum Error {
     /// A version cannot be parsed.
     #[error("invalid version: {text}; expected dot-separated numbers, such as 3.0.1")]
     NoVersion {
-        /// The input.
+        /// The text that could not be parsed.
         text: String,
     },
 }

@@ -1,9 +1,14 @@
 //! Plans which bundles should move, be split, or be placed on which broker, and says why.
 //!
-//! A [`Shedder`] takes the load of all brokers once per round, and returns a [`Plan`]. It does no I/O
-//! and reads no clock, so the same series of reports always gives the same plans. In a cluster, the
-//! [balancer](crate::balance) calls it and makes the moves. Without brokers, pass the plan to
+//! A [`Shedder`] takes the load of all brokers once per round, and returns a [`Plan`]. It does no
+//! I/O and reads no clock, so the same series of reports always gives the same plans. In a cluster,
+//! the [balancer](crate::balance) calls it and makes the moves. Without brokers, pass the plan to
 //! [`OwnershipLog::carry_out`](crate::OwnershipLog::carry_out).
+//!
+//! Strategies compare brokers by their [`Score`], in *points*: 100 points are a fully used
+//! resource. A *hotter* broker has a higher score than a *colder* one, and *sheds* load by giving
+//! bundles away. The *even level* is the score that all brokers would have if they shared the load
+//! evenly. *Lasting*, or sustained, load is an estimate over several reports that leaves out noise.
 //!
 //! | type | purpose |
 //! | --- | --- |

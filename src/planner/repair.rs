@@ -73,7 +73,8 @@ pub(super) fn repair(
     }
 }
 
-/// A planned move in terms of the reports, if they list its bundle and brokers.
+/// Converts a planned move into the form that the constraints check. Returns `None` if the reports
+/// do not list its bundle or one of its brokers.
 fn reported_move<'a>(load: &'a ClusterLoad, planned: &Move) -> Option<ProposedMove<'a>> {
     let (from, reported) = load.brokers.get_key_value(&planned.from)?;
     let (to, _) = load.brokers.get_key_value(&planned.to)?;

@@ -13,8 +13,8 @@ use crate::ids::BrokerId;
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
-/// Successive probes rotate through this many of the lightest bundles, in case one of them fails
-/// on every broker.
+/// Successive probes (trial moves to an avoided broker) rotate through this many of the lightest
+/// bundles, in case one of them fails on every broker.
 const PROBE_CHOICES: usize = 4;
 
 /// Plans one round, and returns the plan with the strategy's findings.
@@ -59,8 +59,8 @@ pub(crate) fn plan_round(
     (plan, shedder.findings().cloned())
 }
 
-/// The constraints with the barred brokers taken from the lists of their namespaces, so that a
-/// strategy chooses other bundles for them.
+/// Returns constraints that also keep each namespace off the brokers that have failed to open it,
+/// so that a strategy chooses other bundles for those brokers.
 fn without_barred<'a>(
     load: &ClusterLoad,
     constraints: &'a Constraints,
@@ -81,7 +81,8 @@ fn without_barred<'a>(
     narrowed
 }
 
-/// The placement of a strategy, to ask which brokers it excludes.
+/// Returns the strategy's own placement, if it has one, so that the caller can ask which brokers it
+/// excludes.
 fn own_placement(shedder: &dyn Shedder, context: &Context) -> Option<Box<dyn Placement>> {
     let mut placement = shedder.placement(None)?;
     placement.observe_profiles(&context.profiles);
@@ -203,7 +204,7 @@ fn add_probe(
         from_score_after: forecast.score(from).unwrap_or(0.0),
         to_score_after: forecast.score(to).unwrap_or(0.0),
     };
-    // First, so that no budget drops it in every round.
+    // The probe goes first, or a tight move budget could drop it in every round.
     plan.moves.insert(0, probe);
     let verdict = plan.brokers.entry(from.clone()).or_default();
     if verdict.stopped.take().is_some() {

@@ -16,11 +16,11 @@ use std::time::Duration;
 /// - move no bundle that the constraints or [`ClusterLoad::recently_moved`] keep;
 /// - give for every broker either a move or the reason why none leaves it.
 pub trait Shedder: Debug + Send + Sync + BoxedClone {
-    /// Plans one round.
+    /// Plans one round of balancing: returns the bundles that should move, and the reasons.
     fn plan(&mut self, load: &ClusterLoad, constraints: &Constraints) -> Plan;
 
-    /// Plans one round with the metrics, labels, move costs and budgets of a context. Default:
-    /// ignores them.
+    /// Plans one round with the metrics, labels, move costs and budgets of a context. The default
+    /// implementation ignores the context, and calls [`plan`](Self::plan).
     fn plan_with(
         &mut self,
         load: &ClusterLoad,
@@ -31,13 +31,14 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         self.plan(load, constraints)
     }
 
-    /// Returns the findings of the last round. Default: nothing.
+    /// Returns what the last round found besides its plan, such as scores by metric and headroom
+    /// for failures. Default: `None`.
     fn findings(&self) -> Option<&Findings> {
         None
     }
 
-    /// Whether it balances by count where no broker reports a number. Then the leader lists the
-    /// bundles of each broker from the table. Default: `false`.
+    /// Whether the strategy balances by the number of bundles when no broker reports any load. Then
+    /// the leader lists the bundles of each broker from the table. Default: `false`.
     fn counts_bundles(&self) -> bool {
         false
     }
@@ -49,54 +50,58 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         None
     }
 
-    /// Returns the difference between two scores up to which it does nothing, if it has one.
+    /// Returns the difference between two brokers' scores that the strategy tolerates, in points;
+    /// `None` if it has no such threshold.
     #[doc(hidden)]
     fn spread_tolerated(&self) -> Option<f64> {
         None
     }
 
-    /// Returns how far reports typically stray from the lasting load, in points.
+    /// Returns how far reports typically deviate from the sustained load, in points.
     #[doc(hidden)]
     fn noise(&self) -> f64 {
         0.0
     }
 
-    /// Whether it balances by count whatever the brokers report.
+    /// Whether the strategy balances by the number of bundles, whatever load the brokers report.
     #[doc(hidden)]
     fn ignores_load(&self) -> bool {
         false
     }
 
-    /// Whether it decides like Apache Pulsar, and so must see the reports without the moves in
-    /// flight.
+    /// Whether the strategy decides exactly like Apache Pulsar. Its reports must then not be
+    /// corrected for the moves in flight.
     #[doc(hidden)]
     fn is_reference(&self) -> bool {
         false
     }
 
-    /// Returns the cool-down of a moved bundle, which overrides the balancer's. Default: `None`.
+    /// Returns how long a bundle must stay after a move. The default, `None`, leaves that to the
+    /// balancer's setting.
     fn cool_down(&self) -> Option<Duration> {
         None
     }
 
     /// Returns the placement that goes with this strategy; `given` is the one that the user chose.
-    /// Default: that one.
+    /// The default implementation returns `given`.
     fn placement(&self, given: Option<Box<dyn Placement>>) -> Option<Box<dyn Placement>> {
         given
     }
 
-    /// Whether its placement may need the labels of new brokers. Default: if it has its own.
+    /// Whether the strategy's placement may need the labels of new brokers. Default: `true` if the
+    /// strategy has a placement of its own.
     #[doc(hidden)]
     fn places_by_labels(&self) -> bool {
         self.placement(None).is_some()
     }
 
     /// Returns the placement by load that a safe strategy uses if [`placement`](Self::placement)
-    /// returns none. A broker needs no call of this method.
+    /// returns none. Brokers call this method automatically.
     ///
-    /// A program without brokers passes it the reports with [`Placement::observe`]. It then places
-    /// a busy bundle where the score is lowest afterwards, and spreads idle ones by count. It takes
-    /// the usage of a nearly empty broker for a startup, which counts only against the limit.
+    /// A program without brokers passes the reports to the placement with [`Placement::observe`].
+    /// The placement then puts a busy bundle where the resulting score is lowest, and spreads idle
+    /// bundles by count. It treats the usage of a nearly empty broker as startup load, which counts
+    /// only against that broker's limit.
     fn default_placement(&self) -> Box<dyn Placement> {
         Box::new(ByLoad::new(Scoring::by_resources(Weights::default())))
     }
@@ -113,7 +118,7 @@ pub(super) fn to_json(strategy: Strategy, config: &impl serde::Serialize) -> Opt
 /// Copies a strategy with everything that it remembers, for dry runs. Implemented for every
 /// strategy that is [`Clone`].
 pub trait BoxedClone {
-    /// Returns the copy.
+    /// Returns a boxed copy of the strategy, including its memory of earlier rounds.
     fn boxed_clone(&self) -> Box<dyn Shedder>;
 }
 

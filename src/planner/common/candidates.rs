@@ -10,22 +10,24 @@ pub(crate) struct Candidate<'a> {
     pub(crate) bundle: &'a BundleId,
     pub(crate) load: &'a BundleLoad,
     pub(crate) traffic: f64,
-    /// Whether all its rates are valid. This is computed while the report is read sequentially.
+    /// Whether all the bundle's traffic rates are valid. This is computed while the report is read
+    /// sequentially.
     pub(crate) is_sound: bool,
 }
 
-/// The bundles of a broker that were not returned yet.
+/// A cursor over a broker's bundles, in descending order of traffic.
 #[derive(Debug)]
 pub(crate) struct Candidates<'a> {
-    /// Biggest first.
+    /// The remaining bundles, the one with the most traffic first.
     sorted: std::vec::IntoIter<Candidate<'a>>,
-    /// Whether to return bundles that are too big, too.
+    /// Whether `next` also returns bundles above its size limit, so that the plan can say why they
+    /// stay.
     all: bool,
 }
 
 impl<'a> Candidates<'a> {
-    /// Collects the bundles of a broker. Bundles of unknown load stay. If the plan explains single
-    /// bundles, none is skipped.
+    /// Sorts a broker's bundles by traffic. Bundles of unknown load are left out, and recorded in
+    /// `kept_bundles`.
     pub(crate) fn new(
         broker_load: &'a BrokerLoad,
         measure: Measure,
@@ -70,7 +72,8 @@ pub(crate) fn biggest_first<T: Copy>(all: &[T], size: impl Fn(&T) -> f64) -> Vec
         keys.iter()
             .filter_map(|key| all.get((key & index_bits) as usize)),
     );
-    // One pass, unless sizes are negative or differ in their last bits only.
+    // This exact sort takes only one pass, unless sizes are negative or differ in their last bits
+    // only.
     sorted.sort_by(|a, b| size(b).total_cmp(&size(a)));
     sorted
 }

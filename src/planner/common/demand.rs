@@ -7,23 +7,24 @@ use crate::planner::{Amount, KeepReason, Measure, Traffic};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
     pub(crate) measure: Measure,
-    /// Less than this is not worth a move, per second.
+    /// The least traffic that is worth a move, in messages or bytes per second.
     pub(crate) minimum: f64,
-    /// The maximum traffic that it sheds, per second.
+    /// The most traffic that the broker may shed, in messages or bytes per second.
     pub(crate) amount: f64,
     /// Whether a somewhat larger bundle may move if none within the amount can.
     pub(crate) may_overshoot: bool,
-    /// It stops once it has shed this much, per second.
+    /// The traffic after which the broker stops shedding, in messages or bytes per second.
     pub(crate) enough: f64,
-    /// The maximum number of bundles that it sheds.
+    /// The maximum number of bundles that the broker may shed.
     pub(crate) bundles_max: usize,
     /// No destination may reach this score, in points.
     pub(crate) limit_points: f64,
 }
 
 impl Demand {
-    /// Converts points of a broker's score into the same share of its traffic: at most `most`,
-    /// stopping at `enough`. Measures bytes, or messages if the broker has no bytes.
+    /// Creates a demand to shed at most `most` points of a broker's `score`, stopping at `enough`
+    /// points. Points are converted into the same share of its traffic: of its bytes, or of its
+    /// messages if it has no bytes.
     pub(crate) fn from_points(traffic: &Traffic, score: f64, [most, enough]: [f64; 2]) -> Self {
         let measure = if traffic.bytes() > 0.0 {
             Measure::Bytes
@@ -56,7 +57,8 @@ impl Demand {
         }
     }
 
-    /// Returns the rule that keeps a bundle after these moves, whatever the destination.
+    /// Returns why `candidate` must stay, now that the broker has shed `count` bundles with the
+    /// traffic in `given`. Returns `None` if it still fits.
     pub(crate) fn keep(
         &self,
         candidate: &Candidate<'_>,

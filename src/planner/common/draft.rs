@@ -60,7 +60,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the brokers that take part, by name.
+    /// Returns the brokers that are not being drained, sorted by name.
     pub(crate) fn brokers(&self) -> impl Iterator<Item = (&'a BrokerId, &'a BrokerLoad)> + use<'a> {
         let constraints = self.constraints;
         let brokers = self.load.brokers.iter();
@@ -68,7 +68,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the brokers that have a score, with their points. Records a stop reason for the
-    /// others and for unsettled brokers.
+    /// others and for those in `unsettled`, whose reports do not show an earlier move yet.
     pub(crate) fn scored_brokers(
         &mut self,
         unsettled: &BTreeSet<BrokerId>,
@@ -85,7 +85,7 @@ impl<'a> Draft<'a> {
         scored_brokers
     }
 
-    /// Returns the verdict about a broker, to extend it.
+    /// Returns the plan's verdict about a broker, or `None` if the broker has no report.
     pub(crate) fn verdict(&mut self, broker: &BrokerId) -> Option<&mut BrokerVerdict> {
         self.plan.brokers.get_mut(broker)
     }
@@ -185,8 +185,8 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the load of a bundle that may move to another broker, or to one that placement
-    /// chooses; or the rule that keeps it.
+    /// Checks that a bundle may move, and returns its load or the reason why it stays. `way` is the
+    /// source and the destination, which is `None` if placement chooses it.
     pub(crate) fn admit<'b>(
         &mut self,
         way: (&'a BrokerId, Option<&'a BrokerId>),
@@ -199,7 +199,8 @@ impl<'a> Draft<'a> {
         self.offer(way, bundle, load)
     }
 
-    /// The same for a bundle that moves in return for another one: it may have moved recently.
+    /// Checks that a bundle may move as part of a swap, and returns its load. Unlike
+    /// [`admit`](Self::admit), this accepts a bundle that moved recently.
     pub(crate) fn offer<'b>(
         &mut self,
         (from, to): (&'a BrokerId, Option<&'a BrokerId>),
@@ -232,8 +233,8 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Takes bundles until `wanted` is reached, and at least one: the last bundle may exceed the
-/// amount.
+/// Returns a filter for [`Draft::shed`] that takes bundles until `wanted` is reached, and at least
+/// one: the last bundle may exceed the amount.
 pub(crate) fn until(wanted: f64) -> impl FnMut(f64) -> Option<KeepReason> {
     let mut collected = 0.0;
     let mut any = false;

@@ -14,22 +14,24 @@ use crate::planner::{
     BrokerLoad, BundleLoad, ClusterLoad, Constraints, KeepReason, Measure, Move, Traffic, Weights,
 };
 
-/// Reserves memory for the move of one in this many bundles.
+/// The set of moving bundles is preallocated for the number of all bundles divided by this value.
 const MOVING_FRACTION_DIVISOR: usize = 16;
 
-/// A bundle of this many times the amount that evens out two brokers still halves their difference.
+/// The largest bundle that may move if no smaller one can, as a multiple of the amount that would
+/// even out two brokers. Such a bundle still halves their difference.
 pub(crate) const OVERSHOOT_MAX: f64 = 1.5;
 
-/// The safety rules, and the moves accepted so far.
+/// Checks each proposed move against the safety rules, and tracks the moves accepted so far.
 #[derive(Debug)]
 pub(crate) struct Guard<'a> {
     load: &'a ClusterLoad,
-    /// The estimate that `load` comes from; `None` in reference mode.
+    /// The estimate of sustained load that `load` comes from; `None` in reference mode.
     pub(crate) lasting: Option<&'a LastingLoad<'a>>,
     pub(crate) legality: Legality<'a>,
     /// The bundles that move. Used for lookups only, so its order is never visible.
     moving: IdMap<&'a BundleId, ()>,
-    /// Computed when the first move passes the other checks. Most rounds have none.
+    /// Where the idle bundles are. Computed lazily when a move first passes the other checks, which
+    /// in most rounds none does.
     idle: Option<IdleSpread<'a>>,
 }
 
@@ -38,7 +40,7 @@ pub(crate) struct Guard<'a> {
 pub(crate) struct BrokerState<'a> {
     pub(crate) id: &'a BrokerId,
     pub(crate) load: &'a BrokerLoad,
-    /// Its load after the moves planned so far.
+    /// The broker's load after the moves planned so far.
     pub(crate) projection: Projection,
 }
 
@@ -47,7 +49,7 @@ pub(crate) struct BrokerState<'a> {
 pub(crate) struct MovableBundle<'a> {
     pub(crate) bundle: &'a BundleId,
     pub(crate) load: &'a BundleLoad,
-    /// The share of its broker's load that it takes along.
+    /// The resource usage that moves with the bundle.
     pub(crate) load_share: LoadShare,
 }
 
@@ -59,7 +61,7 @@ pub(crate) struct AfterMove {
 }
 
 impl<'a> BrokerState<'a> {
-    /// Starts with the broker as reported.
+    /// Creates the state of a broker from its report, before any move.
     pub(crate) fn new(id: &'a BrokerId, load: &'a BrokerLoad, weights: Weights) -> Self {
         let projection = Projection::new(load, weights);
         Self {
@@ -69,12 +71,14 @@ impl<'a> BrokerState<'a> {
         }
     }
 
-    /// Returns the expected score in points, by the forecast with the higher one.
+    /// Returns the broker's expected score in points: the higher of the forecasts by messages and
+    /// by bytes.
     pub(crate) fn score(&self) -> f64 {
         self.projection.scores().worst()
     }
 
-    /// Returns traffic as a multiple of its average bundle, by the measure in which that is more.
+    /// Returns `traffic` as a multiple of the broker's average bundle, in messages or in bytes,
+    /// whichever multiple is larger.
     fn relative_size(&self, traffic: &Traffic) -> f64 {
         let share = |measure: Measure| measure.of(traffic) / measure.of(&self.load.traffic);
         // A measure without traffic gives NaN, which `max` ignores.
@@ -108,7 +112,8 @@ impl AfterMove {
             && imbalance(hot_after, cold_after).improves_on(imbalance(hot, cold))
     }
 
-    /// Whether the source gets colder and remains the hotter of the two, in both forecasts.
+    /// Whether the move lowers the source's score without lifting the destination above it, in the
+    /// forecasts both by messages and by bytes.
     fn narrows_gap(&self, source: &Projection) -> bool {
         [Measure::Messages, Measure::Bytes]
             .into_iter()
@@ -119,7 +124,8 @@ impl AfterMove {
             })
     }
 
-    /// Builds the move with this result; `shown` picks the forecast of the scores.
+    /// Builds the plan's entry for this move. `shown` chooses which forecast of the scores the
+    /// entry shows.
     pub(crate) fn build_move(
         &self,
         movable: &MovableBundle<'_>,
@@ -138,7 +144,7 @@ impl AfterMove {
 }
 
 impl<'a> Guard<'a> {
-    /// Starts without any moves.
+    /// Creates a guard that has accepted no moves yet.
     pub(crate) fn new(constraints: &'a Constraints, load: &'a ClusterLoad) -> Self {
         Self {
             load,
@@ -174,7 +180,8 @@ impl<'a> Guard<'a> {
         larger.map(|(traffic, ..)| traffic).min_by(f64::total_cmp)
     }
 
-    /// The movable bundles whose traffic exceeds `amount` but not `limit`, with that traffic.
+    /// Returns the movable bundles whose traffic exceeds `amount` but not `limit`, with that
+    /// traffic.
     pub(crate) fn movable_between(
         &self,
         broker: &'a BrokerLoad,
@@ -190,7 +197,8 @@ impl<'a> Guard<'a> {
         })
     }
 
-    /// Returns the result of moving one more bundle, or the rule that keeps it.
+    /// Checks a move against the safety rules. Returns the load of both brokers after the move, or
+    /// the reason why the bundle stays.
     pub(crate) fn check(
         &mut self,
         movable: &MovableBundle<'a>,
@@ -243,7 +251,8 @@ impl<'a> Guard<'a> {
         }
     }
 
-    /// Whether a bundle moves already, perhaps away from another broker that lists it too.
+    /// Whether the plan already moves a bundle, perhaps away from another broker that also reports
+    /// it.
     pub(crate) fn is_moving(&self, bundle: &BundleId) -> bool {
         self.moving.contains_key(bundle)
     }
@@ -273,7 +282,7 @@ impl<'a> Guard<'a> {
                 .record_move(ProposedMove::new(bundle, topics, from, to));
         }
         if self.moving.is_empty() {
-            // With many moves, growing step by step would take longer than everything else.
+            // With many moves, growing the map step by step would take longer than everything else.
             let bundles = self
                 .load
                 .brokers
@@ -306,7 +315,7 @@ impl<'a> MovableBundle<'a> {
     }
 }
 
-/// Picks the score of one forecast.
+/// Returns a function that selects the score forecast by messages or by bytes.
 pub(crate) const fn by(follows: Measure) -> impl Fn(Scores) -> f64 {
     move |scores: Scores| scores.by(follows)
 }

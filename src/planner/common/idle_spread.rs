@@ -11,23 +11,25 @@ use crate::planner::KeepReason;
 /// the nearer it is to its limit, the smaller the relief for which they move.
 const RELIEF_MIN: f64 = 0.25;
 
-/// A broker may also shed them while they have this share of the average broker's load. Evenly spread,
-/// they have a fifth at most, but constraints can keep all of them on a few brokers.
+/// A broker may shed its idle bundles while they have at least this share of the average broker's
+/// load. Evenly spread, they have a fifth at most, but constraints can keep all of them on a few
+/// brokers.
 const LOAD_MIN: f64 = 0.5;
 
 /// Where the idle bundles are, after the moves so far.
 #[derive(Debug, Default)]
 pub(in crate::planner) struct IdleSpread<'a> {
-    /// Used for lookups only, so its order is never visible.
+    /// The idle bundles of each broker. The map is used for lookups only, so its order is never
+    /// visible.
     shares: IdMap<&'a BrokerId, Share<'a>>,
-    /// How many the average broker has.
+    /// The average number of idle bundles per broker.
     average: f64,
 }
 
 /// The idle bundles of one broker.
 #[derive(Debug)]
 struct Share<'a> {
-    /// Those of its report, by name.
+    /// The idle bundles in the broker's report, with their loads, sorted by name.
     reported: Vec<(&'a BundleId, Weight)>,
     count: f64,
     weight: Weight,
@@ -37,14 +39,14 @@ struct Share<'a> {
 /// The load of one or more idle bundles, on a broker of average size.
 #[derive(Clone, Copy, Debug, Default)]
 struct Weight {
-    /// Only dimensions with a limit count.
+    /// The load in points. Only resources and metrics that have a limit count.
     points: f64,
-    /// Relative to the load of the average broker.
+    /// The load as a fraction of the average broker's load.
     load: f64,
 }
 
 impl<'a> IdleSpread<'a> {
-    /// `amounts` has a row for each bundle of the reports.
+    /// Finds the idle bundles of each broker. `amounts` has a row for each bundle of the reports.
     pub(in crate::planner) fn new(
         reports: &[Report<'a>],
         dimensions: &[Dimension],
@@ -80,8 +82,9 @@ impl<'a> IdleSpread<'a> {
         spread
     }
 
-    /// Lets an idle bundle move only to a broker that has few, such as a new one, or to relieve its
-    /// own. `headroom` is the number of points by which that one is below its limit.
+    /// Rejects the move of an idle bundle, unless the destination has few of them, as a new broker
+    /// does, or the source needs the relief. `headroom` is the number of points by which the source
+    /// is below its limit.
     pub(in crate::planner) fn check(
         &self,
         bundle: &BundleId,
@@ -123,7 +126,7 @@ impl Share<'_> {
         Some(self.reported.get(index.ok()?)?.1)
     }
 
-    /// Adds a bundle with 1, or removes it with -1.
+    /// Adds a bundle to the totals if `sign` is 1, or removes it if `sign` is -1.
     fn add(&mut self, weight: Weight, sign: f64) {
         self.count += sign;
         self.weight.points += sign * weight.points;
@@ -132,7 +135,8 @@ impl Share<'_> {
 }
 
 impl Weight {
-    /// `average` is the load of the bundles of the average broker, without its background load.
+    /// Returns the weight of one unit of a resource or metric. `average` is the load of the bundles
+    /// of the average broker, without its background load.
     fn of_unit(dimension: &Dimension, average: f64) -> Self {
         let mut unit = Self::default();
         if dimension.has_limit {
@@ -144,7 +148,7 @@ impl Weight {
         unit
     }
 
-    /// Takes the dimension in which the amounts weigh most. `max` ignores the unknown ones.
+    /// Returns a bundle's weight in the dimension where it is highest, ignoring unknown amounts.
     fn of_amounts(amounts: &[f64], units: &[Self]) -> Self {
         let weigh = |most: Self, (amount, unit): (&f64, &Self)| Self {
             points: most.points.max(amount * unit.points),

@@ -6,12 +6,13 @@ use crate::planner::{Amount, KeepReason, StopReason};
 /// The bundles that stay on a broker that should shed.
 #[derive(Debug, Default)]
 pub(crate) struct KeptBundles {
-    /// `None` if the plan does not explain single bundles.
+    /// Each bundle that stays, with the reason; `None` if the plan does not explain single bundles.
     each: Option<Vec<(BundleId, KeepReason)>>,
     obstacle: Obstacle,
 }
 
-/// What keeps bundles. A later one says more about their broker than an earlier one.
+/// The kinds of reason why bundles stay, from the least to the most informative. The highest one
+/// that occurs becomes the broker's stop reason.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 enum Obstacle {
     #[default]
@@ -23,7 +24,8 @@ enum Obstacle {
 }
 
 impl KeptBundles {
-    /// Starts empty; `bundles` is the number of bundles to expect if the plan explains single ones.
+    /// Creates an empty record. If `explained` is set, it keeps a reason for each bundle, and
+    /// reserves space for `bundles` of them.
     pub(crate) fn new(explained: bool, bundles: usize) -> Self {
         Self {
             each: explained.then(|| Vec::with_capacity(bundles)),
@@ -64,7 +66,8 @@ impl KeptBundles {
         }
     }
 
-    /// Returns the bundles with their rules, in the order considered.
+    /// Returns each bundle that stays with its reason, in the order considered. The list is empty
+    /// if the plan does not explain single bundles.
     pub(crate) fn explained(self) -> Vec<(BundleId, KeepReason)> {
         self.each.unwrap_or_default()
     }

@@ -6,19 +6,20 @@ use crate::planner::{ClusterLoad, Constraints, DenyReason, KeepReason, Newcomers
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
-/// The constraints during one round.
+/// Checks the moves of one round against the constraints, taking earlier moves into account.
 ///
-/// Costs nothing without constraints: counts are made on first use.
+/// Topics and namespaces are counted lazily, so the checks cost nothing without constraints.
 #[derive(Clone, Debug)]
 pub(crate) struct Legality<'a> {
     constraints: &'a Constraints,
     load: &'a ClusterLoad,
-    /// Set by the strategies that check [`is_cooling_down_for`](Self::is_cooling_down_for).
+    /// The new brokers that may take bundles despite their cool-down. Set only by the strategies
+    /// that check [`is_cooling_down_for`](Self::is_cooling_down_for).
     pub(crate) newcomers: Option<&'a Newcomers>,
     /// The last namespace asked about, and whether it is excluded.
     last_lookup: Cell<Option<(&'a Namespace, bool)>>,
     rules: Rules<'a>,
-    /// The counts of the brokers asked about so far.
+    /// The numbers of topics and anti-affinity bundles on each broker that has been checked so far.
     counted: BTreeMap<&'a BrokerId, BrokerCounts>,
 }
 
@@ -48,7 +49,7 @@ impl<'a> ProposedMove<'a> {
 }
 
 impl<'a> Legality<'a> {
-    /// Starts with the cluster as reported, before any move.
+    /// Creates the checker for the cluster as reported, before any move.
     pub(crate) fn new(constraints: &'a Constraints, load: &'a ClusterLoad) -> Self {
         Self {
             constraints,
@@ -76,13 +77,14 @@ impl<'a> Legality<'a> {
         }
     }
 
-    /// Whether the cool-down of a bundle applies to this broker, although not to a newer one.
+    /// Whether the cool-down keeps `bundle` from the broker `to`, although a broker that joined
+    /// later could take it.
     pub(crate) fn is_cooling_down_for(&self, bundle: &BundleId, to: &BrokerId) -> bool {
         self.newcomers.is_some_and(|new| new.excludes(bundle, to))
     }
 
-    /// Whether the bundles of a namespace stay. Caches the last answer: bundles mostly come grouped
-    /// by namespace.
+    /// Whether the constraints forbid moving the bundles of a namespace. Caches the last answer:
+    /// bundles mostly come grouped by namespace.
     #[inline]
     fn excludes(&self, namespace: &'a Namespace) -> bool {
         match self.last_lookup.get() {
@@ -123,12 +125,13 @@ impl<'a> Legality<'a> {
         None
     }
 
-    /// Whether the namespace of a bundle may use a broker, whatever else that one has.
+    /// Whether the lists in [`Constraints::allowed`] let the bundle's namespace use `broker`.
     pub(crate) fn is_allowed(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
         self.rules.is_allowed(bundle.namespace(), broker)
     }
 
-    /// Returns the name of the constraint by which a broker may not keep a bundle that it has.
+    /// Returns the name of the constraint that a bundle violates on its current broker: `allowed`
+    /// or `topics_max`. Returns `None` if it violates neither.
     pub(crate) fn misplaced(
         &mut self,
         bundle: &BundleId,
@@ -142,7 +145,8 @@ impl<'a> Legality<'a> {
         (self.counts_of(broker).topics > max).then_some("topics_max")
     }
 
-    /// Returns the rule that bars a bundle from the first broker, if every broker is barred.
+    /// Checks a bundle against all brokers but its owner, ignoring `proposed.to`. Returns the
+    /// reason for the first broker if none may have the bundle, and otherwise `None`.
     pub(crate) fn deny_reason_everywhere(
         &mut self,
         proposed: ProposedMove<'a>,
@@ -163,8 +167,8 @@ impl<'a> Legality<'a> {
         self.constraints.is_unrestricted()
     }
 
-    /// Returns the brokers listed for a namespace. `None`: not listed, so it may use all brokers
-    /// that are no namespace's primary.
+    /// Returns the brokers listed for a namespace. Returns `None` if the namespace has no list, and
+    /// so may use all brokers that are no namespace's primary.
     pub(crate) fn listed(
         &self,
         namespace: &Namespace,
@@ -196,7 +200,8 @@ impl<'a> Legality<'a> {
         }
     }
 
-    /// Returns the counts of a broker, made on first use.
+    /// Returns the numbers of topics and anti-affinity bundles on a broker, counting them on first
+    /// use.
     fn counts_of(&mut self, broker: &'a BrokerId) -> &BrokerCounts {
         let load = self.load;
         let rules = &self.rules;

@@ -19,7 +19,8 @@ pub(in crate::planner) struct MetricLoad {
 }
 
 impl MetricLoad {
-    /// Returns `None` if no metric is a [substitute](substitute_metric) in these reports.
+    /// Converts the reports so that the [substitute metric](substitute_metric) takes the place of
+    /// CPU usage and traffic. Returns `None` if there is no such metric.
     pub(in crate::planner) fn new(
         load: &ClusterLoad,
         profiles: &Profiles,
@@ -30,7 +31,8 @@ impl MetricLoad {
         Some(Self::convert(load, &reports, metric))
     }
 
-    /// Returns `None` unless a broker measures the CPU time of its bundles.
+    /// Converts the reports so that the CPU time of each bundle takes the place of its traffic.
+    /// Returns `None` if no broker measures that time.
     pub(in crate::planner) fn of_cpu(load: &ClusterLoad, profiles: &Profiles) -> Option<Self> {
         let reports = Report::all(load, profiles);
         let cpu = Dimension::measured_cpu(&reports)?;
@@ -52,7 +54,8 @@ impl MetricLoad {
         }
     }
 
-    /// Removes the substitute values from a plan, so that it shows no unreported rates.
+    /// Replaces the metric's values in a plan with the reported traffic, so that the plan shows no
+    /// rates that nobody reported. Returns the brokers' scores by the metric.
     pub(in crate::planner) fn restore(&self, plan: &mut Plan, reported: &ClusterLoad) -> Findings {
         for planned in &mut plan.moves {
             let owner = reported.brokers.get(&planned.from);
@@ -75,7 +78,8 @@ impl MetricLoad {
         findings
     }
 
-    /// Replaces the reasons whose sentences speak of messages.
+    /// Replaces the reasons in a verdict that mention message rates, which mean nothing for a
+    /// metric.
     fn reword(&self, verdict: &mut BrokerVerdict, points: f64) {
         verdict.amount = None;
         if let Some(
@@ -113,7 +117,8 @@ fn convert(report: &Report<'_>, metric: &Dimension) -> BrokerLoad {
         });
         (bundle.clone(), converted)
     });
-    // `transfer` needs these for measured CPU time. A metric of the application has none.
+    // `transfer` needs the report's `age` and `since_unload` for measured CPU time. A metric of the
+    // application has none.
     let times = metric.resource().map(|_| report.load);
     let usage = metric.usage(report);
     let usage = usage.or(report.load.bundles.is_empty().then_some(0.0));

@@ -1,9 +1,10 @@
 //! Projects the scores of brokers after bundles have moved between them.
 //!
-//! A bundle takes along the share of a resource that it has of its broker's traffic. Bandwidth in
-//! and out follow bytes in and out. CPU and direct memory follow messages in one forecast and bytes
-//! in the other: what they really follow is unknown, so a move must be an improvement in both. A
-//! bundle needs as much at its destination as at its source, in the unit of the limits.
+//! A bundle is assumed to use the same share of a resource as it has of its broker's traffic.
+//! Bandwidth is proportional to the bytes in its direction. CPU and direct memory are proportional
+//! to messages in one *forecast*, and to bytes in the other. Which is right is unknown, so a move
+//! must be an improvement in both. A bundle needs the same absolute amount of a resource at its
+//! destination as at its source.
 
 use crate::planner::input::score::Weights;
 use crate::planner::{BrokerLoad, Measure, Resource, Traffic};
@@ -15,33 +16,34 @@ const GAIN_MIN: f64 = 1e-9;
 /// bytes, bandwidth in and out.
 type Lanes = [f64; 6];
 
-/// The index of each lane's resource.
+/// For each entry of [`Lanes`], the index of its resource in [`Weights::scored`].
 const RESOURCE_OF_LANE: [usize; 6] = [0, 1, 0, 1, 2, 3];
 
 /// The projected load of one broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Projection {
-    /// Weighted percents, after all moves so far.
+    /// The weighted usage of each resource in percent, after the moves planned so far.
     points: Lanes,
-    /// The reported usage, in the unit of the limits; 0 if unknown.
+    /// The reported usage of each resource, in that resource's unit; 0 if unknown.
     usage: Lanes,
-    /// The weighted percents per unit on this broker; 0 if unknown.
+    /// How many points one unit of each resource adds on this broker; 0 if unknown.
     points_per_unit: Lanes,
     traffic: Traffic,
 }
 
-/// The load that a bundle takes along, in the units of the limits.
+/// The usage of each resource that moves with a bundle, in that resource's unit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadShare(Lanes);
 
-/// The score of a broker by each of the two forecasts, in points.
+/// Two forecasts of a broker's score, in points. One assumes that CPU and memory usage are
+/// proportional to messages, and the other that they are proportional to bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Scores {
     pub(crate) by_messages: f64,
     pub(crate) by_bytes: f64,
 }
 
-/// The sum of squared scores by each of the two forecasts.
+/// The sum of the squares of brokers' scores, for each of the two forecasts in [`Scores`].
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Imbalance {
     pub(crate) by_messages: f64,
@@ -49,12 +51,12 @@ pub(crate) struct Imbalance {
 }
 
 impl Scores {
-    /// Returns the higher one.
+    /// Returns the higher of the scores forecast by messages and by bytes.
     pub(crate) const fn worst(self) -> f64 {
         self.by_messages.max(self.by_bytes)
     }
 
-    /// Returns the score of one forecast.
+    /// Returns the score if CPU and memory usage are proportional to the given measure of traffic.
     pub(crate) const fn by(self, follows: Measure) -> f64 {
         match follows {
             Measure::Messages => self.by_messages,
@@ -62,7 +64,7 @@ impl Scores {
         }
     }
 
-    /// Returns the part of this broker in the imbalance.
+    /// Returns the squared scores, which are this broker's contribution to the imbalance.
     pub(crate) fn squared(self) -> Imbalance {
         Imbalance {
             by_messages: self.by_messages * self.by_messages,
@@ -72,12 +74,11 @@ impl Scores {
 }
 
 impl Imbalance {
-    /// Returns the higher one.
+    /// Returns the higher of the imbalances forecast by messages and by bytes.
     pub(crate) const fn worst(self) -> f64 {
         self.by_messages.max(self.by_bytes)
     }
 
-    /// Adds a part.
     pub(crate) fn plus(self, other: Self) -> Self {
         Self {
             by_messages: self.by_messages + other.by_messages,
@@ -85,7 +86,6 @@ impl Imbalance {
         }
     }
 
-    /// Removes a part.
     pub(crate) fn minus(self, other: Self) -> Self {
         Self {
             by_messages: self.by_messages - other.by_messages,
@@ -93,13 +93,14 @@ impl Imbalance {
         }
     }
 
-    /// Whether it is clearly lower than `before` in both forecasts.
+    /// Whether this imbalance is lower than `before` in both forecasts, by more than a rounding
+    /// error.
     pub(crate) fn improves_on(self, before: Self) -> bool {
         let falls = |now: f64, before: f64| now < before * (1.0 - GAIN_MIN);
         falls(self.by_messages, before.by_messages) && falls(self.by_bytes, before.by_bytes)
     }
 
-    /// Whether it is higher than `before` in neither forecast, apart from rounding.
+    /// Whether this imbalance is at most `before` in both forecasts, apart from rounding errors.
     pub(crate) fn is_no_worse_than(self, before: Self) -> bool {
         let stays = |now: f64, before: f64| now <= before * (1.0 + GAIN_MIN);
         stays(self.by_messages, before.by_messages) && stays(self.by_bytes, before.by_bytes)
@@ -107,7 +108,7 @@ impl Imbalance {
 }
 
 impl Projection {
-    /// Starts with the broker as reported.
+    /// Creates the projection of a broker from its report, before any move.
     pub(crate) fn new(load: &BrokerLoad, weights: Weights) -> Self {
         let known = weights.scored().map(|(kind, weight)| {
             let resource = load.resource(kind);
@@ -133,8 +134,8 @@ impl Projection {
         projection
     }
 
-    /// Returns the load that a bundle of this broker takes along, by its share of the reported
-    /// traffic.
+    /// Returns the resource usage that moves with a bundle of this broker, by its share of the
+    /// reported traffic.
     pub(crate) fn load_share_of(&self, traffic: &Traffic) -> LoadShare {
         let messages = share(traffic.messages(), self.traffic.messages());
         let bytes = share(traffic.bytes(), self.traffic.bytes());
@@ -193,8 +194,8 @@ impl Projection {
         }
     }
 
-    /// Returns how many points of this broker's score a bundle makes, by the forecast with more of
-    /// them.
+    /// Returns by how many points this broker's score would fall without a bundle, in the forecast
+    /// where it falls more.
     pub(crate) fn points_of(&self, load_share: &LoadShare) -> f64 {
         let after = self.without(load_share).scores();
         let now = self.scores();
@@ -202,8 +203,8 @@ impl Projection {
     }
 }
 
-/// Returns the moved share; `None` if there is nothing to share. At most 1, because bundles may add
-/// up to more than their broker reports.
+/// Returns `moved` as a share of `all`, or `None` if `all` is not positive. At most 1, because
+/// bundles may add up to more than their broker reports.
 fn share(moved: f64, all: f64) -> Option<f64> {
     if all > 0.0 {
         Some((moved / all).min(1.0))

@@ -19,11 +19,13 @@ use crate::planner::{
 };
 use std::collections::BTreeSet;
 
-/// The maximum number of allowed destinations tried that would not improve the balance.
+/// The search for a bundle's destination gives up after this many brokers that have no room for it,
+/// or where it would gain too little.
 const DESTINATIONS_TRIED: usize = 8;
 
-/// The maximum number of destinations considered for the bundles of one broker, and for those of
-/// all brokers. Only reached where few brokers may have a bundle although most would gain by it.
+/// The maximum number of destinations considered for the bundles of one broker.
+/// [`CHECKS_MAX_OF_ALL`] limits the whole round. The limits are reached only where few brokers may
+/// have a bundle although most would gain by it.
 const CHECKS_MAX: u32 = 20_000;
 const CHECKS_MAX_OF_ALL: u32 = 4_000_000;
 
@@ -31,47 +33,51 @@ const CHECKS_MAX_OF_ALL: u32 = 4_000_000;
 #[derive(Debug)]
 pub(crate) struct Rebalancer<'a> {
     pub(crate) draft: Draft<'a>,
-    /// The brokers that take part, by name.
+    /// The brokers that may shed or receive in this round, sorted by name.
     participants: Vec<Participant<'a>>,
     weights: Weights,
     rank: Rank,
-    /// The same brokers by rank, whose value is never negative, stored as bits.
+    /// The order in which destinations are tried, as
+    /// `(bits of the score or traffic, index in participants)`. The values are never negative, so
+    /// their bits sort correctly.
     order: BTreeSet<(u64, usize)>,
-    /// How many destinations may still be considered: for the shedding broker, and for all brokers.
+    /// How many more destinations may be considered for the broker that is shedding.
+    /// `checks_left_of_all` is the budget for the rest of the round.
     checks_left: u32,
     checks_left_of_all: u32,
 }
 
-/// A broker that takes part.
+/// A broker that may shed or receive bundles in this round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Participant<'a> {
     pub(crate) index: usize,
     pub(crate) broker: BrokerState<'a>,
-    /// Its reported score, in points.
+    /// The broker's score before the rebalancer's moves, in points.
     pub(crate) points: f64,
-    /// Its traffic after the moves planned so far.
+    /// The broker's traffic after the moves planned so far.
     pub(crate) traffic: Traffic,
 }
 
 /// Which destinations to try first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rank {
-    /// Those with the lowest score.
+    /// Try first the brokers with the lowest score.
     Score,
-    /// Those with the least traffic.
+    /// Try first the brokers with the least traffic.
     Traffic(Measure),
 }
 
 impl Participant<'_> {
-    /// Returns the demand for points of this broker's score: at most `most`, stopping at `enough`.
+    /// Returns a demand to shed at most `most` points of this broker's score, stopping once
+    /// `enough` points have moved.
     pub(crate) fn demand(&self, most: f64, enough: f64) -> Demand {
         Demand::from_points(&self.broker.load.traffic, self.points, [most, enough])
     }
 }
 
 impl<'a> Rebalancer<'a> {
-    /// Starts without any moves. Brokers that are drained, unsettled or without a valid report are
-    /// excluded.
+    /// Creates a rebalancer with an empty plan. Excludes brokers that are being drained, are listed
+    /// in `unsettled`, or have no valid report.
     pub(crate) fn new(
         lasting: &'a LastingLoad<'a>,
         constraints: &'a Constraints,
@@ -95,7 +101,8 @@ impl<'a> Rebalancer<'a> {
         Self::continuing(draft, brokers.into_iter(), weights)
     }
 
-    /// Continues a plan. `brokers` are the brokers that take part, with the moves so far, by name.
+    /// Creates a rebalancer that adds to an existing plan. `brokers` must be sorted by name, and
+    /// their loads must include the plan's moves.
     pub(crate) fn continuing(
         draft: Draft<'a>,
         brokers: impl Iterator<Item = BrokerState<'a>>,
@@ -148,12 +155,13 @@ impl<'a> Rebalancer<'a> {
         self.order = order.collect();
     }
 
-    /// Returns the brokers that take part, by name.
+    /// Returns the brokers that may shed or receive in this round, sorted by name.
     pub(crate) fn participants(&self) -> &[Participant<'a>] {
         &self.participants
     }
 
-    /// Returns the first broker by rank; ties are broken by name.
+    /// Returns the broker with the lowest score or the least traffic, depending on the [`Rank`].
+    /// Ties are broken by name.
     pub(crate) fn coldest(&self) -> Option<&Participant<'a>> {
         self.participants.get(self.order.first()?.1)
     }
@@ -254,7 +262,7 @@ impl<'a> Rebalancer<'a> {
     }
 
     /// Moves one bundle of a broker to the first destination that may have it, if both are better
-    /// off. Returns whether there is one.
+    /// off. Returns whether the bundle moves.
     pub(crate) fn move_one(&mut self, from: &BrokerId, movable: &MovableBundle<'a>) -> bool {
         let Some(from) = self.participant(from).map(|participant| participant.index) else {
             return false;
@@ -269,7 +277,6 @@ impl<'a> Rebalancer<'a> {
         found.is_ok()
     }
 
-    /// Returns a broker that takes part.
     fn participant(&self, id: &BrokerId) -> Option<&Participant<'a>> {
         let found = self
             .participants
@@ -301,7 +308,8 @@ impl<'a> Rebalancer<'a> {
         }
     }
 
-    /// Tries destinations in this order.
+    /// Returns the first broker in `order` that may take a bundle and stays below `limit_points`,
+    /// as its index and the resulting loads. Otherwise returns why the bundle stays.
     fn first_destination<'o>(
         &mut self,
         from: usize,
@@ -399,7 +407,7 @@ impl<'a> Rebalancer<'a> {
         }
     }
 
-    /// Returns the rank of a broker, as bits.
+    /// Returns a broker's sort key in `order`: the bits of its score or traffic.
     fn key(&self, participant: &Participant<'_>) -> u64 {
         let key = match self.rank {
             Rank::Score => participant.broker.score(),

@@ -9,18 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug)]
 pub(crate) struct Rules<'a> {
     constraints: &'a Constraints,
-    /// For each namespace with listed brokers: those that are present and usable.
+    /// For each namespace with a list of allowed brokers, the listed brokers that it may use now.
     allowed: BTreeMap<&'a Namespace, BTreeSet<&'a BrokerId>>,
     /// Brokers that are primary for a namespace.
     taken: BTreeSet<&'a BrokerId>,
     group_of: BTreeMap<&'a Namespace, &'a str>,
 }
 
-/// What constraints count on one broker.
+/// The numbers on one broker that the constraints `topics_max` and `anti_affinity` need.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BrokerCounts {
     pub(crate) topics: u64,
-    /// The number of bundles of each namespace that belongs to a group.
+    /// The number of bundles of each namespace that belongs to an anti-affinity group.
     members: BTreeMap<Namespace, usize>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Rules<'a> {
         rules
     }
 
-    /// Finds the listed brokers, by name or by host.
+    /// Resolves the broker and host names in [`Constraints::allowed`] to the given brokers.
     fn allow(&mut self, brokers: impl Iterator<Item = &'a BrokerId>) {
         let mut by_name: BTreeMap<&str, BTreeSet<&BrokerId>> = BTreeMap::new();
         for broker in brokers {
@@ -89,8 +89,8 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Returns the brokers listed for a namespace. `None`: not listed, so it may use all brokers
-    /// that are no namespace's primary.
+    /// Returns the brokers listed for a namespace. Returns `None` if the namespace has no list, and
+    /// so may use all brokers that are no namespace's primary.
     pub(crate) fn listed(
         &self,
         namespace: &Namespace,
@@ -99,7 +99,8 @@ impl<'a> Rules<'a> {
         Some(usable.iter().copied())
     }
 
-    /// A partition without a list of its own has the list of its job.
+    /// Returns the brokers that a namespace may use, or `None` if it has no list. A partition
+    /// without a list of its own has the list of its job.
     fn usable(&self, namespace: &Namespace) -> Option<&BTreeSet<&'a BrokerId>> {
         if self.allowed.is_empty() {
             return None;
@@ -126,7 +127,7 @@ impl<'a> Rules<'a> {
         self.group_of.contains_key(namespace)
     }
 
-    /// Whether the constraints count the bundles of a namespace.
+    /// Whether the bundles of a namespace count towards a topic limit or an anti-affinity group.
     pub(crate) fn is_counted(&self, namespace: &Namespace) -> bool {
         self.constraints.topics_max.is_some() || self.has_group(namespace)
     }
@@ -150,7 +151,7 @@ impl<'a> Rules<'a> {
         }
     }
 
-    /// Counts the other namespaces of the same group on a broker.
+    /// Counts the other namespaces of the same anti-affinity group on a broker.
     pub(crate) fn count_in_group(&self, namespace: &Namespace, counts: &BrokerCounts) -> usize {
         let Some(group) = self.group_of.get(namespace) else {
             return 0;
@@ -165,7 +166,7 @@ impl<'a> Rules<'a> {
 }
 
 impl BrokerCounts {
-    /// Removes a bundle.
+    /// Removes a bundle with this many topics from the broker's counts.
     pub(crate) fn remove(&mut self, namespace: &Namespace, topics: u64) {
         self.topics = self.topics.saturating_sub(topics);
         if let Some(count) = self.members.get_mut(namespace) {

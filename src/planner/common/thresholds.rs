@@ -3,16 +3,16 @@
 //! Fixed points suit a cluster at about half load. At 10 % no two brokers differ by 15 points,
 //! although one may be empty. At 70 % none can lead by 40, whatever its clients ask of it.
 
-/// The thresholds apply in full if scores can differ by this much. It equals the high threshold of
-/// `avg`, which is therefore within reach at every level.
+/// The range of scores, in points, below which the thresholds are scaled down. It equals the high
+/// threshold of `avg`, which is therefore within reach at every level.
 const FULL_RANGE: f64 = 40.0;
 
-/// A broker this close to 0 is idle, and one this close to 100 is saturated. Smaller differences
-/// mostly come from load that has nothing to do with bundles.
+/// A broker within this many points of 0 is idle, and one within this many of 100 is saturated.
+/// Smaller differences mostly come from load that has nothing to do with bundles.
 const MARGIN: f64 = 5.0;
 
-/// Returns the factor, at most 1, for the thresholds of a broker with a score of `points`, in a
-/// cluster with this even level.
+/// Returns the factor, at most 1, for the thresholds of a broker with a score of `points`. `level`
+/// is the score that all brokers would have under even load.
 ///
 /// A low level counts only if the coldest broker `lacks_work`, by its traffic or metric. Under light
 /// load, other programs can make most of a score. Evening that out would empty a broker, and
@@ -29,8 +29,8 @@ pub(crate) fn scale(points: f64, level: f64, lacks_work: bool) -> f64 {
     range.max(MARGIN) / FULL_RANGE
 }
 
-/// Whether a broker with this score may be asked for more than it can report. A score far above
-/// 100 shows that nothing enforces the limit.
+/// Whether a score is so close to 100 that the broker's real demand may be higher than it can
+/// report. A score far above 100 shows that nothing enforces the limit.
 pub(crate) fn is_saturated(points: f64) -> bool {
     (points - 100.0).abs() <= MARGIN
 }

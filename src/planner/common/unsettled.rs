@@ -24,7 +24,8 @@ struct Unreported {
 }
 
 impl UnreportedMoves {
-    /// Returns the brokers whose reports do not show a planned move yet.
+    /// Counts one round of waiting, and returns the brokers whose reports do not show a planned
+    /// move yet.
     pub(crate) fn unsettled(&mut self, load: &ClusterLoad) -> BTreeSet<BrokerId> {
         let mut unsettled = BTreeSet::new();
         self.moves.retain_mut(|awaited| {
@@ -55,7 +56,8 @@ impl UnreportedMoves {
         unsettled
     }
 
-    /// Adds moves.
+    /// Remembers planned moves until the reports show them, for at most [`UNREPORTED_ROUNDS_MAX`]
+    /// rounds.
     pub(crate) fn add(&mut self, moves: &[Move]) {
         let alike = moves.chunk_by(|a, b| a.from == b.from && a.to == b.to);
         self.moves.extend(alike.filter_map(|moves| {

@@ -2,35 +2,41 @@
 
 use crate::planner::KeepReason;
 
-/// A bundle with less than this share of its broker's average bundle relieves nobody. However many
-/// there are, all of them together carry less than this share of the broker's load.
+/// A bundle with less than this share of the load of its broker's average bundle is too small to be
+/// worth moving. However many there are, all of them together carry less than this share of the
+/// broker's load.
 const NEGLIGIBLE_SIZE: f64 = 0.01;
 
 /// How many standard errors of the estimate are deducted from a gain.
 pub(crate) const ERRORS_DEDUCTED: f64 = 1.5;
 
-/// The gain that a unit of disturbed load must bring, in standard deviations of the noise.
+/// The gain in score that a move must bring for each unit of load that it disrupts, in standard
+/// deviations of the noise.
 const PRICE: f64 = 0.7;
 
-/// What every move disturbs besides the bundle's present load, in ordinary bundles. Less would
-/// move many more small bundles on real traces, for the same balance.
+/// The fixed cost of a move, on top of the bundle's current load, as a multiple of a typical
+/// bundle's load. Less would move many more small bundles on real traces, for the same balance.
 const FIXED_COST: f64 = 0.7;
 
-/// Confines the discount for a cold destination to one that is nearly empty. Noise alone can make
-/// a broker seem half empty to a new leader, and that earns a discount of only 6 %.
+/// The exponent that turns a destination's [`Uncertainty::shortfall`] into a discount on the
+/// required gain. It is high, so that only a nearly empty broker gets much of a discount. Noise
+/// alone can make a broker seem half empty to a new leader, and that earns a discount of only 6 %.
 const DISCOUNT_EXPONENT: i32 = 4;
 
-/// How far a broker's load may be from its estimate, in points, and how much that matters.
+/// How far a broker's load may be from its estimate, with the other properties of the broker that
+/// decide how much a move must gain.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Uncertainty {
-    /// The standard deviation of its reports.
+    /// The standard deviation of the broker's reported score, in points.
     pub(crate) noise: f64,
-    /// The standard error of the estimate. It is high after a step, and for a new leader.
+    /// The standard error of the estimated score, in points. It is high after a sudden change of
+    /// load, and for a new leader.
     pub(crate) error: f64,
-    /// The share of the median broker's score that it lacks: 1 if it is empty. While it is being
-    /// filled, this is the share that it lacked at the start.
+    /// The share of the median broker's score that this broker lacks: 1 if it is empty. While it is
+    /// being filled, this is the share that it lacked at the start.
     pub(crate) shortfall: f64,
-    /// The share of its average bundle by which that exceeds an ordinary bundle of the cluster.
+    /// How much larger this broker's average bundle is than a typical one in the cluster, as a
+    /// fraction of the former. It is 0 if the average bundle is not larger.
     pub(crate) oversize: f64,
 }
 

@@ -8,13 +8,15 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Avoided {
-    /// What went wrong last.
+    /// The broker's most recent kind of failure.
     pub fault: AvoidReason,
-    /// How many handovers to it have failed in a row.
+    /// How many handovers to the broker have failed in a row.
     pub failures: u32,
-    /// The time until it may be probed with one bundle. `None` while a handover to it is in flight.
+    /// The time until the broker may be sent one bundle, to test whether it works again. `None`
+    /// while a handover to it is in flight.
     pub probe_in: Option<Duration>,
-    /// Set while it has open offers and answers none.
+    /// Whether the broker seems slow or hung. `None` unless it has stopped answering its open
+    /// offers.
     pub(crate) stall: Option<Stall>,
 }
 
@@ -22,11 +24,12 @@ pub struct Avoided {
 /// one look the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stall {
-    /// It may only be slower than the others. Plans still count on its offers.
+    /// The broker may only be slower than the others. Plans assume that it will accept its offers.
     Recent,
-    /// It is presumed hung.
+    /// The broker is presumed to hang in `prepare`.
     Long,
-    /// It is presumed hung, but no prepare has succeeded yet: all brokers may be this slow.
+    /// The broker is presumed hung, but no `prepare` has succeeded yet, so all brokers may be this
+    /// slow.
     Unmeasured,
 }
 
@@ -35,13 +38,13 @@ pub(crate) enum Stall {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum AvoidReason {
-    /// It withdraws offers: `prepare` returns an error.
+    /// The broker's `prepare` hook returns errors, so offers to it are withdrawn.
     PrepareFails,
-    /// Offers to it make no progress.
+    /// The broker does not answer offers, because its `prepare` hook makes no progress.
     PrepareHangs,
-    /// It gives assignments up: `acquire` returns an error.
+    /// The broker's `acquire` hook returns errors, so it gives up the bundles assigned to it.
     AcquireFails,
-    /// Assignments to it time out.
+    /// Assignments to the broker time out, because its `acquire` hook does not return.
     AcquireHangs,
 }
 
@@ -51,7 +54,7 @@ impl Avoided {
         self.stall == Some(Stall::Recent)
     }
 
-    /// Whether the broker may receive one bundle now.
+    /// Whether the broker may now receive one bundle, to test whether it works again.
     pub(crate) fn is_probe_due(&self) -> bool {
         self.probe_in == Some(Duration::ZERO)
     }

@@ -10,14 +10,15 @@ use std::str::FromStr;
 /// The namespace of Apache Pulsar's own topics.
 const SYSTEM_NAMESPACE: &str = "pulsar/system";
 
-/// Limits for every strategy, and for [`Constrained`] placement.
+/// Rules for which bundles may move, and to which brokers. They apply to every strategy, and to
+/// [`Constrained`] placement.
 ///
 /// [`Constrained`]: crate::planner::Constrained
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Constraints {
-    /// Brokers that are being drained. They join no pair and are never a destination. The drain
-    /// moves their bundles away, not the planner. Default: none.
+    /// Brokers that are being drained. Strategies use them neither as a source nor as a
+    /// destination. The drain moves their bundles away, not the planner. Default: none.
     pub drained: BTreeSet<BrokerId>,
     /// Bundles that must not move. Default: none.
     pub pinned: BTreeSet<BundleId>,
@@ -46,9 +47,11 @@ pub struct Constraints {
 pub struct Allowed {
     /// The brokers that the namespace uses.
     pub primary: BTreeSet<BrokerId>,
-    /// Brokers that it may also use while fewer primaries than `primaries_min` are available.
+    /// Fallback brokers, which the namespace may also use while fewer than `primaries_min` primary
+    /// brokers are available.
     pub secondary: BTreeSet<BrokerId>,
-    /// The minimum of primaries that are present and not being drained. Default: 1.
+    /// The secondary brokers are allowed while fewer than this many primary brokers are present and
+    /// not being drained. Default: 1.
     pub primaries_min: usize,
 }
 
@@ -173,7 +176,8 @@ impl Default for Constraints {
 }
 
 impl Constraints {
-    /// Whether no rule is about where the bundles of a namespace are placed.
+    /// Whether the bundles of `namespace` may go to any broker, because no rule restricts
+    /// destinations.
     pub(crate) fn allows_every_broker(&self, namespace: &Namespace) -> bool {
         self.is_unrestricted() && heartbeat_of(namespace).is_none()
     }

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The usual time between two reports, and between two rounds unless the context gives it.
+/// The usual time between two load reports. It is also the assumed time between two rounds if
+/// [`Context::elapsed`] is `None`.
 pub(in crate::planner) const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The input of a round besides the load and the constraints. The balancer fills it in.
@@ -22,8 +23,11 @@ pub struct Context {
     pub budget: Budget,
     /// The time since the round before; `None` if it is unknown.
     pub elapsed: Option<Duration>,
-    /// The time since this leader's first round; `None` takes the first reports for lasting load.
-    /// From one minute on, `avg` and `payback` go by the cluster's even level.
+    /// The time since this leader's first round. With `None`, the first reports are assumed to show
+    /// sustained load.
+    ///
+    /// From one minute on, `avg` and `payback` adapt to the cluster's *even level*: the score that
+    /// all brokers would have if they shared the load evenly.
     pub observed: Option<Duration>,
     /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
     /// so a strategy need not look at this.
@@ -32,9 +36,9 @@ pub struct Context {
     /// has only one set of reports.
     #[doc(hidden)]
     pub noise: f64,
-    /// Whether a move may raise the sum of the squared scores if it brings two scores together.
-    /// That sum is lowest where large machines are hotter than small ones, so a leader allows this.
-    /// Other callers are promised that the sum falls.
+    /// Whether a move may raise the sum of the squared scores if it narrows the gap between its two
+    /// brokers. That sum is lowest where large machines are hotter than small ones, so a leader
+    /// allows this. Other callers are promised that the sum falls.
     #[doc(hidden)]
     pub equalizes_scores: bool,
     /// The brokers that have failed to open a namespace, and get none of its bundles for now.
@@ -47,15 +51,16 @@ pub struct Context {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Budget {
-    /// In the whole cluster.
+    /// How many more moves may begin in the whole cluster.
     pub moves: usize,
-    /// From or to each broker. An unlisted broker has no limit.
+    /// How many more moves may leave or reach each broker. An unlisted broker has no limit.
     pub brokers: BTreeMap<BrokerId, usize>,
 }
 
 impl Context {
-    /// Whether thresholds and amounts follow the even level: in a leader, and in a dry run that
-    /// predicts one. Other callers are promised fixed thresholds, and one partner for each broker.
+    /// Whether thresholds and amounts adapt to the even level: the score that all brokers would
+    /// have if they shared the load evenly. They do in a leader, and in a dry run that predicts a
+    /// leader's plan. Other callers are promised fixed thresholds, and one partner for each broker.
     ///
     /// A new leader waits for a second set of reports. The first does not show the noise, and so
     /// does not justify rearranging the whole cluster.
@@ -101,7 +106,8 @@ impl Budget {
         self.brokers.get(broker).copied().unwrap_or(usize::MAX)
     }
 
-    /// Pays for one move. Returns false, and pays nothing, if the budget does not cover it.
+    /// Deducts one move from the budget. Returns `false`, and deducts nothing, if the cluster or
+    /// either broker has no move left.
     pub(crate) fn spend(&mut self, from: &BrokerId, to: Option<&BrokerId>) -> bool {
         let ends = || to.into_iter().chain([from]);
         if self.moves == 0 || ends().any(|broker| self.of(broker) == 0) {

@@ -19,7 +19,8 @@ use std::time::Duration;
 pub struct ClusterLoad {
     /// All brokers, by name.
     pub brokers: BTreeMap<BrokerId, BrokerLoad>,
-    /// Bundles that moved recently: their numbers, and those of their brokers, are not settled yet.
+    /// Bundles that moved recently and must stay for now, because their reported load and that of
+    /// their brokers have not settled yet.
     pub recently_moved: BTreeSet<BundleId>,
 }
 
@@ -40,20 +41,22 @@ pub struct BrokerLoad {
     /// Messages and bytes per second, summed over all bundles. If you leave it at zero, the
     /// strategies add up [`bundles`](Self::bundles) themselves, except in reference mode.
     pub traffic: Traffic,
-    /// The same, averaged over many samples; `None` if the broker keeps no such average.
+    /// The broker's total traffic, averaged over many samples; `None` if it keeps no such average.
     pub long_term: Option<Traffic>,
-    /// The bundles that it owns. `None` stands for a bundle whose load is unknown.
+    /// The bundles that the broker owns, with their loads. `None` stands for a bundle whose load is
+    /// unknown.
     #[serde(deserialize_with = "deserialize_bundle_map")]
     pub bundles: BTreeMap<BundleId, Option<BundleLoad>>,
-    /// Bundles assigned to it that its report does not show yet, with their long-term traffic.
+    /// Bundles assigned to the broker that its report does not show yet, with their long-term
+    /// traffic.
     pub preallocated: BTreeMap<BundleId, Traffic>,
-    /// The load that the broker smooths itself and reports in addition. `None`: it smooths nothing,
-    /// or has not reported yet.
+    /// The moving average of the load, as the broker itself computes it. `None` if the broker
+    /// computes none, or has not reported yet.
     pub smoothed: Option<Smoothed>,
     /// The age of this report. The reporting broker leaves it at 0; the balancer fills it in.
     pub age: Duration,
-    /// How long before this report a bundle last left the broker; `None`: not recently. The
-    /// balancer fills it in.
+    /// How long before this report a bundle last left the broker, or `None` if none left recently.
+    /// The balancer fills it in.
     pub since_unload: Option<Duration>,
 }
 
@@ -62,11 +65,12 @@ pub struct BrokerLoad {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Smoothed {
-    /// The weighted load of its fullest resource; 1.0 is a fully used resource.
+    /// The smoothed, weighted usage of the broker's most used resource; 1.0 is a fully used
+    /// resource.
     pub usage: f64,
-    /// Bytes per second, in and out together.
+    /// The broker's smoothed throughput in bytes per second, in and out together.
     pub throughput: f64,
-    /// Its biggest bundles, in reported order; `None` if it reported no bundles.
+    /// The broker's busiest bundles, in reported order; `None` if it reported no bundles.
     pub top_bundles: Option<Vec<BundleId>>,
 }
 
@@ -80,7 +84,7 @@ impl FromIterator<(BrokerId, BrokerLoad)> for ClusterLoad {
 }
 
 impl ClusterLoad {
-    /// Returns the load with the total traffic of each broker that has left it out.
+    /// Returns the load with any missing total traffic of a broker filled in from its bundles.
     pub(crate) fn with_totals(&self) -> Cow<'_, Self> {
         let lacks_total = |report: &BrokerLoad| report.missing_total().is_some();
         let mut load = Cow::Borrowed(self);
@@ -90,7 +94,7 @@ impl ClusterLoad {
         load
     }
 
-    /// Sets the total traffic of each broker that has left it out.
+    /// Fills in any missing total traffic of a broker from its bundles.
     pub(crate) fn fill_in_totals(&mut self) {
         for report in self.brokers.values_mut() {
             if let Some(total) = report.missing_total() {
@@ -101,7 +105,7 @@ impl ClusterLoad {
 }
 
 impl BrokerLoad {
-    /// Returns the sum of the valid traffic of its bundles.
+    /// Returns the total traffic of the broker's bundles, ignoring those with invalid numbers.
     pub(crate) fn bundle_traffic(&self) -> Traffic {
         let bundles = self.bundles.values().flatten();
         bundles
@@ -110,7 +114,8 @@ impl BrokerLoad {
             .sum()
     }
 
-    /// Returns the traffic of its bundles, if they have some and the report has no total.
+    /// Returns the total traffic of the broker's bundles, if it is not zero and the report has no
+    /// total of its own.
     fn missing_total(&self) -> Option<Traffic> {
         if self.traffic != Traffic::default() {
             return None;
@@ -146,15 +151,16 @@ impl BrokerLoad {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BundleLoad {
-    /// Averages over the last few samples (10 in Apache Pulsar).
+    /// The bundle's traffic, averaged over the last few samples (10 in Apache Pulsar).
     pub short_term: Traffic,
-    /// Averages over many samples (1000 in Apache Pulsar), if they are kept.
+    /// The bundle's traffic, averaged over many samples (1000 in Apache Pulsar); `None` if the
+    /// broker keeps no such average.
     pub long_term: Option<Traffic>,
-    /// The number of its topics.
+    /// The number of topics in the bundle.
     pub topics: u64,
-    /// The number of producers connected to them.
+    /// The number of producers connected to the bundle's topics.
     pub producers: u64,
-    /// The number of consumers connected to them.
+    /// The number of consumers connected to the bundle's topics.
     pub consumers: u64,
 }
 
@@ -162,9 +168,9 @@ pub struct BundleLoad {
 /// come from the ratio, and the limits convert a load on one broker into the load on another.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Resource {
-    /// The used amount.
+    /// The amount in use, in the same unit as `limit`.
     pub usage: f64,
-    /// The available amount.
+    /// The broker's total capacity, in the same unit as `usage`.
     pub limit: f64,
 }
 
@@ -196,7 +202,8 @@ impl Resource {
         (sound && ratio.is_finite()).then_some(ratio)
     }
 
-    /// Returns [`ratio`](Self::ratio) in percent. Whole percents come out whole.
+    /// Returns [`ratio`](Self::ratio) in percent, or `None` if the report is invalid. Multiplies
+    /// before it divides, so that 7 of 100 is exactly 7.
     #[must_use]
     pub fn percent(self) -> Option<f64> {
         let percent = self.usage * 100.0 / self.limit;
@@ -235,7 +242,6 @@ impl fmt::Display for ResourceKind {
 mod tests {
     use super::*;
 
-    /// A limit of zero, or a value that is no usable number.
     #[test]
     fn invalid_usage_has_no_ratio() {
         for (usage, limit) in [
@@ -257,7 +263,6 @@ mod tests {
         }
     }
 
-    /// Percents are computed from usage and limit on each call, never read from the text.
     #[test]
     fn report_parsing_allows_missing_and_unknown_fields() {
         let text = r#"{"cpu": {"usage": 50.0, "limit": 200.0}, "memory": null, "spare": 1}"#;

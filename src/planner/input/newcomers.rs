@@ -16,7 +16,8 @@ pub(crate) struct Newcomers {
 }
 
 impl Newcomers {
-    /// `cooling_down` has the bundles that only their cool-down keeps, and when they moved.
+    /// Creates the exception from the times at which brokers joined. `cooling_down` lists the
+    /// bundles that could move but for their cool-down, each with the time of its last move.
     pub(crate) fn new<'a>(
         joined_at: BTreeMap<BrokerId, Tick>,
         cooling_down: impl Iterator<Item = (&'a BundleId, Tick)>,
@@ -37,7 +38,8 @@ impl Newcomers {
         self.moved_at.contains_key(bundle)
     }
 
-    /// Whether only a newcomer may take a bundle, and this broker is too old for that.
+    /// Whether `bundle` may move only to brokers that joined after its last move, and `broker` is
+    /// not one of them.
     pub(crate) fn excludes(&self, bundle: &BundleId, broker: &BrokerId) -> bool {
         let Some(moved) = self.moved_at.get(bundle) else {
             return false;

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The metric of [`balance_by`](crate::channel::Builder::balance_by).
+/// The name of the metric that [`balance_by`](crate::channel::Builder::balance_by) reports.
 pub(crate) const MEASURED_METRIC: &str = "load";
 
-/// Marks a report of [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu), whose metric `load`
-/// divides its CPU usage among its bundles. Stored; keep stable.
+/// The label that marks a report of [`balance_by_cpu`](crate::channel::Builder::balance_by_cpu),
+/// whose metric `load` divides its CPU usage among its bundles. The label is stored in load
+/// reports, so it must not change.
 pub const CPU_METER_LABEL: &str = "deedbook.cpu";
 
 /// The location or type of a broker, such as `zone` = `eu-1a`.
@@ -26,7 +27,7 @@ pub type Profiles = BTreeMap<BrokerId, Arc<Profile>>;
 #[serde(default)]
 #[non_exhaustive]
 pub struct Profile {
-    /// Its labels.
+    /// The broker's labels, such as its zone.
     pub labels: Labels,
     /// The application's metrics, by name.
     pub metrics: BTreeMap<String, Metric>,
@@ -40,13 +41,13 @@ pub struct Profile {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Metric {
-    /// The broker's capacity. Default: the average limit of the others. If no broker has a limit,
-    /// the average broker scores 50 points.
+    /// The broker's capacity. Default: the average limit of the brokers that report one. If no
+    /// broker has a limit, the average broker scores 50 points.
     pub limit: Option<f64>,
     /// The usage of the whole broker. Default: the sum of its bundles.
     pub usage: Option<f64>,
-    /// The amount of each bundle. If no broker lists any, bundles share the usage by their traffic
-    /// or, without traffic, equally.
+    /// Each bundle's contribution to the metric. If no broker lists any, bundles share the usage by
+    /// their traffic or, without traffic, equally.
     #[serde(deserialize_with = "deserialize_bundle_map")]
     pub bundles: BTreeMap<BundleId, f64>,
 }
@@ -72,12 +73,12 @@ pub struct Metric {
 pub struct LoadReport {
     /// The five resources, the traffic, and the bundles that the broker owns.
     pub load: BrokerLoad,
-    /// The rest.
+    /// The broker's labels, application metrics and move costs.
     pub profile: Profile,
 }
 
 impl Profile {
-    /// The cores of each bundle, if the broker measures them.
+    /// Returns the CPU usage of each bundle in cores, if the broker measures it.
     pub(crate) fn cpu_by_bundle(&self) -> Option<&Metric> {
         self.labels.get(CPU_METER_LABEL)?;
         self.metrics.get(MEASURED_METRIC)

@@ -3,18 +3,19 @@
 use crate::planner::{BrokerLoad, Mode, Resource, ResourceKind, Score};
 use serde::{Deserialize, Serialize};
 
-/// The factor for the percentage of each resource. A resource with the weight 0 does not count.
+/// The weights by which resource usage is multiplied to score a broker. The score is the highest
+/// weighted percentage, and a resource with the weight 0 does not count.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Weights {
-    /// For CPU usage. Default: 1.
+    /// The weight of CPU usage. Default: 1.
     pub cpu: f64,
-    /// For memory outside of the heap. Default: 0, since it does not follow load: brokers keep it
-    /// for later use, so that moving bundles away need not lower it.
+    /// The weight of memory outside of the heap. Default: 0, since it does not follow load: brokers
+    /// keep it for later use, so that moving bundles away need not lower it.
     pub direct_memory: f64,
-    /// For bandwidth from producers. Default: 1.
+    /// The weight of the incoming bandwidth from producers. Default: 1.
     pub bandwidth_in: f64,
-    /// For bandwidth to consumers. Default: 1.
+    /// The weight of the outgoing bandwidth to consumers. Default: 1.
     pub bandwidth_out: f64,
 }
 
@@ -40,7 +41,7 @@ impl Weights {
         ]
     }
 
-    /// Returns the resources that count, with their weights.
+    /// Returns the resources that have a positive weight, with their weights.
     pub(in crate::planner) fn counted(self) -> impl Iterator<Item = (ResourceKind, f64)> {
         let scored = self.scored().into_iter();
         scored.filter(|(_, weight)| *weight > 0.0)
@@ -97,7 +98,7 @@ fn fullest(
     score
 }
 
-/// Computes percents like the reference: 30 of 100 is 30.000002 %.
+/// Computes a percentage in single precision, as Apache Pulsar does: 30 of 100 is 30.000002 %.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the reference keeps percentages in single precision"

@@ -69,12 +69,12 @@ check_numbers!(SmootherConfig: history_ratio; weights);
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Smoother {
     config: SmootherConfig,
-    /// The usage and the bytes per second of the last report.
+    /// The smoothed usage and the smoothed bytes per second of the last report.
     before: Option<(f64, f64)>,
 }
 
 impl Smoother {
-    /// Starts without history: the first load is taken as it is.
+    /// Creates a smoother without history, which returns the first load unchanged.
     ///
     /// # Errors
     ///
@@ -127,8 +127,8 @@ impl Smoother {
     }
 }
 
-/// Returns the values that decide which bundle is busier, the most important first. Rounds them to
-/// whole steps, which gives an order of all bundles; bundles that differ little may be equal.
+/// Returns the sort key that ranks bundles by how busy they are, the most important value first.
+/// The values are rounded to whole steps, so bundles that differ little may compare equal.
 fn busyness(load: &BundleLoad) -> [i64; 4] {
     let traffic = &load.short_term;
     let sessions = load.topics as f64 + load.producers as f64 + load.consumers as f64;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 /// The expected effect of a plan, by the reported load.
 ///
-/// A score is that of the fullest resource, with the default [`Weights`]. How much CPU and memory a
-/// bundle takes along is unknown: one forecast lets them follow messages, the other one bytes, and
-/// the worse result counts.
+/// A score is that of the fullest resource, with the default [`Weights`]. A bundle's share of CPU
+/// and memory is unknown. One forecast assumes that it is proportional to messages, and another
+/// that it is proportional to bytes; the worse result counts.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Effect {
     /// The highest score before all moves, in points.
@@ -19,7 +19,8 @@ pub struct Effect {
     pub hottest_after: Option<f64>,
     /// The sum of the squares of all scores, before all moves.
     pub imbalance_before: f64,
-    /// The same after all moves; `None` if the plan leaves destinations open.
+    /// The expected sum of the squares of all scores, after all moves; `None` if the plan leaves
+    /// destinations open.
     pub imbalance_after: Option<f64>,
     /// The share of the cluster's messages that moves; 1.0 is all of them.
     pub messages_share: f64,

@@ -10,41 +10,41 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum BundleOutcome<'p> {
-    /// It moves.
+    /// The bundle moves to a destination that the strategy has chosen.
     Moves {
-        /// The move.
+        /// The planned move, with its source and destination.
         planned: &'p Move,
-        /// Why its owner sheds bundles; `None` if the plan does not say.
+        /// Why the bundle's owner sheds bundles; `None` if the plan does not say.
         because: Option<Cause<'p>>,
     },
-    /// It leaves its owner, and placement chooses the destination.
+    /// The bundle leaves its owner, and placement chooses the destination.
     Leaves {
-        /// The unload.
+        /// The planned unload, with the broker that the bundle leaves.
         planned: &'p Unload,
-        /// Why its owner sheds bundles; `None` if the plan does not say.
+        /// Why the bundle's owner sheds bundles; `None` if the plan does not say.
         because: Option<Cause<'p>>,
     },
-    /// It was considered, and a rule keeps it.
+    /// The strategy considered the bundle, but a rule keeps it on its broker.
     Kept {
-        /// The owner.
+        /// The broker that owns the bundle.
         owner: &'p BrokerId,
-        /// The rule.
+        /// Why the bundle stays on its owner.
         rule: &'p KeepReason,
     },
-    /// It was not considered, because its owner sheds nothing.
+    /// The bundle was not considered, because its owner sheds nothing.
     #[doc(alias = "OwnerShedsNothing")]
     OwnerGivesNothing {
-        /// The owner.
+        /// The broker that owns the bundle.
         owner: &'p BrokerId,
-        /// The rule that stopped the owner.
+        /// Why the owner sheds no bundles.
         rule: &'p StopReason,
     },
-    /// It stays, and the plan does not say why: `explain_bundles` is off.
+    /// The bundle stays, and the plan does not say why: `explain_bundles` is off.
     Unexplained {
-        /// The owner.
+        /// The broker that owns the bundle.
         owner: &'p BrokerId,
     },
-    /// No broker reports it.
+    /// No broker lists the bundle in its load report.
     Unknown,
 }
 
@@ -52,11 +52,11 @@ pub enum BundleOutcome<'p> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Cause<'p> {
-    /// Its load, compared with all brokers.
+    /// The broker met a condition for shedding, such as a load far above the cluster's average.
     Trigger(&'p Trigger),
-    /// Its load, compared with one other broker.
+    /// The broker is more loaded than the one that it was paired with.
     Pair(&'p PairVerdict),
-    /// A search for the best plan for the whole cluster.
+    /// A search over the whole cluster chose to move some of the broker's bundles.
     Search(&'p SearchVerdict),
 }
 

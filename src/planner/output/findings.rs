@@ -11,11 +11,13 @@ use std::fmt;
 pub struct Findings {
     /// The reported points of each broker, by the name of the resource or metric.
     pub scores: BTreeMap<BrokerId, BTreeMap<String, f64>>,
-    /// For each kind of failure to survive, the worst one after the plan.
+    /// The worst case after the planned moves, for each kind of failure that the cluster should
+    /// survive, such as the loss of a broker or a zone.
     pub headroom: Vec<Headroom>,
     /// The namespaces that break one of their placement rules even after the plan.
     pub misplaced: Vec<Namespace>,
-    /// Those of them whose `spread` had to yield, because it would overload a broker.
+    /// The misplaced namespaces whose `spread` rule was relaxed, because it would overload a
+    /// broker.
     pub yielded: Vec<Namespace>,
 }
 
@@ -27,16 +29,17 @@ pub struct Headroom {
     pub domain: String,
     /// The broker, or the value of the label, whose loss is the worst.
     pub lost: String,
-    /// The resource or metric that is the fullest then.
+    /// The resource or metric that would be most used after the failure.
     pub metric: String,
-    /// The points of the brokers that take over, if they share evenly; `None` if none is left.
+    /// The score in points of the brokers that take over, if they share evenly; `None` if none is
+    /// left.
     pub points: Option<f64>,
-    /// The points that they may reach.
+    /// The highest acceptable score of the remaining brokers, in points.
     pub limit: f64,
 }
 
 impl Headroom {
-    /// Whether the other brokers can take over.
+    /// Whether the remaining brokers can take over the lost load without exceeding the limit.
     #[must_use]
     pub fn has_room(&self) -> bool {
         self.points.is_some_and(|points| points <= self.limit)

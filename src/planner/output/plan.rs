@@ -1,4 +1,4 @@
-//! What should move, and the rule that keeps everything else.
+//! The plan of a round: which bundles should move, and why the others stay.
 
 use crate::ids::{BrokerId, BundleId};
 use crate::planner::{Hits, KeepReason, Measure, ResourceKind, StopReason, Traffic, Trigger};
@@ -16,9 +16,10 @@ pub struct Plan {
     /// Bundles that should leave their broker, in the order chosen; placement picks the
     /// destinations. Used by strategies that choose none.
     pub unloads: Vec<Unload>,
-    /// The verdict about each broker.
+    /// Each broker's score, and why the broker does or does not shed bundles.
     pub brokers: BTreeMap<BrokerId, BrokerVerdict>,
-    /// The verdict about each pair, the largest difference first.
+    /// The verdict about each pair of brokers that the strategy compared, the largest difference
+    /// first.
     pub pairs: Vec<PairVerdict>,
     /// The global planner's verdict about the whole cluster, if it searched.
     pub search: Option<SearchVerdict>,
@@ -27,11 +28,11 @@ pub struct Plan {
 /// A bundle that should move to a certain destination.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Move {
-    /// The bundle.
+    /// The bundle to move.
     pub bundle: BundleId,
-    /// The owner.
+    /// The broker that owns the bundle now.
     pub from: BrokerId,
-    /// The destination.
+    /// The broker that should receive the bundle.
     pub to: BrokerId,
     /// The traffic of the bundle. Serialized as its sums, `message_rate` and `throughput`.
     #[serde(flatten, serialize_with = "serialize_sums")]
@@ -45,9 +46,9 @@ pub struct Move {
 /// A bundle that should leave its broker; placement chooses the destination.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Unload {
-    /// The bundle.
+    /// The bundle to unload.
     pub bundle: BundleId,
-    /// The owner.
+    /// The broker that owns the bundle now.
     pub from: BrokerId,
     /// The traffic of the bundle. Serialized as its sums, `message_rate` and `throughput`.
     #[serde(flatten, serialize_with = "serialize_sums")]
@@ -59,82 +60,91 @@ pub struct Unload {
 pub struct Score {
     /// The weighted percentage of the fullest resource; more than 100 is possible.
     pub points: f64,
-    /// The resource with that percentage; `None` if all of them are zero.
+    /// The resource that determines the score. `None` if all usage is zero, or if the score comes
+    /// from a metric or a count of bundles.
     pub resource: Option<ResourceKind>,
     /// Resources without a valid report.
     pub unknown: Vec<ResourceKind>,
 }
 
-/// The verdict about one broker.
+/// What a round decided about one broker: its score, and why it does or does not shed bundles.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokerVerdict {
-    /// How loaded it is; `None` without any valid report.
+    /// How loaded the broker is; `None` without any valid report.
     pub score: Option<Score>,
-    /// The score with its history, in points, for strategies that decide by that.
+    /// The broker's score averaged over several rounds, in points, if the strategy decides by such
+    /// an average.
     pub smoothed: Option<f64>,
-    /// The number of bundles that it owns.
+    /// The number of bundles that the broker owns.
     pub bundles: usize,
-    /// The rule that stopped it from shedding bundles; `None` if a bundle moves away from it.
+    /// Why the broker sheds no bundles; `None` if it sheds at least one.
     pub stopped: Option<StopReason>,
-    /// Why bundles should leave it, for strategies that look at one broker at a time.
+    /// Why bundles should leave the broker, for strategies that look at one broker at a time.
     pub triggered: Option<Trigger>,
-    /// How much should leave it, for strategies that look at one broker at a time; `None` if the
-    /// strategy did not get that far.
+    /// How much traffic should leave the broker, for strategies that look at one broker at a time;
+    /// `None` if the strategy did not get that far.
     pub amount: Option<Amount>,
     /// The bundles that stay on a broker that should shed, in the order considered. Empty if
     /// `explain_bundles` is off.
     pub kept: Vec<(BundleId, KeepReason)>,
 }
 
-/// The verdict about a pair of brokers.
+/// What a round decided about a pair of brokers: how much and for how long their scores have
+/// differed, and how much traffic should move between them.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct PairVerdict {
-    /// The hotter broker.
+    /// The broker with the higher score.
     pub hot: BrokerId,
-    /// The colder broker; the hotter one again for a broker that is paired with itself.
+    /// The broker with the lower score. Equals `hot` if a broker is paired with itself.
     pub cold: BrokerId,
-    /// The difference of their scores in points, never negative.
+    /// The difference between the two brokers' scores in points, never negative.
     pub difference: f64,
-    /// Consecutive rounds over the low threshold, as far as they count for this pair.
+    /// For how many consecutive rounds the difference in score has reached the low threshold, and
+    /// how many are needed. Rounds with other partners can count too.
     #[serde(rename = "low_hits")]
     pub low: Hits,
-    /// Consecutive rounds over the high threshold, as far as they count for this pair.
+    /// For how many consecutive rounds the difference in score has reached the high threshold, and
+    /// how many are needed. Rounds with other partners can count too.
     #[serde(rename = "high_hits")]
     pub high: Hits,
-    /// How much should move; `None` if the strategy did not get that far.
+    /// How much traffic should move between the two brokers; `None` if the strategy did not get
+    /// that far.
     pub amount: Option<Amount>,
 }
 
 /// The verdict of a search over the whole cluster.
 ///
-/// The imbalance is the sum of the squares of all scores, by the forecast with the higher one.
+/// The imbalance is the sum of the squares of all scores. It is forecast both by messages and by
+/// bytes, and the higher result counts.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct SearchVerdict {
     /// The score of every broker if all were equally loaded, in points.
     pub level: f64,
-    /// The imbalance before all moves.
+    /// The imbalance (the sum of the squares of all scores) before any move.
     #[serde(rename = "imbalance_before")]
     pub potential_before: f64,
-    /// The expected imbalance after all moves.
+    /// The expected imbalance (the sum of the squares of all scores) after all moves.
     #[serde(rename = "imbalance_after")]
     pub potential_after: f64,
-    /// The expected imbalance after the moves of the avg strategy.
+    /// The expected imbalance if the moves of the `avg` strategy were made instead.
     #[serde(rename = "imbalance_after_avg")]
     pub potential_after_avg: f64,
     /// The share of the cluster's traffic that moves, averaged over messages and bytes; 1.0 is all
     /// of it.
     pub moved_share: f64,
-    /// The same share for the avg strategy.
+    /// The share of the cluster's traffic that the `avg` strategy would move; 1.0 is all of it.
     pub moved_share_avg: f64,
-    /// The sum of the squares of all points above the tolerance, before all moves.
+    /// The excess load before any move: the points by which each broker exceeds `level` plus the
+    /// tolerance, squared and added up.
     #[serde(skip)]
     pub excess_before: f64,
-    /// The same after all moves.
+    /// The excess load after all moves: the points by which each broker exceeds `level` plus the
+    /// tolerance, squared and added up.
     #[serde(skip)]
     pub excess_after: f64,
-    /// The number of brokers above the tolerance before all moves.
+    /// The number of brokers whose score exceeds `level` plus the tolerance, before any move.
     pub above_before: usize,
-    /// The number of brokers above the tolerance after all moves.
+    /// The number of brokers whose score exceeds `level` plus the tolerance, after all moves.
     pub above_after: usize,
     /// How many steps the search took.
     pub steps: u64,
@@ -143,16 +153,17 @@ pub struct SearchVerdict {
 /// How much traffic should leave a broker, and how much does.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Amount {
-    /// The unit of the two numbers.
+    /// Whether `wanted` and `reached` count messages or bytes.
     pub measure: Measure,
-    /// How much should move, per second.
+    /// The traffic that should move, in messages or bytes per second.
     pub wanted: f64,
-    /// How much the moves carry, per second.
+    /// The traffic of the bundles chosen to move, in messages or bytes per second.
     pub reached: f64,
 }
 
 impl Plan {
-    /// Returns the moves and then the unloads: bundle, source and destination.
+    /// Returns the moves and then the unloads, each as `(bundle, source, destination)`. An unload
+    /// has no destination.
     #[doc(hidden)]
     pub fn departures(&self) -> impl Iterator<Item = (&BundleId, &BrokerId, Option<&BrokerId>)> {
         let moves = self
@@ -168,7 +179,7 @@ impl Plan {
 }
 
 impl PairVerdict {
-    /// Whether the pair differed by enough for enough rounds.
+    /// Whether the two brokers' scores have differed enough, for enough rounds, to move bundles.
     #[must_use]
     pub const fn is_due(&self) -> bool {
         self.low.suffice() || self.high.suffice()

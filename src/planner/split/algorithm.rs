@@ -10,14 +10,14 @@ use std::fmt;
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum SplitAlgorithm {
-    /// In the middle of its keys: [`cut_in_the_middle`].
+    /// Cuts the bundle in the middle of its key range: [`cut_in_the_middle`].
     #[default]
     RangeEquallyDivide,
-    /// Into two parts with the same number of topics: [`cut_by_topic_count`].
+    /// Cuts the bundle into two parts with the same number of topics: [`cut_by_topic_count`].
     TopicCountEquallyDivide,
-    /// At the configured positions: [`cut_at_positions`].
+    /// Cuts the bundle at the configured positions: [`cut_at_positions`].
     SpecifiedPositionsDivide,
-    /// Into parts within the traffic limits of a bundle: [`cut_by_traffic`].
+    /// Cuts the bundle into parts that stay within the traffic limits: [`cut_by_traffic`].
     FlowOrQpsEquallyDivide,
 }
 
@@ -40,22 +40,22 @@ impl fmt::Display for SplitAlgorithm {
     }
 }
 
-/// One topic of a bundle.
+/// The key and traffic of one topic, for choosing where to cut its bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct TopicLoad {
-    /// Its key: [`key_of`](crate::ids::key_of) its name.
+    /// The topic's key, which [`key_of`](crate::ids::key_of) computes from its name.
     pub key: u32,
-    /// Its traffic.
+    /// The topic's messages and bytes per second.
     pub traffic: Traffic,
 }
 
-/// The limits for each part, for [`cut_by_traffic`].
+/// The traffic limits for each part of a split bundle, for [`cut_by_traffic`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PartLimits {
-    /// Messages per second, in and out together.
+    /// The maximum messages per second of a part, in and out together.
     pub messages: f64,
-    /// Bytes per second, in and out together.
+    /// The maximum bytes per second of a part, in and out together.
     pub bytes: f64,
     /// A bundle is cut only if it exceeds a limit by this many percent.
     pub difference_percent: f64,

@@ -31,7 +31,7 @@ pub(crate) const METRIC_SHARE_MAX: f64 = 0.5;
 /// The known topics of each bundle. Only some algorithms need them.
 pub type Topics = BTreeMap<BundleId, Vec<TopicLoad>>;
 
-/// What a round needs to know besides the load.
+/// What a round of split planning needs to know besides the load.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SplitContext {
     /// The known topics of each bundle.
@@ -46,13 +46,13 @@ pub struct SplitContext {
 /// A bundle that should be split.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Split {
-    /// The bundle.
+    /// The bundle to split.
     pub bundle: BundleId,
-    /// Its owner.
+    /// The broker that owns the bundle.
     pub broker: BrokerId,
-    /// Where to cut it.
+    /// The keys at which to cut the bundle.
     pub cuts: Cuts,
-    /// The limit that it exceeds.
+    /// The limit that the bundle exceeds.
     pub reason: SplitReason,
 }
 
@@ -61,7 +61,8 @@ pub struct Split {
 pub struct SplitPlan {
     /// The splits, most urgent first.
     pub splits: Vec<Split>,
-    /// The other bundles that are too big.
+    /// The bundles that are, or may be, too big but are not split in this round, each with the
+    /// reason.
     pub whole: BTreeMap<BundleId, NoSplitReason>,
 }
 
@@ -74,7 +75,7 @@ pub struct SplitStrategy {
     config: Config,
     /// The number of rounds in a row in which each bundle was too big.
     hits: BTreeMap<BundleId, u32>,
-    /// Whether the usage of resources counts too, which it does not in Apache Pulsar.
+    /// Whether a bundle can also be too big by its resource usage. Apache Pulsar has no such rule.
     pub(crate) considers_usage: bool,
     estimator: Estimator,
 }
@@ -102,7 +103,7 @@ impl SplitStrategy {
         })
     }
 
-    /// Plans one round, by the load of all brokers or of one.
+    /// Plans one round of splits. `load` may hold the reports of all brokers, or of only one.
     pub fn plan(&mut self, load: &ClusterLoad, context: &SplitContext) -> SplitPlan {
         self.plan_with(load, &Profiles::new(), context)
     }
@@ -156,7 +157,8 @@ impl SplitStrategy {
         plan
     }
 
-    /// Counts the rounds of bundles that are too big, and returns those with enough rounds.
+    /// Counts for how many consecutive rounds each bundle has been too big, and returns those that
+    /// are ready to split. Records in `whole` why the others are not.
     fn candidates<'a>(
         &mut self,
         load: &'a ClusterLoad,
@@ -249,7 +251,7 @@ impl SplitStrategy {
     ///
     /// # Errors
     ///
-    /// The reason why it stays whole.
+    /// [`NoSplitReason`] if the namespace has too many bundles, or there is no key to cut at.
     pub fn cut(
         &self,
         bundle: &BundleId,

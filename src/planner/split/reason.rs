@@ -1,61 +1,61 @@
 //! Why a bundle is split, and why one that is too big is not.
 
-/// The limit that a bundle exceeds: the first one, in this order.
+/// Why a bundle should be split. If it exceeds several limits, the first variant applies.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SplitReason {
-    /// Too many topics.
+    /// The bundle has too many topics.
     #[error("{topics} topics, over {max}")]
     Topics {
-        /// The number of its topics.
+        /// The number of topics in the bundle.
         topics: u64,
-        /// The limit.
+        /// The maximum number of topics in a bundle.
         max: u64,
     },
-    /// Too many producers and consumers.
+    /// The bundle has too many producers and consumers.
     #[error("{sessions} producers and consumers, over {max}")]
     Sessions {
-        /// The number of its producers and consumers.
+        /// The number of the bundle's producers and consumers.
         sessions: u64,
-        /// The limit.
+        /// The maximum number of producers and consumers of a bundle.
         max: u64,
     },
-    /// Too many messages per second.
+    /// The bundle has too many messages per second.
     #[error("{rate:.1} msg/s, over {max}")]
     MessageRate {
-        /// Its messages per second.
+        /// The bundle's messages per second, in and out together.
         rate: f64,
-        /// The limit.
+        /// The maximum messages per second of a bundle.
         max: f64,
     },
-    /// Too many bytes per second.
+    /// The bundle has too many bytes per second.
     #[error("{bytes:.1} B/s, over {max}")]
     Bandwidth {
-        /// Its bytes per second.
+        /// The bundle's bytes per second, in and out together.
         bytes: f64,
-        /// The limit.
+        /// The maximum bytes per second of a bundle.
         max: f64,
     },
-    /// More than half of its broker's limit of one of the application's metrics.
+    /// The bundle uses more than half of its broker's limit for an application metric.
     #[error("{amount:.1} of an application metric, over {max}, half of its broker's limit")]
     Metric {
-        /// Its amount.
+        /// The bundle's contribution to the metric, in the metric's unit.
         amount: f64,
-        /// The limit.
+        /// Half of the broker's limit, in the metric's unit.
         max: f64,
     },
-    /// More of a resource than any broker should spend on one bundle.
+    /// The bundle uses more of a resource than any broker should spend on one bundle.
     #[error("{points:.1} % of a broker's CPU or bandwidth, over {max:.1} %")]
     Usage {
-        /// Its points on the largest broker.
+        /// The percentage of the resource that the bundle would use on the largest broker.
         points: f64,
-        /// The limit.
+        /// The maximum percentage of a broker's resource that one bundle may use.
         max: f64,
     },
 }
 
 impl SplitReason {
-    /// Returns the value divided by the limit.
+    /// Returns the factor by which the bundle exceeds the limit.
     #[must_use]
     pub fn excess(&self) -> f64 {
         match *self {
@@ -89,32 +89,32 @@ impl SplitReason {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoSplitReason {
-    /// Its reported load is invalid.
+    /// The bundle's reported load is invalid.
     #[doc(alias = "InvalidTraffic")]
     #[error("its reported traffic is invalid")]
     UnsoundTraffic,
-    /// Its report counts fewer than two [`topics`](crate::planner::BundleLoad::topics), as it does
-    /// by default, or all of them have one key.
+    /// The bundle's report counts fewer than two [`topics`](crate::planner::BundleLoad::topics), as
+    /// it does by default, or all of them have one key.
     #[error("its report has no count of topics, or all its topics have one key")]
     OneTopic,
-    /// It is being split, or overlaps a bundle that is.
+    /// The bundle is already being split, or overlaps a bundle that is.
     #[error("it is being split, or overlaps a bundle that is")]
     Splitting,
-    /// It was not too big for enough rounds.
+    /// The bundle has not been too big for enough consecutive rounds.
     #[error("too big for {hits} rounds; more than {needed} are needed")]
     Hits {
-        /// The rounds in a row in which it was too big.
+        /// The number of consecutive rounds in which the bundle was too big.
         hits: u32,
-        /// It is split after more than this many rounds.
+        /// The bundle is split after more than this many rounds.
         needed: u32,
     },
     /// The round already makes as many splits as allowed.
     #[error("the round has reached its split limit")]
     RoundFull,
-    /// Its namespace has as many bundles as allowed.
+    /// The bundle's namespace has as many bundles as allowed.
     #[error("its namespace has reached the limit of {max} bundles")]
     NamespaceFull {
-        /// That number of bundles.
+        /// The maximum number of bundles in a namespace.
         max: usize,
     },
     /// There is no key to cut at: the range is too narrow, the keys of its topics are unknown, its

@@ -13,8 +13,8 @@ const POINTS_MAX: f64 = 100.0 * METRIC_SHARE_MAX;
 /// what a merge can produce, so that splits and merges do not undo each other.
 const POINTS_MIN: f64 = POINTS_MAX / 2.0;
 
-/// Returns the bundles that exceed the share of even the largest broker. Usage is attributed to
-/// bundles as for balancing.
+/// Returns the bundles that alone use more of a resource than even the largest broker's fair share.
+/// Usage is attributed to bundles as for balancing.
 pub(super) fn oversized(
     load: &ClusterLoad,
     profiles: &Profiles,
@@ -34,7 +34,7 @@ pub(super) fn oversized(
                     .amount(report, bundle, Some(&traffic))
                     .unwrap_or(0.0)
             };
-            // Its messages may be cheaper than those of the other brokers.
+            // This broker's messages may be cheaper than those of the other brokers.
             let inferred: f64 = report.load.bundles.iter().map(amount_of).sum();
             let used_share = (usage / inferred).min(1.0);
             for (bundle, reported) in &report.load.bundles {
@@ -52,8 +52,9 @@ pub(super) fn oversized(
     oversized
 }
 
-/// Returns the even level, within the two limits. An owner has only its own report, which says
-/// nothing about that level.
+/// Returns the score above which a single bundle is too big: the cluster's average utilization,
+/// clamped to between [`POINTS_MIN`] and [`POINTS_MAX`]. A single report, as an owner has, says
+/// nothing about that average, so the result is then the maximum.
 fn points_max(reports: &[Report<'_>], dimension: &Dimension) -> f64 {
     if reports.len() < 2 {
         return POINTS_MAX;

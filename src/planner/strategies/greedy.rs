@@ -17,21 +17,22 @@ const MINUTE: Duration = Duration::from_secs(60);
 /// How many bundles are compared on each side of the best size.
 const CANDIDATES_PER_SIDE: usize = 32;
 
-/// The settings of the greedy strategy. The defaults are those of the original.
+/// The settings of the greedy strategy. The defaults are those of Uber's shard manager.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// A broker above this multiple of the mean sheds. Default: 1.15.
+    /// A broker sheds bundles if its score is above this multiple of the mean. Default: 1.15.
     pub upper_band: f64,
-    /// A broker below this multiple of the mean receives. Default: 0.9.
+    /// A broker receives bundles if its score is below this multiple of the mean. Default: 0.9.
     pub lower_band: f64,
-    /// If the hottest reaches this multiple of the mean, the coldest receives in any case.
-    /// Default: 1.3.
+    /// If the highest score reaches this multiple of the mean, the least loaded broker receives
+    /// bundles even if it is above `lower_band`. Default: 1.3.
     pub severe_ratio: f64,
     /// The share of all bundles that moves in a round at most, rounded up. Default: 0.01.
     pub moves_ratio_max: f64,
-    /// The cool-down of a moved bundle, which overrides the balancer's. Default: 60 s.
+    /// How long a bundle must stay after a move. This overrides the balancer's setting. Default: 60
+    /// s.
     #[serde(with = "seconds")]
     pub cool_down: Duration,
     /// The time constant with which loads are smoothed. Default: 60 s.
@@ -54,8 +55,9 @@ impl Default for Config {
 
 check_numbers!(Config: upper_band, lower_band, severe_ratio, moves_ratio_max);
 
-/// Moves the bundle that gains most from a broker above a band around the mean to the coldest
-/// broker, a few in each round. It serves as a baseline, and does not explain individual bundles.
+/// A strategy that moves a few bundles per round from brokers well above the mean load to the least
+/// loaded broker. Each move takes the bundle that improves the balance most. It serves as a
+/// baseline, and does not explain individual bundles.
 #[derive(Clone, Debug, Default)]
 pub struct GreedyShedder {
     config: Config,

@@ -20,17 +20,18 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct ModularLeader {
     /// Whether only the brokers with the fewest bundles of a namespace are destinations.
     pub distributes_evenly: bool,
-    /// The score above which a destination is chosen again, among all allowed brokers.
+    /// The score, in points, above which the leader rejects its first choice of destination, and
+    /// chooses again among all allowed brokers.
     pub overloaded_points: f64,
 }
 
-/// A strategy under a leader.
+/// A strategy whose plans are filtered and redirected by a [`ModularLeader`].
 #[derive(Debug)]
 struct ModularShedder {
     leader: ModularLeader,
     shedder: Box<dyn Shedder>,
     weights: Weights,
-    /// Replaces the strategy's destinations.
+    /// The placement that overrides the strategy's destinations, if there is one.
     placement: Option<Shared>,
 }
 
@@ -41,13 +42,13 @@ struct Review<'a> {
     weights: Weights,
     placement: Option<Shared>,
     legality: Legality<'a>,
-    /// The bundles of each namespace on each broker. The leader counts them from the reports, so
-    /// the moves of the same round change nothing.
+    /// The number of bundles of each namespace on each broker. The leader counts them from the
+    /// reports, so the moves of the same round change nothing.
     counts: BTreeMap<(&'a Namespace, &'a BrokerId), usize>,
 }
 
 impl Default for ModularLeader {
-    /// The defaults of Apache Pulsar 5.0.
+    /// Returns the defaults of Apache Pulsar 5.0.
     fn default() -> Self {
         Self {
             distributes_evenly: false,
@@ -57,7 +58,8 @@ impl Default for ModularLeader {
 }
 
 impl ModularLeader {
-    /// Whether these are the settings of a strategy of this load manager, in reference mode.
+    /// Whether `settings` select a strategy of Pulsar's modular load manager (`avg`, `threshold`,
+    /// `overload` or `uniform`) in reference mode.
     #[must_use]
     pub fn leads(settings: &Settings) -> bool {
         let is_modular = matches!(
@@ -92,8 +94,8 @@ impl ModularLeader {
         Ok(result)
     }
 
-    /// Builds a strategy whose plans pass the leader. With a placement other than that of `avg`,
-    /// the leader chooses all destinations by it.
+    /// Builds a strategy whose plans this leader filters and redirects. With a placement other than
+    /// that of `avg`, the leader chooses all destinations by it.
     ///
     /// # Errors
     ///
@@ -140,7 +142,8 @@ impl ModularLeader {
     }
 }
 
-/// Pulsar has no pins and no drains, so the strategy obeys those as it does without a leader.
+/// Returns the constraints that the strategy itself obeys: pinned bundles and drained brokers,
+/// which Pulsar does not have. The leader applies the others afterwards.
 fn visible_to_strategy(constraints: &Constraints) -> Constraints {
     Constraints {
         drained: constraints.drained.clone(),
@@ -200,7 +203,8 @@ impl<'a> Review<'a> {
         }
     }
 
-    /// Skips and redirects the bundles of a plan.
+    /// Removes the bundles that the leader would skip from `plan`, and changes the destinations
+    /// that it would change.
     fn apply(mut self, plan: &mut Plan) {
         let planned = std::mem::take(&mut plan.moves);
         let moves = planned.iter().map(|planned| {
@@ -271,7 +275,8 @@ impl<'a> Review<'a> {
         Err(KeepReason::NoLegalDestination { barred })
     }
 
-    /// Whether the owner is a candidate for its own bundle: isolation may have changed since.
+    /// Whether the owner is a candidate for its own bundle. The namespace's list of allowed brokers
+    /// may have changed since the bundle was assigned.
     fn may_stay(&self, bundle: &BundleId, owner: &BrokerId) -> bool {
         let listed = self.legality.listed(bundle.namespace());
         listed.is_none_or(|mut listed| listed.any(|broker| broker == owner))

@@ -41,8 +41,8 @@ pub enum Strategy {
 }
 
 impl Strategy {
-    /// The strategies that use the five resources alone, the default one first. [`all`](Self::all)
-    /// has the others too.
+    /// The strategies that are based on resource usage and traffic, the default one first.
+    /// [`all`](Self::all) also returns `Payback` and `Greedy`.
     pub const ALL: [Self; 6] = [
         Self::Avg,
         Self::Threshold,

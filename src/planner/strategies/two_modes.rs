@@ -18,7 +18,7 @@ macro_rules! with_settings {
                 })
             }
 
-            /// Returns the settings.
+            /// Returns the strategy's settings.
             #[must_use]
             pub const fn config(&self) -> &Config {
                 &self.config

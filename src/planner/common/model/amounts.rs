@@ -15,20 +15,24 @@ const IDLE_SHARE: f64 = 0.2;
 /// An idle bundle has at most this share of the average load, so an even load has none.
 const IDLE_RATIO: f64 = 0.5;
 
-/// Fewer light bundles do no harm on one broker, so they go by load.
+/// With fewer than this many light bundles, none counts as idle. So few do no harm on one broker,
+/// and are placed by their load.
 const IDLE_COUNT_MIN: usize = 10;
 
-/// What the reports say about a bundle. Of several dimensions, the greatest result applies.
+/// Whether a bundle is idle or busy. A bundle that is busy in any resource or metric counts as
+/// busy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::planner) enum Activity {
     #[default]
     Unknown,
-    /// What the manual calls idle. Unlike `KeepReason::Idle`, it may have some traffic.
+    /// The bundle has so little load that it is spread by count. The manual calls it idle, but
+    /// unlike with `KeepReason::Idle`, it may have some traffic.
     Light,
     Busy,
 }
 
-/// A row for each bundle, with its amount in each dimension. An unknown amount is not a number.
+/// A table of loads, with a row for each bundle and a column for each [`Dimension`]. An unknown
+/// load is NaN.
 #[derive(Debug, Default)]
 pub(in crate::planner) struct Amounts {
     values: Vec<f64>,
@@ -36,7 +40,7 @@ pub(in crate::planner) struct Amounts {
 }
 
 impl Amounts {
-    /// The reported amounts, in the order of the reports and their bundles.
+    /// Builds the table of reported loads, in the order of the reports and their bundles.
     pub(in crate::planner) fn reported(reports: &[Report<'_>], dimensions: &[Dimension]) -> Self {
         let width = dimensions.len();
         let rows: usize = reports.iter().map(|report| report.load.bundles.len()).sum();
@@ -60,7 +64,7 @@ impl Amounts {
         Self { values, width }
     }
 
-    /// The lasting amounts, in the order of the nodes and their bundles.
+    /// Builds the table of estimated sustained loads, in the order of the nodes and their bundles.
     pub(super) fn lasting(nodes: &[Node<'_>], width: usize) -> Self {
         let levels = nodes.iter().flat_map(|node| node.levels);
         let values = levels.map(|it| if it.is_known() { it.value() } else { f64::NAN });
@@ -89,7 +93,7 @@ impl Amounts {
         (0..self.width).map(sum).collect()
     }
 
-    /// Returns the activity of each row.
+    /// Classifies each bundle as idle, busy or unknown, in the order of the rows.
     pub(in crate::planner) fn activities(&self, dimensions: &[Dimension]) -> Vec<Activity> {
         let mut activities = vec![Activity::Unknown; self.rows().len()];
         for (index, dimension) in dimensions.iter().enumerate() {
@@ -125,7 +129,8 @@ impl Amounts {
     }
 }
 
-/// Returns the load from which one of these bundles is busy. Equal loads are treated alike.
+/// Returns the smallest load at which a bundle counts as busy, given the loads of all bundles.
+/// Equal loads are treated alike.
 fn busy_threshold(loads: impl Iterator<Item = f64> + Clone) -> f64 {
     let (count, total) = count_and_sum(loads.clone());
     let load_max = IDLE_RATIO * total / count as f64;

@@ -4,8 +4,8 @@ use super::level::{Level, Smoothing};
 use crate::clock::Tick;
 use crate::planner::Traffic;
 
-/// The moving average of the shared estimate, without its detection of steps. That needs the hit
-/// counts of a strategy to tell a step from a burst.
+/// A moving average of one bundle's traffic. Unlike the strategies' estimator, it does not restart
+/// at a sudden change, because only a strategy's hit counts can tell such a change from a burst.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AverageTraffic {
     messages: Level,
@@ -22,7 +22,8 @@ impl AverageTraffic {
         }
     }
 
-    /// Adds a sample, unless an earlier round has seen it already. Time counts `speedup` times.
+    /// Adds a sample, unless an earlier round has seen it already. The time since the previous
+    /// sample is multiplied by `speedup`.
     pub(crate) fn record(&mut self, measured_at: Tick, sample: Traffic, speedup: u32) {
         if measured_at <= self.measured_at {
             return;

@@ -9,12 +9,13 @@ const BURST_POINTS: f64 = 9.0;
 /// For about how many seconds a burst is expected to recur.
 pub(in crate::planner) const BURST_MEMORY: f64 = 8.0 * 3600.0;
 
-/// The lasting background of a broker in one dimension, and its bursts.
+/// A broker's *background* in one resource or metric: the usage that its bundles do not explain.
+/// Tracks both the sustained part and the bursts.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Background {
     level: Level,
     pub(super) noise: Noise,
-    /// The height of the current burst.
+    /// How far the current burst has risen above the sustained usage; 0 outside a burst.
     burst: f64,
     /// The typical height of past bursts.
     bursts: f64,
@@ -29,7 +30,8 @@ impl Background {
         self.level.value()
     }
 
-    /// Returns the usual height of its bursts. A much higher one counts at once.
+    /// Returns the typical height of the background's bursts, or that of the current burst if it is
+    /// more than twice as high.
     pub(super) fn burst_height(&self) -> f64 {
         if self.bursts < self.burst / 2.0 {
             self.burst
@@ -38,7 +40,7 @@ impl Background {
         }
     }
 
-    /// Records a sample of a broker with `slope` points per unit.
+    /// Records a sample of the background usage. `slope` is the broker's points per unit of usage.
     pub(super) fn observe(&mut self, sample: f64, slope: f64, smoothing: Smoothing) {
         if !self.level.is_known() {
             self.level = Level::new(sample);

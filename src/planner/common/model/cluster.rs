@@ -15,22 +15,24 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// The cluster after the moves so far.
+/// A model of the cluster's sustained load, on which a strategy makes and undoes moves.
 #[derive(Debug)]
 pub(in crate::planner) struct Model<'a> {
     dimensions: Vec<Dimension>,
-    /// The brokers with a valid report that are not being drained, by name.
+    /// The brokers with a valid report that are not being drained, sorted by name.
     pub(in crate::planner) nodes: Vec<Node<'a>>,
-    /// Those that may shed and receive, by the bits of their scores.
+    /// The brokers that may shed and receive, as `(bits of the score, index in nodes)`, lowest
+    /// score first.
     order: BTreeSet<(u64, usize)>,
     legality: Legality<'a>,
     /// The moves so far.
     pub(in crate::planner) steps: Vec<Step<'a>>,
-    /// Their bundles. Used for lookups only.
+    /// The bundles that the plan moves so far. Used for lookups only.
     moving: IdMap<&'a BundleId, ()>,
-    /// The [movable](Self::movable) bundles of the nodes that were asked for them.
+    /// A cache of each broker's [movable](Self::movable) bundles, by index in `nodes`.
     movable: BTreeMap<usize, Rc<Vec<Item<'a>>>>,
-    /// Computed when the first move passes the other checks. Most rounds have none.
+    /// Where the idle bundles are. Computed lazily when a move first passes the other checks, which
+    /// in most rounds none does.
     idle: OnceCell<IdleSpread<'a>>,
     /// The score that no broker should exceed.
     limit_points: f64,
@@ -38,7 +40,7 @@ pub(in crate::planner) struct Model<'a> {
     pub(in crate::planner) plan: Plan,
 }
 
-/// The move of a bundle, by the indexes of two nodes.
+/// The move of one bundle. `from` and `to` are indexes into [`Model::nodes`].
 #[derive(Clone, Copy, Debug)]
 pub(in crate::planner) struct Step<'a> {
     pub(in crate::planner) item: Item<'a>,
@@ -47,7 +49,7 @@ pub(in crate::planner) struct Step<'a> {
 }
 
 impl<'a> Model<'a> {
-    /// Starts without moves.
+    /// Creates a model of the cluster before any move.
     pub(super) fn new(
         (load, constraints, budget): (&'a ClusterLoad, &'a Constraints, &Budget),
         dimensions: Vec<Dimension>,
@@ -112,7 +114,8 @@ impl<'a> Model<'a> {
         }
     }
 
-    /// Reserves headroom. `room` maps the height of background bursts to the points to reserve.
+    /// Reserves headroom on each broker for bursts of usage that its bundles do not cause. `room`
+    /// maps the height of those bursts to the points to reserve.
     pub(in crate::planner) fn reserve(&mut self, room: impl Fn(f64) -> f64) {
         for gauge in self.nodes.iter_mut().flat_map(|node| &mut node.gauges) {
             gauge.reserve = room(gauge.burst_height * gauge.slope) / gauge.slope;
@@ -130,7 +133,8 @@ impl<'a> Model<'a> {
         self.nodes.get(index).expect("indexes come from this model")
     }
 
-    /// Returns the nodes that may shed and receive, coldest first; ties are broken by name.
+    /// Returns the indexes of the brokers that may shed and receive, coldest first; ties are broken
+    /// by name.
     pub(in crate::planner) fn coldest_first(&self) -> impl DoubleEndedIterator<Item = usize> {
         self.order.iter().map(|(_, index)| *index)
     }
@@ -186,7 +190,8 @@ impl<'a> Model<'a> {
             .position(|dimension| dimension.name == name)
     }
 
-    /// Returns the bundles that are in a burst, each with its rise in one dimension.
+    /// Returns the bundles that are in a burst, each with the amount by which it exceeds its
+    /// sustained load in the dimension at `index`.
     pub(in crate::planner) fn rises(
         &self,
         index: usize,
@@ -214,7 +219,8 @@ impl<'a> Model<'a> {
         self.level_of(|_| None)
     }
 
-    /// The same if some brokers keep an amount, and take no more.
+    /// Returns the score that the brokers would have under even load, leaving out those for which
+    /// `keeps` returns an amount. Each of those keeps that amount, and the others share the rest.
     pub(in crate::planner) fn level_of(&self, keeps: impl Fn(&Gauge) -> Option<f64>) -> f64 {
         let level_in = |dimension: usize| {
             let gauges = || {
@@ -248,7 +254,7 @@ impl<'a> Model<'a> {
         self.nodes.iter().map(points_of).collect()
     }
 
-    /// Returns the trigger of a node above the level.
+    /// Returns a [`Trigger::Hotter`] that explains why the broker at `index` sheds.
     pub(in crate::planner) fn hotter(&self, index: usize, level: f64) -> Trigger {
         let node = self.node(index);
         let metric = self.name(node.fullest());
@@ -311,7 +317,8 @@ impl<'a> Model<'a> {
         idle.check(step.item.bundle, self.brokers_of(step), headroom)
     }
 
-    /// The same for a gain during a burst, in which the bundle rises by `rise` in one dimension.
+    /// Whether a move is worth making for its gain during a burst, in which the bundle's load in
+    /// `dimension` rises by `rise`.
     pub(in crate::planner) fn is_worth_in_burst(
         &self,
         step: &Step<'a>,
@@ -328,7 +335,9 @@ impl<'a> Model<'a> {
             })
     }
 
-    /// Returns the size of a bundle in one dimension, with `rise` added to its lasting load.
+    /// Returns a bundle's load in the dimension at `index`, relative to its broker's average
+    /// bundle. `rise` is added to its sustained load. Returns `None` if the load is unknown or the
+    /// average is 0.
     fn relative_size(
         &self,
         node: &Node<'a>,
@@ -415,13 +424,14 @@ impl<'a> Model<'a> {
         Some(step)
     }
 
-    /// Returns the verdict about a node, to extend it.
+    /// Returns the plan's verdict about the broker at `index`.
     pub(in crate::planner) fn verdict(&mut self, index: usize) -> &mut BrokerVerdict {
         let broker = self.node(index).report.id.clone();
         self.plan.brokers.entry(broker).or_default()
     }
 
-    /// Applies a move to both nodes: forward with 1, backward with -1.
+    /// Updates the load and the move budget of both brokers. `direction` is 1 to make the move, or
+    /// -1 to undo it.
     fn shift(&mut self, step: &Step<'a>, direction: i8) {
         let (from, to) = self.brokers_of(step);
         if let Some(idle) = self.idle.get_mut() {

@@ -14,7 +14,7 @@ const METRICS_MAX: usize = 32;
 /// The points of the average broker in a dimension without limits.
 const AVERAGE_POINTS: f64 = 50.0;
 
-/// Larger values are invalid. Sums of smaller ones stay finite in single precision.
+/// The largest valid value in a report. Sums of values up to it stay finite in single precision.
 pub(super) const AMOUNT_MAX: f64 = 1e30;
 
 /// The report of one broker.
@@ -23,17 +23,19 @@ pub(in crate::planner) struct Report<'a> {
     pub(in crate::planner) id: &'a BrokerId,
     pub(in crate::planner) load: &'a BrokerLoad,
     pub(in crate::planner) profile: Option<&'a Profile>,
-    /// The parts of its CPU usage, if it measures them. They replace the guess from traffic.
+    /// The CPU usage of each bundle, if the broker measures it. It replaces the estimate from
+    /// traffic.
     pub(in crate::planner) cpu_by_bundle: Option<&'a Metric>,
 }
 
-/// One number to balance by.
+/// One quantity to balance by: a resource, an application metric, a traffic rate, or the number of
+/// bundles.
 #[derive(Clone, Debug)]
 pub(in crate::planner) struct Dimension {
     pub(in crate::planner) name: String,
     source: Source,
     weight: f64,
-    /// The limit of a broker that reports none.
+    /// The capacity that is assumed for a broker that reports none.
     limit: f64,
     /// Whether any broker reports a limit. Without one, points only compare the brokers.
     pub(in crate::planner) has_limit: bool,
@@ -72,12 +74,13 @@ impl Rate {
     }
 }
 
-/// The usage for each message, byte in, byte out, and bundle.
+/// The estimated usage per message, per incoming byte, per outgoing byte and per bundle, in that
+/// order.
 #[derive(Clone, Copy, Debug)]
 struct Rates([f64; 4]);
 
 impl<'a> Report<'a> {
-    /// Returns the reports of all brokers, by name.
+    /// Returns the reports of all brokers, sorted by name.
     pub(in crate::planner) fn all(load: &'a ClusterLoad, profiles: &'a Profiles) -> Vec<Self> {
         let report = |(id, load)| {
             let profile = profiles.get(id).map(|profile| &**profile);
@@ -97,13 +100,14 @@ impl<'a> Report<'a> {
         self.profile?.labels.get(key).map(String::as_str)
     }
 
-    /// Whether a metric is a number of its own, and does not just divide the CPU usage.
+    /// Whether the metric `name` is an independent quantity, rather than the breakdown of the CPU
+    /// usage by bundle.
     fn is_own_metric(&self, name: &str) -> bool {
         self.cpu_by_bundle.is_none() || name != MEASURED_METRIC
     }
 
-    /// Whether it has enough data to be used. A broker that owns bundles and reports none of the
-    /// metrics of the others would seem empty.
+    /// Whether the report has enough data to score its broker. A broker that owns bundles and
+    /// reports none of the metrics of the others would seem empty.
     pub(in crate::planner) fn is_usable(&self, dimensions: &[Dimension]) -> bool {
         let is_known = |dimension: &Dimension| dimension.usage(self).is_some();
         let metrics = || {
@@ -129,7 +133,8 @@ impl<'a> Report<'a> {
 }
 
 impl Dimension {
-    /// Returns all that brokers report and that has a weight; without any, the count of bundles.
+    /// Returns a dimension for each reported resource and metric that has a positive weight. If
+    /// there is none, the number of bundles is the only dimension.
     pub(in crate::planner) fn all(
         reports: &[Report<'_>],
         weights: Weights,
@@ -156,14 +161,15 @@ impl Dimension {
         all
     }
 
-    /// Returns the CPU usage, if any broker measures it by bundle.
+    /// Returns the dimension of CPU usage, if any broker measures it by bundle.
     pub(in crate::planner) fn measured_cpu(reports: &[Report<'_>]) -> Option<Self> {
         reports.iter().find_map(|report| report.cpu_by_bundle)?;
         let kind = ResourceKind::Cpu;
         Self::new((kind.to_string(), Source::Resource(kind), 1.0), reports)
     }
 
-    /// Returns the four rates of traffic. They are estimated, but add nothing to a score.
+    /// Returns a dimension for each traffic rate: messages in and out, and bytes in and out. The
+    /// estimator tracks them, but they add nothing to a score.
     pub(super) fn of_traffic() -> [Self; 4] {
         [
             Rate::MessagesIn,
@@ -204,6 +210,7 @@ impl Dimension {
         reports.iter().map(|it| size(it).unwrap_or(1.0)).collect()
     }
 
+    /// Creates a dimension, and derives its default limit and its cost per bundle from the reports.
     /// Returns `None` if no broker reports it.
     fn new((name, source, weight): (String, Source, f64), reports: &[Report<'_>]) -> Option<Self> {
         let mut new = Self {
@@ -240,7 +247,7 @@ impl Dimension {
         Some(new)
     }
 
-    /// Returns the resource, if it is one of the five.
+    /// Returns the resource that this dimension measures; `None` for a metric, a count or traffic.
     pub(in crate::planner) const fn resource(&self) -> Option<ResourceKind> {
         match self.source {
             Source::Resource(kind) => Some(kind),
@@ -248,12 +255,12 @@ impl Dimension {
         }
     }
 
-    /// Whether it is a metric of the application.
+    /// Whether this dimension is a metric of the application.
     pub(in crate::planner) fn is_metric(&self) -> bool {
         self.source == Source::Metric
     }
 
-    /// Whether the amounts of bundles are inferred, not reported.
+    /// Whether the load of each bundle is inferred from its broker's usage, rather than reported.
     pub(in crate::planner) const fn is_inferred(&self) -> bool {
         self.rates.is_some()
     }
@@ -263,7 +270,7 @@ impl Dimension {
         self.rates.is_some_and(|Rates([.., each])| each > 0.0)
     }
 
-    /// Returns what a broker uses; `None` without a usable number.
+    /// Returns a broker's usage in this dimension; `None` if it is missing or invalid.
     pub(in crate::planner) fn usage(&self, report: &Report<'_>) -> Option<f64> {
         match self.source {
             Source::Resource(kind) => {
@@ -286,18 +293,19 @@ impl Dimension {
         }
     }
 
-    /// Returns a broker's points per unit.
+    /// Returns how many points one unit of usage adds to a broker's score.
     pub(in crate::planner) fn slope(&self, report: &Report<'_>) -> f64 {
         self.weight * 100.0 / self.limit_of(report).unwrap_or(self.limit)
     }
 
-    /// Returns the points per unit of a broker of average size.
+    /// Returns how many points one unit of usage adds to the score of a broker of average capacity.
     pub(in crate::planner) fn average_slope(&self) -> f64 {
         self.weight * 100.0 / self.limit
     }
 
-    /// Returns the amount of a bundle; `None` without a usable number.
-    // Inlined into a loop over bundles, it chooses its case only once.
+    /// Returns a bundle's reported or inferred load in this dimension; `None` if it is missing or
+    /// invalid.
+    // Inlining into a loop over bundles lets the compiler move the branches out of the loop.
     #[inline(always)]
     pub(in crate::planner) fn amount(
         &self,
@@ -332,7 +340,8 @@ impl Dimension {
         metric.filter(|_| report.is_own_metric(&self.name))
     }
 
-    /// Returns the amounts of a broker's bundles, if this is the CPU and it measures them.
+    /// Returns the CPU usage of each of a broker's bundles, if this is the CPU dimension and the
+    /// broker measures it.
     pub(in crate::planner) fn measured<'a>(&self, report: &Report<'a>) -> Option<&'a Metric> {
         let is_cpu = self.source == Source::Resource(ResourceKind::Cpu);
         report.cpu_by_bundle.filter(|_| is_cpu)
@@ -340,8 +349,9 @@ impl Dimension {
 }
 
 impl Rates {
-    /// Finds the rates of the median broker, so that other programs on a few machines do not count.
-    /// Bandwidth follows its bytes, everything else messages and bytes in equal parts.
+    /// Estimates the usage per unit of traffic from the median broker, so that other programs on a
+    /// few machines do not count. Bandwidth is attributed to bytes in its direction, and everything
+    /// else to messages and bytes in equal parts.
     fn fit(source: Source, usages: &[(&Report<'_>, f64)]) -> Self {
         let traffics: Vec<_> = usages.iter().map(|(report, _)| report.traffic()).collect();
         let all: Traffic = traffics.iter().copied().sum();

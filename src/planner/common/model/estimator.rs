@@ -13,16 +13,18 @@ use crate::planner::input::score;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How far the hottest or coldest of one set of reports may be off, in standard deviations.
+/// The assumed error of the highest or lowest score when only one set of reports is known, in
+/// standard deviations of the noise.
 const SINGLE_REPORT_ERROR: f64 = 2.0;
 
-/// The lasting load of all bundles and brokers. The history of a bundle moves with it.
+/// Estimates the sustained load of all bundles and brokers from successive reports. The history of
+/// a bundle moves with it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Estimator {
     dimensions: Vec<String>,
     /// Whether measured CPU time stands in for traffic. A history in the other unit is useless.
     is_cpu_measured: bool,
-    /// One for each dimension.
+    /// The cluster-wide change of load in each dimension.
     trends: Vec<Trend>,
     tracks: BTreeMap<BrokerId, Track>,
     /// The bundles that no report lists at present. They may be moving, or a report may be missing.
@@ -39,11 +41,11 @@ pub(crate) struct Estimator {
 /// The history of one broker.
 #[derive(Clone, Debug, Default)]
 struct Track {
-    /// Its bundles, by name.
+    /// The broker's bundles, sorted by name.
     bundles: Vec<BundleId>,
-    /// For each bundle, one in each dimension.
+    /// The estimated load of the bundles: a row for each bundle, with an entry for each dimension.
     levels: Vec<Level>,
-    /// One for each dimension.
+    /// The broker's noise and background usage in each dimension.
     series: Vec<Series>,
 }
 
@@ -51,16 +53,16 @@ struct Track {
 #[derive(Clone, Debug)]
 struct Absence {
     bundles: Vec<BundleId>,
-    /// One for each dimension.
+    /// The broker's noise and background usage in each dimension.
     series: Vec<Series>,
 }
 
 /// The history of a bundle that has left its broker.
 #[derive(Clone, Debug)]
 struct Departure {
-    /// One for each dimension.
+    /// The bundle's estimated load in each dimension.
     levels: Vec<Level>,
-    /// The seconds since it left.
+    /// The seconds since the bundle disappeared from its broker's report.
     age: f64,
 }
 
@@ -73,7 +75,7 @@ impl Departure {
     }
 }
 
-/// Its order is never visible.
+/// The histories of the bundles that no report lists. The map's order never affects a plan.
 type Departed = IdMap<BundleId, Departure>;
 
 impl Estimator {
@@ -81,7 +83,7 @@ impl Estimator {
         self.noise
     }
 
-    /// Starts again if the cluster has begun or ceased to measure CPU time by bundle.
+    /// Discards all history if the cluster has begun or ceased to measure CPU time by bundle.
     pub(super) fn follow_meter(&mut self, reports: &[Report<'_>]) {
         let is_cpu_measured = reports.iter().any(|it| it.cpu_by_bundle.is_some());
         if !reports.is_empty() && is_cpu_measured != self.is_cpu_measured {
@@ -150,7 +152,8 @@ impl Estimator {
         nodes
     }
 
-    /// Finds what the brokers have in common. `readings` has one row for each broker.
+    /// Updates the cluster-wide growth and noise in each dimension. `readings` has one row for each
+    /// broker.
     fn observe_trends(&mut self, readings: &[Vec<Reading>], smoothing: Smoothing) {
         for (dimension, trend) in self.trends.iter_mut().enumerate() {
             let brokers = || readings.iter().filter_map(|row| row.get(dimension));
@@ -203,8 +206,8 @@ impl Estimator {
         }
     }
 
-    /// Keeps one track for each report, and moves the levels of bundles to their new brokers.
-    /// Returns whether any bundle has left its broker.
+    /// Updates the list of brokers from the reports, and transfers the history of each moved bundle
+    /// to its new broker. Returns whether any bundle has left its broker.
     fn follow_bundles(&mut self, reports: &[&Report<'_>], smoothing: Smoothing) -> bool {
         let width = self.dimensions.len();
         let mut before = std::mem::take(&mut self.tracks);
@@ -212,7 +215,8 @@ impl Estimator {
         let mut arrived = Vec::new();
         for report in reports {
             let mut track = before.remove(report.id).unwrap_or_default();
-            // With other bundles it has probably restarted, and its history no longer applies.
+            // A broker that returns with other bundles has probably restarted, and its history no
+            // longer applies.
             if let Some(absence) = self.absences.remove(report.id)
                 && report.load.bundles.keys().eq(&absence.bundles)
             {
@@ -256,7 +260,7 @@ fn rearrange<T: Copy + Default>(row: &[T], origins: &[Option<usize>]) -> impl It
     })
 }
 
-/// Returns the level of the median broker's average bundle in one dimension. Neither a huge bundle
+/// Returns the load of the median broker's average bundle in one dimension. Neither a huge bundle
 /// nor many idle ones on a few brokers distort it.
 fn ordinary_bundle(nodes: &[Node<'_>], dimension: usize) -> f64 {
     let gauges = nodes.iter().filter_map(|node| node.gauges.get(dimension));
@@ -264,7 +268,7 @@ fn ordinary_bundle(nodes: &[Node<'_>], dimension: usize) -> f64 {
     lower_median(averages.filter(|average| *average > 0.0))
 }
 
-/// Returns 0 without any values.
+/// Returns the median, or the lower of the two middle values. Returns 0 if there are no values.
 fn lower_median(values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<_> = values.collect();
     values.sort_by(f64::total_cmp);
@@ -274,14 +278,16 @@ fn lower_median(values: impl Iterator<Item = f64>) -> f64 {
 
 /// The report of one broker in one dimension, before it enters the estimate.
 struct Reading {
-    /// One for each bundle; not a number if unknown. They have the precision of a level, so that
-    /// constant load leaves no residual.
+    /// The load of each bundle, or NaN if it is unknown. The values have the same precision as a
+    /// [`Level`], so that constant load equals its estimate exactly.
     amounts: Vec<f32>,
-    /// `None` without load.
+    /// The reported load relative to the estimate; `None` if either is zero.
     growth: Option<Growth>,
 }
 
 impl Track {
+    /// Discards the estimates of a broker's bundles if it has shed some and is still saturated.
+    ///
     /// A saturated broker throttles its bundles, so all of them grow when some leave. Taken for
     /// noise, that would hide that it is still saturated, and raise the price of moves
     /// (`saturated_broker_is_relieved_within_a_quarter_of_an_hour`).
@@ -295,7 +301,8 @@ impl Track {
         }
     }
 
-    /// Replaces the list of bundles. Returns the rows of the new ones.
+    /// Replaces the broker's list of bundles, and moves the history of those that left to
+    /// `departed`. Returns the indexes of the new bundles.
     fn list<'b>(
         &mut self,
         bundles: impl ExactSizeIterator<Item = &'b BundleId> + Clone,
@@ -307,7 +314,8 @@ impl Track {
             return arrived;
         }
         if self.bundles.is_empty() {
-            // Fetched first: counting a reference waits for all reads from memory before it.
+            // Collecting first is faster, because updating a reference count waits for all earlier
+            // reads from memory.
             self.bundles = Vec::from_iter(bundles).into_iter().cloned().collect();
             self.levels = vec![Level::default(); self.bundles.len() * width];
             return (0..self.bundles.len()).collect();
@@ -350,7 +358,7 @@ impl Track {
         }
     }
 
-    /// Returns one reading for each dimension.
+    /// Extracts the load of the broker's bundles from its report, for each dimension.
     fn read(&self, report: &Report<'_>, dimensions: &[Dimension]) -> Vec<Reading> {
         // Walking the map once is much faster than walking it for each dimension.
         let traffics: Vec<_> = report
@@ -372,7 +380,8 @@ impl Track {
         readings
     }
 
-    /// Compares the bundles that have both an amount and a level in a dimension.
+    /// Returns the reported load of the broker's bundles relative to their estimate, counting only
+    /// bundles that have both. Returns `None` if either sum is zero.
     fn growth(&self, amounts: &[f32], dimension: usize) -> Option<Growth> {
         let bundles = || {
             let rows = self.levels.chunks_exact(self.series.len());
@@ -402,7 +411,8 @@ impl Track {
         })
     }
 
-    /// Updates the levels in each dimension. A bundle without an amount loses its level.
+    /// Updates the estimate of each bundle in each dimension. A bundle whose load is unknown loses
+    /// its estimate.
     fn observe_bundles(&mut self, readings: &[Reading], trends: &[Trend], smoothing: Smoothing) {
         let dimensions = self.series.iter_mut().zip(readings).zip(trends);
         for (index, ((series, reading), trend)) in dimensions.enumerate() {

@@ -133,8 +133,9 @@ impl Footprint {
     }
 }
 
-/// Scales inferred amounts so that they add up to the broker's usage, as far as the estimator does:
-/// the remainder is treated as the load of other programs.
+/// Returns the factor that scales the inferred loads of a broker's bundles so that they add up to
+/// its usage. The factor is capped as in the estimator, and the remaining usage is attributed to
+/// other programs.
 fn factor(dimension: &Dimension, report: &Report<'_>) -> f64 {
     let amount = |(bundle, load): (_, &Option<BundleLoad>)| {
         dimension.amount(report, bundle, load.as_ref().map(|load| &load.short_term))
@@ -154,7 +155,8 @@ fn change_traffic(total: &mut Traffic, by: &Traffic, sign: f64) {
     }
 }
 
-/// An invalid number stays invalid, and a valid one never becomes negative.
+/// Adds `by` to a reported number, stopping at 0. A negative number or NaN is left unchanged, so
+/// that it stays invalid.
 fn change(number: &mut f64, by: f64) {
     if *number >= 0.0 {
         *number = (*number + by).max(0.0);

@@ -18,25 +18,28 @@ use std::sync::Arc;
 
 static NO_METRICS: Profiles = Profiles::new();
 
-/// The reports of one round, with the lasting load in place of the present one.
+/// The reports of one round, with the estimate of sustained load in place of the reported load.
 #[derive(Debug)]
 pub(crate) struct LastingLoad<'a> {
-    /// `None` if all estimates equal the reports.
+    /// The reports with the estimated load; `None` if all estimates equal the reported load.
     estimated: Option<Arc<ClusterLoad>>,
-    /// See [`Context::equalizes_scores`].
+    /// Whether a move that narrows a gap may raise the sum of the squared scores. See
+    /// [`Context::equalizes_scores`].
     pub(crate) equalizes_scores: bool,
-    /// See [`Context::uses_level`].
+    /// Whether thresholds and amounts adapt to the cluster's overall load. See
+    /// [`Context::uses_level`].
     pub(crate) uses_level: bool,
     /// The score that no broker should exceed; infinite if scores only compare the brokers.
     pub(crate) limit_points: f64,
     reported: Cow<'a, ClusterLoad>,
     weights: Weights,
-    /// Empty if no broker has noise.
+    /// The uncertainty of each broker's score. Empty if no broker's load is noisy.
     uncertainties: BTreeMap<BrokerId, Uncertainty>,
 }
 
 impl<'a> LastingLoad<'a> {
-    /// Records one round in the estimator. Invalid numbers stay as they were reported.
+    /// Records one round of reports in the estimator, and returns the sustained load. Invalid
+    /// numbers stay as they were reported.
     pub(in crate::planner) fn observe(
         estimator: &mut Estimator,
         reported: &'a ClusterLoad,
@@ -129,7 +132,8 @@ impl<'a> LastingLoad<'a> {
 }
 
 impl Estimator {
-    /// Records one round for splits or merges. Their rounds count as minutes, whatever the pace.
+    /// Records one round of reports for planning splits or merges, and returns the sustained load.
+    /// Each round counts as one minute, whatever the real interval.
     pub(crate) fn lasting<'a>(&mut self, reported: &'a ClusterLoad) -> LastingLoad<'a> {
         LastingLoad::observe(self, reported, Weights::default(), &Context::default())
     }
@@ -212,7 +216,8 @@ fn replace_load(report: &mut BrokerLoad, node: &Node<'_>, dimensions: &[Dimensio
     }
 }
 
-/// The first estimates are those of [`Dimension::of_traffic`].
+/// Overwrites valid traffic with the first four `estimates`, which are in the order of
+/// [`Dimension::of_traffic`].
 fn replace_traffic(traffic: &mut Traffic, estimates: impl Iterator<Item = f64>) {
     if traffic.is_sound() {
         let Traffic {

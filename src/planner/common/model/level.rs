@@ -1,4 +1,5 @@
-//! The lasting part of one amount: a moving average that restarts at a step.
+//! The estimate of one sustained load: a moving average that restarts at a *step*, which is a
+//! change too large to be noise.
 
 use super::dimension::AMOUNT_MAX;
 use crate::planner::input::context::REPORT_INTERVAL;
@@ -11,10 +12,11 @@ pub(super) const MEMORY: Duration = Duration::from_secs(20 * 60);
 /// Without it, a step in heavy noise would take about [`MEMORY`] to show.
 pub(super) const SHORT_MEMORY: Duration = Duration::from_secs(3 * 60);
 
-/// Levels have single precision. An estimate within this share of a report is that report.
+/// The relative difference up to which an estimate counts as equal to the reported value. Estimates
+/// have only single precision.
 pub(super) const ROUNDING: f64 = 1e-5;
 
-/// An amount that changes by more than this factor has jumped.
+/// The factor by which a load must rise or fall for the change to count as a *jump*.
 const JUMP_FACTOR: f64 = 1.6;
 
 pub(super) fn is_jump(before: f64, after: f64) -> bool {
@@ -26,9 +28,9 @@ pub(super) fn is_jump(before: f64, after: f64) -> bool {
 pub(in crate::planner) struct Smoothing {
     /// The seconds since the previous round.
     pub(in crate::planner) elapsed: f64,
-    /// The share of [`MEMORY`] that this round replaces.
+    /// The weight of this round's sample in the moving average over [`MEMORY`].
     pub(super) weight: f64,
-    /// The same for [`SHORT_MEMORY`].
+    /// The weight of this round's sample in the moving average over [`SHORT_MEMORY`].
     pub(super) short_weight: f64,
     /// Whether a bundle has changed its broker since the previous round.
     pub(super) follows_moves: bool,
@@ -36,12 +38,14 @@ pub(in crate::planner) struct Smoothing {
     pub(in crate::planner) history_ratio: Option<f64>,
     /// For how many rounds the jump of a bundle is ignored as a possible burst.
     pub(in crate::planner) burst_rounds: u16,
-    /// The same for the load of other programs.
+    /// For how many rounds a sharp rise in the load of other programs is ignored as a possible
+    /// burst.
     pub(in crate::planner) background_rounds: u16,
 }
 
 impl Smoothing {
-    /// Averages over [`MEMORY`], and follows steps at once.
+    /// Returns the default smoothing for a round `elapsed` after the previous one. It averages over
+    /// [`MEMORY`], and follows large changes at once.
     pub(in crate::planner) fn after(elapsed: Option<Duration>) -> Self {
         let elapsed = elapsed
             .unwrap_or(REPORT_INTERVAL)
@@ -64,10 +68,11 @@ impl Smoothing {
     }
 }
 
-/// The lasting part of an amount. Small, because each bundle has one in each dimension.
+/// A moving average that estimates a sustained load. The struct is kept small, because each bundle
+/// has one for each resource or metric.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Level {
-    /// Not a number before the first sample.
+    /// The long-term average, or NaN before the first sample.
     value: f32,
     /// The average over [`SHORT_MEMORY`].
     recent: f32,
@@ -119,8 +124,8 @@ impl Level {
         is_jump(self.value(), sample)
     }
 
-    /// Multiplies it by a factor, up to the largest valid amount. The factor may come from other
-    /// bundles that were almost idle, so the product could otherwise be infinite.
+    /// Multiplies the estimate by a factor, up to the largest valid amount. The factor may come
+    /// from other bundles that were almost idle, so the product could otherwise be infinite.
     pub(super) fn scale(&mut self, factor: f64) {
         // Unlike `min`, `clamp` leaves an unknown level unknown.
         let scaled = |amount: f32| (f64::from(amount) * factor).clamp(0.0, AMOUNT_MAX) as f32;
@@ -128,12 +133,13 @@ impl Level {
         self.recent = scaled(self.recent);
     }
 
-    /// Returns by how much the last few minutes exceed the average.
+    /// Returns the short-term average minus the long-term one.
     pub(super) fn drift(self) -> f64 {
         f64::from(self.recent - self.value)
     }
 
-    /// Forgets all but the last few minutes.
+    /// Replaces the long-term average with the short-term one, which forgets all but the last few
+    /// minutes.
     pub(super) const fn catch_up(&mut self) {
         self.value = self.recent;
         self.age = self.age.min(SHORT_MEMORY.as_secs_f32());
@@ -175,7 +181,8 @@ impl Level {
         }
     }
 
-    /// Restarts the average at a sample, once the change has outlasted a burst.
+    /// Handles a sample that differs too much to be noise. Ignores it as a possible burst for
+    /// `burst_rounds` rounds, and then restarts the average at it.
     pub(super) fn step(&mut self, sample: f64, burst_rounds: u16, smoothing: Smoothing) {
         if self.held_rounds < burst_rounds {
             self.held_rounds += 1;

@@ -6,67 +6,70 @@ use crate::ids::BundleId;
 use crate::planner::BundleLoad;
 use crate::planner::common::worth::Uncertainty;
 
-/// A broker that takes part, after the moves so far.
+/// A broker in the cluster model, with its sustained load after the moves planned so far.
 #[derive(Debug)]
 pub(in crate::planner) struct Node<'a> {
     pub(in crate::planner) report: Report<'a>,
-    /// One for each dimension.
+    /// The broker's load in each dimension (resource or metric).
     pub(in crate::planner) gauges: Vec<Gauge>,
-    /// For each of its bundles, by name, one in each dimension.
+    /// The estimated load of the broker's bundles: a row for each bundle, sorted by name, with an
+    /// entry for each dimension.
     pub(super) levels: &'a [Level],
-    /// How many more moves may leave or reach it.
+    /// How many more moves may leave or reach the broker.
     pub(in crate::planner) moves_left: usize,
 }
 
-/// A broker in one dimension. Amounts are in the unit of the limit.
+/// A broker's load in one resource or metric. Amounts are in the unit of that resource or metric.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::planner) struct Gauge {
-    /// The points per unit.
+    /// How many points one unit of usage adds to the broker's score.
     pub(in crate::planner) slope: f64,
     /// The usage that is expected to last.
     pub(in crate::planner) usage: f64,
-    /// By how much the reported usage exceeds it.
+    /// The reported usage minus the sustained `usage`.
     pub(super) surplus: f64,
-    /// The part of that which comes from bursts of bundles.
+    /// The part of `surplus` that comes from bursts of bundles.
     pub(in crate::planner) burst: f64,
     /// The part of the usage that stays if all bundles leave.
     pub(in crate::planner) fixed: f64,
-    /// Turns the level of a bundle into the amount that it takes along.
+    /// The factor that converts a bundle's estimated load into the usage that moves with it.
     pub(super) factor: f64,
-    /// The height of the bursts of its background.
+    /// The typical height of bursts in the usage that the broker's bundles do not explain.
     pub(in crate::planner) burst_height: f64,
-    /// The part of the usage that is reserved for them.
+    /// The part of `usage` that is headroom for the bursts of other programs.
     pub(in crate::planner) reserve: f64,
-    /// The amount of its biggest bundle.
+    /// The sustained load of the broker's biggest bundle.
     pub(in crate::planner) biggest: f64,
-    /// The level of its average bundle.
+    /// The average estimated load of the broker's bundles.
     pub(super) average: f64,
     pub(super) uncertainty: Uncertainty,
 }
 
-/// A bundle of a broker.
+/// A bundle in the cluster model, with its estimated load.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::planner) struct Item<'a> {
     pub(in crate::planner) bundle: &'a BundleId,
     pub(super) load: Option<&'a BundleLoad>,
-    /// Its points on its owner, in the dimension in which it has the most.
+    /// The points that the bundle adds to its owner, in the dimension where it adds the most.
     pub(in crate::planner) points: f64,
     pub(super) levels: &'a [Level],
 }
 
 impl<'a> Node<'a> {
-    /// Returns the lasting points of its fullest dimension.
+    /// Returns the broker's score in points, by the sustained load of its most used resource or
+    /// metric.
     pub(in crate::planner) fn score(&self) -> f64 {
         self.score_with(std::iter::repeat(0.0))
     }
 
-    /// Returns the score with these amounts added.
+    /// Returns the broker's score with extra load. `more` has an amount for each dimension.
     pub(in crate::planner) fn score_with(&self, more: impl Iterator<Item = f64>) -> f64 {
         let gauges = self.gauges.iter().zip(more);
         highest(gauges.map(|(gauge, more)| (gauge.usage + more) * gauge.slope))
     }
 
-    /// Returns the score by the last report alone, with these amounts added.
+    /// Returns the broker's score by its last report alone, with extra load. `more` has an amount
+    /// for each dimension.
     pub(in crate::planner) fn present_with(&self, more: impl Iterator<Item = f64>) -> f64 {
         self.score_with(
             self.gauges
@@ -76,30 +79,30 @@ impl<'a> Node<'a> {
         )
     }
 
-    /// Returns the score by the last report alone.
+    /// Returns the broker's score by its last report alone, without smoothing.
     pub(in crate::planner) fn present(&self) -> f64 {
         self.present_with(std::iter::repeat(0.0))
     }
 
-    /// Returns the points that its reported bundles explain in one dimension.
+    /// Returns the points that the broker's reported bundles explain in one dimension.
     pub(in crate::planner) fn bundle_points(&self, dimension: usize) -> f64 {
         let count = self.report.load.bundles.len() as f64;
         let gauge = self.gauges.get(dimension);
         gauge.map_or(0.0, |gauge| gauge.average * count * gauge.slope)
     }
 
-    /// Returns the uncertainty of its score.
+    /// Returns the uncertainty of the broker's score.
     pub(in crate::planner) fn uncertainty(&self) -> Uncertainty {
         let fullest = self.gauges.get(self.fullest());
         fullest.map(|gauge| gauge.uncertainty).unwrap_or_default()
     }
 
-    /// Whether it keeps headroom for the bursts of other programs.
+    /// Whether the broker keeps headroom for the bursts of other programs.
     pub(in crate::planner) fn has_headroom_reserve(&self) -> bool {
         self.gauges.iter().any(|gauge| gauge.reserve > 0.0)
     }
 
-    /// Returns the index of its fullest dimension.
+    /// Returns the index of the broker's most used resource or metric.
     pub(in crate::planner) fn fullest(&self) -> usize {
         let score = self.score();
         self.gauges
@@ -108,7 +111,7 @@ impl<'a> Node<'a> {
             .unwrap_or(0)
     }
 
-    /// Returns the bundles that it reported, by name.
+    /// Returns the bundles in the broker's report, sorted by name.
     pub(in crate::planner) fn items(&self) -> impl Iterator<Item = Item<'a>> {
         let rows = self.levels.chunks_exact(self.gauges.len());
         self.report
@@ -130,14 +133,15 @@ impl<'a> Node<'a> {
             })
     }
 
-    /// Returns what one of its bundles takes along, in each dimension.
+    /// Returns the usage that moves with one of the broker's bundles, in each dimension.
     pub(in crate::planner) fn amounts(&self, item: &Item<'a>) -> impl Iterator<Item = f64> {
         let gauges = self.gauges.iter().zip(item.levels);
         gauges.map(|(gauge, level)| level.value() * gauge.factor)
     }
 }
 
-/// Never negative, not even as zero, so that its bits sort like its value.
+/// Returns the highest of `points`, and at least `+0.0`, so that the result's bits sort like its
+/// value.
 fn highest(points: impl Iterator<Item = f64>) -> f64 {
     points.fold(0.0, |most, one| if one > most { one } else { most })
 }

@@ -4,37 +4,41 @@ use super::background::BURST_MEMORY;
 use super::level::{MEMORY, SHORT_MEMORY, Smoothing, is_jump};
 use crate::planner::input::context::REPORT_INTERVAL;
 
-/// A residual or a drift of this many standard deviations is not noise.
+/// How many standard deviations a sample or the short-term average must be from the estimate to
+/// count as an outlier.
 const OUTLIER_DEVIATIONS: f64 = 4.0;
 
-/// A residual of this many is a step, and restarts the average. On real traces most smaller
-/// outliers are bursts. One that lasts shows in the drift within a few rounds.
+/// How many standard deviations a sample must be from the estimate to count as a step, which
+/// restarts the average. On real traces most smaller outliers are bursts. One that lasts shows in
+/// the drift within a few rounds.
 const STEP_DEVIATIONS: f64 = 8.0;
 
-/// The standard deviation of the drift, relative to that of the samples, if each sample is
-/// independent of the one before. It follows from the two memories and the report interval.
+/// The standard deviation of the drift (the short-term average minus the long-term one), relative
+/// to that of the samples, if each sample is independent of the one before. It follows from the two
+/// time constants and the report interval.
 const DRIFT_SHARE_MIN: f64 = 0.3;
 
 /// Noise is remembered this many times as long as load, because rare bursts make most of it.
 const MEMORY_FACTOR: f64 = 3.0;
 
-/// The noise of one amount of a broker, on two time scales.
+/// The random variation of a broker's load in one resource or metric, on two time scales.
 ///
 /// A *residual* is one sample minus the estimate. The *drift* is the average of the last few
 /// minutes minus the estimate. A large step stands out in the first, and a small one in the second.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Noise {
     variance: f64,
-    /// The variance to assume at least, from the other brokers.
+    /// A lower bound for the variance, derived from the noise of the other brokers.
     pub(super) floor: f64,
     /// The highest variance of the last hours. It fades with time.
     peak_variance: f64,
     drift_variance: f64,
     /// The square of the largest recent outlier. It fades with time.
     outlier: f64,
-    /// The residual that the estimate left in the previous round.
+    /// The previous round's sample minus the estimate after that sample was added.
     remainder: f64,
-    /// The last step of the estimate, as long as it may turn out to be a burst.
+    /// The size of the estimate's last sudden change, while that change may still turn out to be a
+    /// burst.
     recent_step: Option<f64>,
     /// The seconds since the estimate last restarted.
     averaged_for: f64,
@@ -53,8 +57,8 @@ impl Noise {
         self.variance.max(self.floor).sqrt()
     }
 
-    /// Returns on how many reports the estimate rests. However old a moving average is, it is only
-    /// as exact as a plain average over twice its time constant.
+    /// Returns the effective number of reports in the estimate. However old a moving average is, it
+    /// is only as exact as a plain average over twice its time constant.
     fn samples(&self) -> f64 {
         let seconds = self.averaged_for.min(2.0 * MEMORY.as_secs_f64());
         1.0 + seconds / self.interval.max(REPORT_INTERVAL.as_secs_f64())
@@ -65,6 +69,7 @@ impl Noise {
         self.deviation() / self.samples().sqrt()
     }
 
+    /// Whether a sample that is `residual` away from the estimate should restart the average.
     /// Without any noise this is always true, so the estimate equals the last sample.
     pub(super) fn is_step(&self, residual: f64) -> bool {
         residual.abs() >= STEP_DEVIATIONS * self.deviation() || self.ends_burst(residual)
@@ -74,13 +79,13 @@ impl Noise {
         residual.abs() >= self.tolerance() || self.ends_burst(residual)
     }
 
-    /// Returns the residual up to which a sample counts as noise.
+    /// Returns how far a sample may be from the estimate and still count as noise.
     pub(super) fn tolerance(&self) -> f64 {
         OUTLIER_DEVIATIONS * self.deviation()
     }
 
-    /// Whether a residual takes back most of a recent step. An estimate that has followed a burst
-    /// up must follow it down, although the burst has raised the noise.
+    /// Whether a sample reverses most of a recent sudden change of the estimate. An estimate that
+    /// has followed a burst up must follow it down, although the burst has raised the noise.
     fn ends_burst(&self, residual: f64) -> bool {
         self.recent_step
             .is_some_and(|step| (0.5..1.5).contains(&(-residual / step)))
@@ -90,7 +95,7 @@ impl Noise {
         self.variance = self.variance.max(deviation * deviation);
     }
 
-    /// Follows a change of the amount by a factor.
+    /// Rescales the noise after the load has changed by `factor`.
     ///
     /// The few clients of a lull vary much more, relative to their load, than the many of a peak.
     /// So beyond what has been measured before, a jump raises the variance only in proportion to
@@ -108,13 +113,14 @@ impl Noise {
         self.recent_step = self.recent_step.map(|step| step * factor);
     }
 
-    /// Limits the standard deviation.
+    /// Caps the measured standard deviations at `limit`.
     pub(super) fn limit_to(&mut self, limit: f64) {
         self.variance = self.variance.min(limit.powi(2));
         self.drift_variance = self.drift_variance.min(limit.powi(2));
     }
 
-    /// Records the drift of this round, and returns whether it shows a step.
+    /// Records this round's drift: the short-term average minus the estimate. Returns `true` if the
+    /// drift is too large to be noise.
     ///
     /// The drift has its own variance, because some load wanders for minutes and then returns.
     /// `step_within_heavy_noise_typically_takes_at_most_twice_as_long` needs this second detector.
@@ -131,7 +137,8 @@ impl Noise {
         is_step
     }
 
-    /// Records the residual of a sample before and after it entered the estimate.
+    /// Updates the noise with one sample. `residual` is the sample minus the estimate before the
+    /// sample was added, and `remainder` is that difference afterwards.
     pub(super) fn record(&mut self, residual: f64, remainder: f64, smoothing: Smoothing) {
         let is_outlier = self.is_outlier(residual);
         let was_followed = remainder.abs() < residual.abs() / 2.0;

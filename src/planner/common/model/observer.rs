@@ -20,7 +20,8 @@ impl Observer {
         self.estimator.noise()
     }
 
-    /// Records one round. Brokers whose reports do not show a move yet wait.
+    /// Records one round of reports, and returns the model to plan on. Brokers whose reports do not
+    /// show an earlier move yet may neither shed nor receive.
     pub(in crate::planner) fn model<'a>(
         &'a mut self,
         (load, constraints, context): (&'a ClusterLoad, &'a Constraints, &'a Context),

@@ -5,31 +5,38 @@
 
 use super::trend::{Growth, Trend};
 
-/// Brokers measure at different times, so a report may show all of a jump of which the average
-/// report shows only a quarter. It then differs by this many times the common change.
+/// How far a broker's growth may differ from the cluster's through timing alone, as a multiple of
+/// the cluster's change. Brokers measure at different times, so a report may show all of a jump of
+/// which the average report shows only a quarter. It then differs by this many times the common
+/// change.
 const TIMING_FACTOR_MAX: f64 = 3.0;
 
 /// How the estimates of a broker have been scaled in one dimension.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Scaling {
-    /// The factor by which it fell behind the cluster in the last round; below 1 if it got ahead.
+    /// The factor by which the broker's growth fell behind the cluster's in the last round; below 1
+    /// if it got ahead.
     lag: Option<f64>,
-    /// Its growth during the present burst of the cluster.
+    /// The factor by which the broker's load has grown in the current cluster-wide burst; `None`
+    /// outside a burst.
     burst_growth: Option<f64>,
 }
 
 impl Scaling {
-    /// Returns the share by which the estimate is wrong if the broker is only early or late.
+    /// Returns the relative error of the estimate, if the broker has merely reported a cluster-wide
+    /// change earlier or later than the others.
     pub(super) fn timing_error(&self) -> f64 {
         self.lag.map_or(0.0, |lag| (lag - 1.0).abs())
     }
 
-    /// Returns the growth that the levels include, but that does not count as lasting yet.
+    /// Returns the growth factor that the estimates include, but that may still be a burst. It is 1
+    /// outside a burst.
     pub(super) fn burst_growth(&self) -> f64 {
         self.burst_growth.unwrap_or(1.0)
     }
 
-    /// Returns the factor for the broker's levels in this round.
+    /// Compares the broker's `own` growth with the cluster's, and returns the factor by which to
+    /// scale the estimates of its bundles in this round.
     pub(super) fn observe(&mut self, own: Option<Growth>, trend: &Trend) -> f64 {
         let lag = self.lag.take().unwrap_or(1.0);
         let factor = match own {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// The score of a broker that has exhausted a resource.
 pub(super) const FULL_POINTS: f64 = 100.0;
 
-/// Leaves only the metrics as dimensions.
+/// Weights that ignore all resources, so that only application metrics count.
 const NO_RESOURCES: Weights = Weights {
     cpu: 0.0,
     direct_memory: 0.0,
@@ -19,14 +19,16 @@ const NO_RESOURCES: Weights = Weights {
 #[derive(Clone, Debug)]
 pub(in crate::planner) struct Scoring {
     pub(in crate::planner) weights: Weights,
-    /// `None` if a metric counts only as a [substitute](substitute_metric) for the resources.
+    /// The weight of each application metric. `None` if a metric counts only as a
+    /// [substitute](substitute_metric) for the resources.
     metric_weights: Option<BTreeMap<String, f64>>,
     /// The score that no broker should exceed.
     pub(in crate::planner) limit_points: f64,
 }
 
 impl Scoring {
-    /// Scores by resources, and sizes bundles by their traffic.
+    /// Creates a scoring that measures brokers by their resource usage, and bundles by their
+    /// traffic.
     pub(in crate::planner) const fn by_resources(weights: Weights) -> Self {
         Self {
             weights,
@@ -35,7 +37,8 @@ impl Scoring {
         }
     }
 
-    /// Also scores by all metrics of the application.
+    /// Includes all application metrics in the score. A metric that `weights` does not list has the
+    /// weight 1.
     pub(in crate::planner) fn with_metrics(mut self, weights: BTreeMap<String, f64>) -> Self {
         self.metric_weights = Some(weights);
         self
@@ -46,7 +49,8 @@ impl Scoring {
         self
     }
 
-    /// Whether bundles are sized by their traffic, and brokers report none. All are then idle.
+    /// Whether bundles are measured by their traffic, but no broker reports any. All bundles then
+    /// count as idle.
     pub(in crate::planner) fn lacks_traffic(&self, dimensions: &[Dimension]) -> bool {
         let lacks = |it: &Dimension| it.resource().is_some() && it.is_shared_equally();
         self.metric_weights.is_none() && dimensions.iter().any(lacks)
@@ -72,8 +76,10 @@ impl Scoring {
     }
 }
 
-/// Returns the CPU usage if it is measured by bundle. Otherwise returns the metric `load`, or else
-/// the first by name, unless the reports have both resource usage and traffic.
+/// Returns the single quantity to balance in place of resources and traffic, if there is one.
+///
+/// That is the CPU usage if it is measured by bundle. Otherwise it is the metric `load`, or else
+/// the first metric by name, unless the reports have both resource usage and traffic.
 pub(in crate::planner) fn substitute_metric(
     reports: &[Report<'_>],
     weights: Weights,

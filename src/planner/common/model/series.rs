@@ -11,14 +11,16 @@ use crate::planner::common::thresholds::is_saturated;
 use crate::planner::common::worth::Uncertainty;
 use std::time::Duration;
 
-/// A bundle takes along at most this many times its inferred amount.
+/// The most usage that is assumed to move with a bundle, as a multiple of the load inferred from
+/// its traffic.
 pub(in crate::planner) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 
 /// An estimate is forgotten if it stays this many times above the reports. After absurd reports, or
 /// when noisy load ends, the fall does not stand out from the noise, and averaging would take hours.
 const OUTDATED_FACTOR: f64 = 100.0;
 
-/// When learning ends, the guessed noise is limited to this many times the largest residual so far.
+/// The cap on the guessed noise at the end of a broker's first minutes, as a multiple of the
+/// largest deviation from the estimate seen until then.
 const GUESS_FACTOR_MAX: f64 = 4.0;
 
 /// The reported amount of a bundle, with its estimate.
@@ -27,15 +29,17 @@ pub(super) struct Sample<'a> {
     pub(super) level: &'a mut Level,
 }
 
-/// The history of one broker in one dimension, apart from the levels of its bundles.
+/// The history of one broker in one resource or metric: its noise, and the usage that its bundles
+/// do not explain. The estimates of the bundles are kept separately.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Series {
-    /// The noise of the sum of its bundles.
+    /// The noise in the total load of the broker's bundles.
     noise: Noise,
     background: Background,
-    /// For how many seconds it has had bundles.
+    /// For how many seconds the broker has had bundles.
     observed_for: f64,
-    /// The largest residual of the sum while the noise was being guessed.
+    /// The largest deviation of the bundles' total load from its estimate while the noise was being
+    /// guessed.
     early_residual_max: f64,
     /// For how many seconds the estimate has exceeded the reports by [`OUTDATED_FACTOR`].
     outdated_for: f64,
@@ -52,7 +56,7 @@ struct Sums {
     levels: f64,
     /// The part of the samples that is ignored as a burst.
     burst: f64,
-    /// The highest level.
+    /// The estimated load of the biggest bundle.
     biggest: f64,
     drift: f64,
 }
@@ -75,13 +79,13 @@ impl Sums {
     }
 }
 
-/// How the samples of a broker's bundles differ from their levels.
+/// How the reported loads of a broker's bundles differ from their estimates.
 #[derive(Default)]
 struct Residuals {
-    /// The sum of the levels that they refer to.
+    /// The sum of the estimates that the samples were compared with.
     levels: f64,
     total: f64,
-    /// The part of the total from bundles that have not jumped.
+    /// The part of `total` that comes from bundles whose load has changed only gradually.
     gradual: f64,
     squared_rises: f64,
     squared_falls: f64,
@@ -116,12 +120,13 @@ impl Series {
         (self.sums.levels > 0.0).then(|| self.noise.variance() / self.sums.levels)
     }
 
-    /// Returns the residual up to which the sum of its bundles counts as noise.
+    /// Returns how far the total load of the broker's bundles may be from its estimate and still
+    /// count as noise.
     pub(super) fn tolerance(&self) -> f64 {
         self.noise.tolerance()
     }
 
-    /// Updates the levels of the broker's bundles, which have been scaled by `growth`.
+    /// Updates the estimates of the broker's bundles, which have already been scaled by `growth`.
     ///
     /// Steps are detected in the sum. A single bundle often changes severalfold by chance, and a
     /// step that is spread over many bundles stands out in none of them.

@@ -3,8 +3,8 @@
 use super::level::{MEMORY, Smoothing};
 use super::node::Node;
 
-/// Only a shortfall of this share is remembered. A smaller one also occurs when all load jumps, and
-/// some estimates follow sooner than others.
+/// The share of the median score that a broker must lack to be remembered as nearly empty. A
+/// smaller one also occurs when all load jumps, and some estimates follow sooner than others.
 const NEARLY_EMPTY: f64 = 0.9;
 
 /// Below this median score the cluster is idle, and ratios between scores mean nothing.
@@ -17,12 +17,13 @@ const IDLE_POINTS: f64 = 1.0;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Shortfall {
     share: f64,
-    /// The seconds since the broker lacked that much.
+    /// The seconds since `share` was measured.
     age: f64,
 }
 
 impl Shortfall {
-    /// Records one round. Returns the share, or 0 for a broker that is above the median now.
+    /// Records one round, and returns the share of the median score that the broker lacks or
+    /// recently lacked. Returns 0 if it has reached the median.
     pub(super) fn observe(&mut self, node: &Node<'_>, median: f64, smoothing: Smoothing) -> f64 {
         self.age += smoothing.elapsed;
         if node.score() >= median {
@@ -45,7 +46,8 @@ impl Shortfall {
 }
 
 /// Returns the median score of the brokers that have bundles, which may be a minority after a
-/// scale-out. Not the mean, which a bundle that fills a whole broker raises above all others.
+/// scale-out. The mean would not do, because one bundle that fills a whole broker can raise it
+/// above all other scores.
 pub(super) fn median_score(nodes: &[Node<'_>]) -> f64 {
     let owners = nodes
         .iter()

@@ -20,8 +20,8 @@
 use super::level::{MEMORY, Smoothing, is_jump};
 use crate::planner::input::score;
 
-/// A jump is common only if nearly all brokers show this part of it. Some report it late, so the
-/// part is small.
+/// The part of a sudden change in load that nearly all brokers must show for it to count as
+/// cluster-wide. Some report it late, so the part is small.
 const PARTICIPATION_MIN: f64 = 0.1;
 
 /// The reported load of a broker's bundles, relative to their estimate.
@@ -30,18 +30,19 @@ pub(super) struct Growth {
     pub(super) factor: f64,
     /// The share by which noise alone may change the factor.
     pub(super) tolerance: f64,
-    /// Whether it is a jump that only some of the bundles have made. Scaling all of them would
-    /// distort their sizes.
+    /// Whether the load has changed sharply, but only for some of the broker's bundles. Scaling all
+    /// of them would distort their sizes.
     pub(super) is_partial_jump: bool,
 }
 
 impl Growth {
-    /// Whether it differs from a factor only by noise.
+    /// Whether the broker's growth differs from `factor` only by noise.
     pub(super) fn matches(&self, factor: f64) -> bool {
         (self.factor - factor).abs() <= self.tolerance * factor
     }
 
-    /// Returns the factor as far as it applies to all bundles of the broker.
+    /// Returns the growth factor that applies to all the broker's bundles, or 1 if only some of
+    /// them have jumped.
     pub(super) fn uniform_factor(&self) -> f64 {
         if self.is_partial_jump {
             1.0
@@ -51,14 +52,14 @@ impl Growth {
     }
 }
 
-/// What the brokers have in common in one dimension, in the last round.
+/// The cluster-wide growth and noise of one resource or metric in the last round.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Trend {
     /// The factor by which the load of the cluster has changed.
     pub(super) growth: f64,
     /// Whether no bundle has any load.
     pub(super) is_idle: bool,
-    /// The noise of a typical broker.
+    /// The median broker's variance per unit of load.
     pub(super) variance_per_unit: f64,
     /// For how many more seconds further jumps of all load are expected.
     volatile_for: f64,
@@ -73,7 +74,7 @@ struct Burst {
 }
 
 impl Trend {
-    /// Whether all load has recently jumped.
+    /// Whether the load of the whole cluster has recently risen or fallen sharply.
     pub(super) fn is_volatile(&self) -> bool {
         self.volatile_for > 0.0
     }
@@ -84,12 +85,13 @@ impl Trend {
         self.burst.is_some()
     }
 
-    /// Returns the growth of the present burst before the last round.
+    /// Returns the factor by which the current burst had changed the load before the last round, or
+    /// 1 outside a burst.
     pub(super) fn earlier_burst_growth(&self) -> f64 {
         self.burst.map_or(1.0, |burst| burst.growth / self.growth)
     }
 
-    /// Finds the common growth of a round.
+    /// Derives the cluster-wide growth of this round from the growth of each broker.
     ///
     /// Usually only the growth of nearly all brokers counts, because their mean would add its own
     /// noise to every score. But that is too cautious for a jump: some brokers would take the rest

@@ -4,7 +4,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DenyReason {
-    /// The broker owns it.
+    /// The broker already owns the bundle.
     #[error("is the owner")]
     Owner,
     /// The broker is being drained.

@@ -6,93 +6,96 @@ use super::{DenyReason, Measure};
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum KeepReason {
-    /// Its load is unknown.
+    /// The bundle's load is unknown.
     #[error("no load data")]
     NoData,
-    /// Its reported load is invalid.
+    /// The bundle's reported load is invalid.
     #[doc(alias = "InvalidTraffic")]
     #[error("its load data is invalid")]
     UnsoundTraffic,
-    /// It moved recently.
+    /// The bundle moved recently, and is still in its cool-down.
     #[error("moved recently")]
     RecentlyMoved,
-    /// Another broker lists it too: the destination, or one that it already moves away from.
+    /// The reports disagree about the bundle's owner: the destination lists it too, or the plan
+    /// already moves it away from another broker.
     #[error("another broker lists it too")]
     Disputed,
-    /// The constraints pin it to its broker.
+    /// The constraints pin the bundle to its broker.
     #[error("pinned")]
     Pinned,
-    /// The constraints exclude its namespace.
+    /// The constraints exclude the bundle's namespace.
     #[error("its namespace is excluded")]
     ExcludedNamespace,
-    /// It has no traffic: moving it changes nothing.
+    /// The bundle has no traffic, so moving it would change nothing.
     #[error("has no traffic")]
     Idle,
-    /// It has more traffic than was left to move.
+    /// The bundle has more traffic than was left to move.
     #[error(
         "too big: {traffic:.1} {unit}, and {remaining:.1} {unit} are left to move",
         unit = .measure.unit()
     )]
     TooBig {
-        /// Its traffic, per second.
+        /// The bundle's traffic, in messages or bytes per second.
         traffic: f64,
-        /// The traffic left to move, per second.
+        /// The traffic left to move, in messages or bytes per second.
         remaining: f64,
-        /// The unit of both.
+        /// Whether `traffic` and `remaining` count messages or bytes.
         measure: Measure,
     },
-    /// The two brokers would not become more even without it.
+    /// Moving the bundle would not make its owner and the destination more evenly loaded.
     #[error("moving it would not lower the imbalance")]
     WouldNotGain,
-    /// Enough traffic moves without it, or the load of its broker is right.
+    /// Enough traffic moves without this bundle, or its broker is already close enough to the
+    /// target load.
     #[error("not needed to reach the target")]
     NotNeeded,
     /// The round already moves as many bundles as allowed.
     #[error("the round already moves as many bundles as allowed")]
     CountReached,
-    /// It is the last of the bundles that its broker reported.
+    /// The bundle is the last one left in its broker's list of busiest bundles.
     #[error("the last bundle that its broker reported")]
     LastReported,
     /// The constraints exclude every useful destination.
     #[error("constraints exclude every useful destination; the first one {barred}")]
     NoLegalDestination {
-        /// The rule that excludes the first of these brokers.
+        /// The constraint that excludes the first destination that was tried.
         barred: DenyReason,
     },
-    /// Every broker that may have it would become too loaded.
+    /// Every broker that may have the bundle would become too loaded.
     #[error("no broker has capacity for it")]
     NoRoom,
     /// The search ended before this bundle: an earlier one was too big, the plan was full, or the
     /// search had used all its steps.
     #[error("the search ended before reaching it")]
     NotReached,
-    /// No resource or metric shows any lasting load of it.
+    /// The bundle has no sustained load in any resource or metric.
     #[error("has no known load")]
     Weightless,
-    /// Its move would not repay its cost in time.
+    /// Moving the bundle would cause more disruption than the better balance repays within the
+    /// payback time.
     #[error(
         "its move costs {seconds:.1} s, which a gain of {gain:.1} points repays in {:.0} s; \
          {payback} s are allowed",
         .seconds * 100.0 / .gain
     )]
     TooExpensive {
-        /// For how many seconds the move would disrupt it.
+        /// For how many seconds the move would disrupt the bundle.
         seconds: f64,
-        /// By how many points its broker would be colder.
+        /// By how many points the move would lower the score of the broker that serves the bundle.
         gain: f64,
         /// Within how many seconds a move must repay its cost.
         payback: f64,
     },
-    /// It has less than a hundredth of the load of its broker's average bundle, or it is idle and
-    /// the destination has its share of idle bundles already.
+    /// The bundle has less than a hundredth of the load of its broker's average bundle, or it is
+    /// idle and the destination has its share of idle bundles already.
     #[error("has too little load to be worth a move")]
     Negligible,
     /// The load varies too much for the gain to be worth a move.
     #[error("its move gains {gain:.1} points, and load as noisy as this requires {required:.1}")]
     WithinNoise {
-        /// The score of its broker minus that of the destination with it, in points.
+        /// The source's score before the move minus the destination's score after it, in points.
         gain: f64,
-        /// The gain at which it would move, in points.
+        /// The smallest gain at which the bundle would move, in points.
         required: f64,
     },
 }

@@ -4,7 +4,7 @@ use crate::planner::Traffic;
 use serde::{Serialize, Serializer};
 use std::fmt;
 
-/// The measure of traffic.
+/// Whether traffic is counted in messages or in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Measure {
     /// Messages per second, in and out together.
@@ -14,7 +14,7 @@ pub enum Measure {
 }
 
 impl Measure {
-    /// Returns the amount of some traffic, per second.
+    /// Returns the messages or the bytes per second of `traffic`, in and out together.
     #[must_use]
     pub fn of(self, traffic: &Traffic) -> f64 {
         match self {
@@ -31,7 +31,7 @@ impl Measure {
     }
 }
 
-/// Serializes as its text.
+/// Serializes as the string `messages` or `bytes`.
 impl Serialize for Measure {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
@@ -50,14 +50,14 @@ impl fmt::Display for Measure {
 /// How many rounds in a row reached a threshold, and how many are needed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Hits {
-    /// The rounds so far, including this one.
+    /// The number of consecutive rounds that reached the threshold, including this one.
     pub count: u32,
-    /// The rounds after which bundles move.
+    /// The number of consecutive rounds that must reach the threshold before bundles move.
     pub needed: u32,
 }
 
 impl Hits {
-    /// Whether there were enough rounds.
+    /// Whether `count` has reached the number of rounds needed.
     #[must_use]
     #[doc(alias = "is_reached")]
     pub const fn suffice(self) -> bool {
@@ -74,16 +74,17 @@ impl fmt::Display for Hits {
 /// The traffic that should move, and the least amount worth a move.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Wanted {
-    /// The unit of both numbers.
+    /// Whether `amount` and `minimum` count messages or bytes.
     pub measure: Measure,
-    /// How much should move, per second. Negative if the hotter broker has less traffic.
+    /// The traffic that should move, in messages or bytes per second. Negative if the hotter broker
+    /// has less traffic.
     pub amount: f64,
-    /// The amount must exceed this, per second.
+    /// The traffic that `amount` must exceed to be worth a move, in messages or bytes per second.
     pub minimum: f64,
 }
 
 impl Wanted {
-    /// Whether the amount is worth a move.
+    /// Whether the amount exceeds the minimum, and so is worth a move.
     #[must_use]
     pub fn is_enough(self) -> bool {
         self.amount > self.minimum

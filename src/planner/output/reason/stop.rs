@@ -10,33 +10,34 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StopReason {
-    /// None of its resources has a valid report.
+    /// None of the broker's resources has a valid report.
     #[error("no valid report of any resource")]
     NoData,
-    /// It is being drained, which the planner does not do.
+    /// The broker is being drained. The drain moves its bundles, so the planner leaves them alone.
     #[error("is being drained")]
     Drained,
-    /// It has shed or will receive bundles, and the reports do not show that yet.
+    /// The broker has shed or will receive bundles, and the reports do not show that yet.
     #[error("waiting for a planned move to show in its report")]
     Unsettled,
-    /// It is the median of an odd number of brokers and has no partner.
+    /// The broker is in the middle of the ranking, and no partner is left to pair it with.
     #[error("in the middle: no partner to share with")]
     Middle,
-    /// It is the colder broker of its pair: it may receive, but not shed.
+    /// The broker is the less loaded one of its pair, so it may receive bundles but not shed any.
     #[error("colder half of its pair; {hot} is the hotter")]
     Colder {
-        /// The hotter broker.
+        /// The more loaded broker of the pair.
         hot: BrokerId,
     },
-    /// The difference of its pair is below the low threshold.
+    /// The scores differ too little: those of the broker and its partner or, with `payback`, the
+    /// highest and the lowest in the cluster.
     #[error("difference of {difference:.1} points is below the threshold of {threshold}")]
     BelowThreshold {
-        /// In points.
+        /// The difference between the scores, in points.
         difference: f64,
-        /// In points.
+        /// The difference that is needed for bundles to move, in points.
         threshold: f64,
     },
-    /// The difference was not large for enough rounds.
+    /// The difference between the scores has not reached a threshold for enough consecutive rounds.
     #[error("too few hits in a row: {low} over the low threshold, {high} over the high one")]
     TooFewHits {
         /// Consecutive rounds over the low threshold.
@@ -44,27 +45,27 @@ pub enum StopReason {
         /// Consecutive rounds over the high threshold.
         high: Hits,
     },
-    /// Its own traffic or its partner's is invalid, so the amount to move is unknown.
+    /// The broker or its partner reports invalid traffic, so the amount to move is unknown.
     #[doc(alias = "InvalidTraffic")]
     #[error("{broker} reports invalid traffic")]
     UnsoundTraffic {
         /// The broker with the invalid traffic.
         broker: BrokerId,
     },
-    /// The amount to move is too small by both measures.
+    /// The traffic that should move is too small, both in messages and in bytes.
     #[error("{messages}; {bytes}")]
     BelowMinimum {
-        /// By messages.
+        /// The message rate that should move, and its minimum.
         messages: Wanted,
-        /// By bytes.
+        /// The throughput that should move, and its minimum.
         bytes: Wanted,
     },
-    /// It should shed enough, but each bundle is too big or must stay.
+    /// The broker should shed, but each of its bundles is too big or must stay.
     #[error("no bundle fits into the {wanted:.1} {} that should move", .measure.unit())]
     NoBundleFits {
-        /// The unit of the amount.
+        /// Whether `wanted` counts messages or bytes.
         measure: Measure,
-        /// How much should have moved, per second.
+        /// The traffic that should have moved, in messages or bytes per second.
         wanted: f64,
     },
     /// Some bundles fit, but moving any of them would not make the pair more even.
@@ -73,56 +74,57 @@ pub enum StopReason {
         .measure.unit()
     )]
     WouldNotGain {
-        /// The unit of the amount.
+        /// Whether `wanted` counts messages or bytes.
         measure: Measure,
-        /// How much should have moved, per second.
+        /// The traffic that should have moved, in messages or bytes per second.
         wanted: f64,
     },
-    /// It owns no bundle.
+    /// The broker owns no bundle.
     #[error("owns no bundle")]
     NoBundles,
-    /// It owns a single bundle, which would only move the load to another broker.
+    /// The broker owns a single bundle. Moving it would only shift the whole load to another
+    /// broker.
     #[error("owns a single bundle")]
     SoleBundle,
-    /// It should shed enough, but each of its bundles must stay.
+    /// The broker should shed, but none of its bundles may move.
     #[error("none of its bundles may move")]
     NoBundleMayMove,
     /// No broker has any load.
     #[error("no broker has any load")]
     AllIdle,
-    /// Its load is below the limit.
+    /// The broker's score is below the overload limit.
     #[error("{points:.1} points are below the limit of {limit}")]
     WithinLimit {
-        /// Its load, in points.
+        /// The broker's score, in points.
         points: f64,
-        /// The load that is too much, in points.
+        /// The score at which a broker counts as overloaded, in points.
         limit: f64,
     },
-    /// Its load is not far enough above the average.
+    /// The broker's smoothed score is not far enough above the cluster's average.
     #[error(
         "{smoothed:.1} points with history ({current:.1} without) are less than \
          {threshold} above the average of {average:.1}"
     )]
     NearAverage {
-        /// Its load with history, in points.
+        /// The broker's score, smoothed over earlier rounds, in points.
         smoothed: f64,
-        /// Its load without history, in points.
+        /// The broker's score in this round, in points.
         current: f64,
-        /// The average of all brokers with history, in points.
+        /// The average of all brokers' smoothed scores, in points.
         average: f64,
-        /// How many points above the average are too much.
+        /// How many points above the average a broker must be to shed.
         threshold: f64,
     },
-    /// The amount to move is too small.
+    /// The traffic that should move is below the configured minimum.
     #[error("{wanted}")]
     TooLittle {
-        /// The amount.
+        /// The traffic that should move, and the minimum that it misses.
         wanted: Wanted,
     },
-    /// Another broker has the most traffic.
+    /// Only the broker with the most traffic sheds, and that is another one.
     #[error("{busiest} has more {measure}, and only the busiest broker sheds")]
     NotTheBusiest {
-        /// The measure of traffic.
+        /// Whether the brokers were compared by messages or by bytes.
         measure: Measure,
         /// The broker with the most traffic.
         busiest: BrokerId,
@@ -133,27 +135,27 @@ pub enum StopReason {
          the idlest, and {bytes_factor:.2} times the bytes"
     )]
     EvenEnough {
-        /// By how many percent the busiest broker has more messages.
+        /// By how many percent the highest message rate of a broker exceeds the lowest.
         messages_percent: f64,
-        /// How many times the bytes of the idlest broker the busiest one has.
+        /// The highest throughput of a broker divided by the lowest.
         bytes_factor: f64,
     },
-    /// Its report was made too soon after a bundle left it.
+    /// The broker's report was made too soon after a bundle left it.
     #[error(
         "its report was made {} s after a bundle left it; {} s are required",
         .since.as_secs(),
         .delay.as_secs()
     )]
     CoolDown {
-        /// The time from that move to the report.
+        /// The time between the bundle's departure and the report.
         since: Duration,
-        /// The time required.
+        /// The time that must pass after a bundle's departure before a report counts.
         delay: Duration,
     },
-    /// It reported no bundles, so the planner does not know what to take.
+    /// The broker's report lists no bundles, so the strategy cannot choose any.
     #[error("it reported no bundles")]
     BundlesUnknown,
-    /// It reported a single bundle. It may own more: reports list only the biggest ones.
+    /// The broker reported a single bundle. It may own more: reports list only the biggest ones.
     #[error("it reported a single bundle")]
     SoleReportedBundle,
     /// The cluster is even, or was not uneven for enough rounds.
@@ -166,48 +168,48 @@ pub enum StopReason {
     #[doc(alias = "Deferred")]
     #[error("the round ended before reaching it")]
     NotItsTurn,
-    /// Its score is near the level of an even cluster, or below it.
+    /// The broker's score is near or below the score that all brokers would have under even load.
     #[error("{points:.1} points are near the level of an even cluster, {level:.1}, or below it")]
     NearLevel {
-        /// Its score after all moves, in points.
+        /// The broker's score after all moves, in points.
         points: f64,
-        /// The level, in points.
+        /// The score of every broker if all were equally loaded, in points.
         level: f64,
     },
     /// The plan has reached its move limit.
     #[error("the plan has reached its move limit of {moves}")]
     BudgetSpent {
-        /// That number of moves.
+        /// The maximum number of moves in the plan.
         moves: usize,
     },
-    /// The search used all its steps.
+    /// The search for moves reached its step limit.
     #[error("the search reached its limit of {steps} steps")]
     OutOfSteps {
-        /// That number of steps.
+        /// The maximum number of search steps.
         steps: u64,
     },
-    /// Only its history is far above the average, not its current load.
+    /// The broker's smoothed score is far above the average, but its current score is not.
     #[error(
         "only its history raises it to {smoothed:.1} points: its current {current:.1} are less \
          than {threshold} above the average of {average:.1}"
     )]
     HistoryOnly {
-        /// Its load with history, in points.
+        /// The broker's score, smoothed over earlier rounds, in points.
         smoothed: f64,
-        /// Its load without history, in points.
+        /// The broker's score in this round, in points.
         current: f64,
-        /// The average of all brokers without history, in points.
+        /// The average of all brokers' scores in this round, in points.
         average: f64,
-        /// How many points above the average are too much.
+        /// How many points above the average a broker must be to shed.
         threshold: f64,
     },
-    /// The constraints exclude every useful destination for its bundles.
+    /// The constraints exclude every useful destination for the broker's bundles.
     #[error("constraints exclude every useful destination for its bundles")]
     NoLegalDestination,
     /// Every possible destination would become too loaded.
     #[error("no broker has capacity for its excess load")]
     NoRoom,
-    /// Its report is too old.
+    /// The broker's load report is too old.
     #[error("its report is {} s old; at most {} s are allowed", .age.as_secs(), .age_max.as_secs())]
     OldReport {
         /// The age of the report.
@@ -215,71 +217,74 @@ pub enum StopReason {
         /// The highest age allowed.
         age_max: Duration,
     },
-    /// Its score is above the level of an even cluster, but no allowed move of its bundles would
-    /// help.
+    /// The broker's score is above the level of an even cluster, but no allowed move of its bundles
+    /// would help.
     #[error(
         "{points:.1} points are above the level of an even cluster, {level:.1}, but no \
          allowed move would help"
     )]
     NothingHelps {
-        /// Its score, in points.
+        /// The broker's score, in points.
         points: f64,
-        /// The level, in points.
+        /// The score of every broker if all were equally loaded, in points.
         level: f64,
     },
-    /// Its score is above the level of an even cluster, but no move would repay its cost.
+    /// The broker's score is above the level of an even cluster, but no move would repay its cost.
     #[doc(alias = "NoMoveIsWorthItsCost")]
     #[error(
         "{points:.1} points ({metric}) are above the level of an even cluster, {level:.1}, but no \
          allowed move would repay its cost"
     )]
     NothingPays {
-        /// Its fullest resource or metric.
+        /// The name of the broker's most used resource or metric.
         metric: String,
-        /// Its lasting score, in points.
+        /// The broker's score by its sustained load, in points.
         points: f64,
-        /// The level, in points.
+        /// The score of every broker if all were equally loaded, in points.
         level: f64,
     },
-    /// The reports differ, but the load that will last does not.
+    /// The brokers' latest reports differ enough to move bundles, but their sustained loads do not.
     #[error("the brokers differ by {difference:.1} points, of which only {lasting:.1} have lasted")]
     NotLasting {
-        /// The spread of the reports, in points.
+        /// The highest reported score minus the lowest, in points.
         difference: f64,
-        /// The same without noise and bursts, in points.
+        /// The highest score minus the lowest after noise and bursts are filtered out, in points.
         lasting: f64,
     },
-    /// It has just lost all its bundles. In a rolling restart it takes those of the next broker.
+    /// The broker has just lost all its bundles. It is left empty for now, because in a rolling
+    /// restart it will take those of the next broker that stops.
     #[error("has just been emptied, and waits for the bundles of the next broker that restarts")]
     Restarted,
-    /// Brokers restart in turn, which moves their bundles anyway.
+    /// Balancing is paused during a rolling restart, which moves the bundles anyway.
     #[error("waits for the end of a rolling restart")]
     RollingRestart,
-    /// It is in a crash loop, or may be the surge of a deploy, and has what it may have for now.
+    /// The broker gets no more bundles for now, because it is in a crash loop or may be an extra
+    /// instance that a deploy has started.
     #[error("is new or keeps crashing, and gets no more bundles for now")]
     OnHold,
-    /// The leader is too new to know whether a difference lasts.
+    /// The leader is too new to know whether a difference between the brokers' scores lasts.
     #[error("the leader is new, and waits to see if a difference of {difference:.1} points lasts")]
     NoHistory {
-        /// The hottest broker minus the coldest, in points.
+        /// The highest score of a broker minus the lowest, in points.
         difference: f64,
     },
-    /// As many moves have left or reached it as its budget allows.
+    /// As many moves have left or reached the broker as its budget allows.
     #[error("its move budget is exhausted")]
     BrokerBudgetSpent,
-    /// It receives no bundles until a probe succeeds.
+    /// The broker's hooks fail or hang, so it receives no bundles until a trial handover succeeds.
     #[error("is avoided as a destination: {fault}")]
     Avoided {
-        /// The reason.
+        /// Which of the broker's hooks fails or hangs.
         fault: AvoidReason,
     },
-    /// It has at most one bundle more than the emptiest broker.
+    /// The broker has at most one bundle more than the emptiest broker.
     #[error("has {bundles} bundles, at most one more than the emptiest broker")]
     EvenCount {
-        /// The number of its bundles after all moves.
+        /// The number of the broker's bundles after all moves.
         bundles: usize,
     },
-    /// Some of its bundles could move, but the load varies too much for that to be worthwhile.
+    /// Some of the broker's bundles could move, but the load varies too much for that to be
+    /// worthwhile.
     #[error("no move gains enough to stand out from the noise in the load")]
     WithinNoise,
 }

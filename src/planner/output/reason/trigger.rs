@@ -8,20 +8,20 @@ use crate::planner::transfer::Uneven;
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Trigger {
-    /// Its load is far above the average.
+    /// The broker's smoothed score is far above the cluster's average.
     #[error(
         "{smoothed:.1} points with history ({current:.1} without) are at least {threshold} above \
          the average of {average:.1}{}",
         if self.is_history() { "; only because of its history" } else { "" }
     )]
     AboveAverage {
-        /// Its load with history, in points.
+        /// The broker's score, smoothed over earlier rounds, in points.
         smoothed: f64,
-        /// Its load without history, in points.
+        /// The broker's score in this round, in points.
         current: f64,
-        /// The average of all brokers with history, in points.
+        /// The average of all brokers' smoothed scores, in points.
         average: f64,
-        /// How many points above the average are too much.
+        /// How many points above the average a broker must be to shed.
         threshold: f64,
     },
     /// Another broker is far below the average, and this one is the most loaded.
@@ -30,90 +30,96 @@ pub enum Trigger {
          average of {average:.1}"
     )]
     MostLoaded {
-        /// Its load with history, in points.
+        /// The broker's score, smoothed over earlier rounds, in points.
         smoothed: f64,
-        /// The average of all brokers with history, in points.
+        /// The average of all brokers' smoothed scores, in points.
         average: f64,
     },
-    /// Its load reaches the limit.
+    /// The broker's score has reached the overload limit.
     #[error("{points:.1} points reach the limit of {limit}")]
     AboveLimit {
-        /// Its load, in points.
+        /// The broker's score, in points.
         points: f64,
-        /// The load that is too much, in points.
+        /// The score at which a broker counts as overloaded, in points.
         limit: f64,
     },
-    /// It has the most traffic, and far more than another broker.
+    /// The broker has the most traffic, and far more than another broker.
     #[error(
         "has the most {measure}: {most:.1} {unit}, and the idlest {least:.1} {unit}",
         unit = .measure.unit()
     )]
     Busiest {
-        /// The measure of traffic.
+        /// Whether `most` and `least` count messages or bytes.
         measure: Measure,
-        /// Its traffic, per second.
+        /// The broker's traffic, in messages or bytes per second.
         most: f64,
-        /// The traffic of the idlest broker, per second; 1 if that is nothing.
+        /// The traffic of the idlest broker, in messages or bytes per second. Reference mode gives
+        /// 1 in place of 0.
         least: f64,
     },
-    /// It is the most loaded of the brokers that have not shed yet.
+    /// The cluster is uneven, and this broker is the most loaded of the brokers that have not shed
+    /// yet.
     #[error("{0}")]
     Uneven(Uneven),
-    /// It sheds in a swap for a bundle that did not fit otherwise.
+    /// The broker sheds bundles to make room for a larger one that it receives.
     #[error("sheds in a swap with {to}")]
     InReturn {
-        /// The broker that shed that bundle.
+        /// The broker that the larger bundle comes from.
         to: BrokerId,
     },
-    /// Its lasting load is higher than that of another broker.
+    /// The broker's sustained load is higher than that of another broker.
     #[error("{points:.1} points ({metric}), where an even cluster has {level:.1}")]
     Hotter {
-        /// Its fullest resource or metric.
+        /// The name of the broker's most used resource or metric.
         metric: String,
-        /// Its lasting score, in points.
+        /// The broker's score by its sustained load, in points.
         points: f64,
-        /// The level of an even cluster, in points.
+        /// The score of every broker if all were equally loaded, in points.
         level: f64,
     },
-    /// It has bundles that belong elsewhere.
+    /// The broker has bundles that a placement rule or a constraint puts elsewhere.
     #[error("has bundles of {namespace}, which its rule `{rule}` places elsewhere")]
     Misplaced {
-        /// Their namespace.
+        /// The namespace of the misplaced bundles.
         namespace: Namespace,
-        /// The placement rule `require`, `spread` or `prefer`, or the constraint `allowed` or
-        /// `topics_max`.
+        /// The name of the violated rule: the placement rule `require`, `spread` or `prefer`, or
+        /// the constraint `allowed` or `topics_max`.
         rule: &'static str,
     },
-    /// It has more than its share of the bundles that keep bursting together.
+    /// The broker has more than its share of a group of bundles whose load repeatedly spikes at the
+    /// same time.
     #[error("reaches {points:.1} points when its bundles burst together")]
     BurstsTogether {
-        /// Its score in such a burst.
+        /// The broker's expected score while the bundles spike together, in points.
         points: f64,
     },
-    /// It must be able to take over bundles that few brokers may have.
+    /// The broker must keep spare capacity, so that after a failure it can take over bundles that
+    /// few other brokers may have.
     #[error("must stay below {ceiling:.1} points to take over after a failure")]
     KeepsRoom {
-        /// The highest score that leaves enough headroom.
+        /// The highest score that leaves enough headroom, in points.
         ceiling: f64,
     },
-    /// It has more bundles than its share.
+    /// The broker has more bundles than its share.
     #[error("has {bundles} bundles, where an even share is {share:.1}")]
     MoreBundles {
-        /// The number of its bundles.
+        /// The number of bundles that the broker owns.
         bundles: usize,
-        /// The average number of bundles.
+        /// The average number of bundles per broker.
         share: f64,
     },
-    /// One of its bundles tests whether an avoided broker works again.
+    /// The broker sends one bundle to a broker whose hooks have failed, to test whether they work
+    /// again.
     #[error("sends one bundle to probe {to}, which is avoided")]
     Probe {
-        /// The avoided broker.
+        /// The avoided broker that receives the test bundle.
         to: BrokerId,
     },
 }
 
 impl Trigger {
-    /// Whether only the history of the broker is too high, not its current load.
+    /// Whether this is [`AboveAverage`](Self::AboveAverage) only because of earlier rounds, while
+    /// the broker's current score is below the threshold.
     #[must_use]
     pub fn is_history(&self) -> bool {
         matches!(self, Self::AboveAverage { current, average, threshold, .. }

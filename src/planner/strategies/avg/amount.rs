@@ -4,18 +4,20 @@ use super::config::Config;
 use super::pair::Pair;
 use crate::planner::{Measure, Mode, StopReason, Wanted};
 
-/// Traffic says little about the scores if machines differ in size or run other programs. Safe mode
-/// goes by the scores where traffic explains less than this share of their difference. Otherwise a
-/// small machine with as much traffic as its partner would stay hot
+/// If traffic explains less than this share of the difference between two scores, safe mode derives
+/// the amount to move from the scores. That happens if machines differ in size or run other
+/// programs. Otherwise a small machine with as much traffic as its partner would stay hot
 /// (`useful_move_is_made_within_ten_rounds_and_ten_minutes`).
 const EXPLAINED_SHARE_MIN: f64 = 0.25;
 
-/// Keeps rounding errors from excluding a bundle that fits exactly.
+/// A factor on the amount to move that keeps rounding errors from excluding a bundle that fits
+/// exactly.
 const ROUNDING_SLACK: f64 = 1.0 + 1e-9;
 
 impl Pair<'_> {
-    /// Returns the configured share of the reported difference in traffic: in messages if they
-    /// reach their minimum, else in bytes.
+    /// Returns the traffic that should move, which is the configured share of the two brokers'
+    /// difference. It is in messages if they exceed their minimum, and otherwise in bytes. Fails if
+    /// neither does.
     pub(super) fn share_of_traffic(&self, config: &Config) -> Result<Wanted, StopReason> {
         let wanted = |measure, minimum| Wanted {
             measure,
@@ -47,20 +49,21 @@ impl Pair<'_> {
         }
     }
 
-    /// Returns the score at which both brokers would be even.
+    /// Returns the score that both brokers would have after evening out their load, in points.
     pub(super) fn middle(&self) -> f64 {
         let hot = self.hot.state.score();
         let difference = hot - self.cold.state.score();
         hot - difference * self.hot.points / (self.hot.points + self.rise())
     }
 
-    /// Returns the traffic that brings the hot broker down to a score.
+    /// Returns how much traffic the hot broker must shed to lower its score to `points`.
     pub(super) fn excess_above(&self, points: f64, measure: Measure) -> f64 {
         let share = (self.hot.state.score() - points) / self.hot.points;
         self.traffic_of(share, measure)
     }
 
-    /// Returns the traffic that brings the cold broker up to a score.
+    /// Returns how much of the hot broker's traffic the cold one can take before its score reaches
+    /// `points`.
     pub(super) fn room_below(&self, points: f64, measure: Measure) -> f64 {
         let share = (points - self.cold.state.score()) / self.rise();
         self.traffic_of(share, measure)

@@ -6,16 +6,17 @@ use crate::ids::BrokerId;
 use crate::planner::{Hits, Mode, PairVerdict};
 use std::collections::BTreeMap;
 
-/// Consecutive rounds over each of the two thresholds.
+/// For how many consecutive rounds a broker's score has differed from another's by each of the two
+/// thresholds. Such a round is called a *hit*.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HitCounts {
-    /// Over the low threshold.
+    /// The number of consecutive rounds in which the difference reached the low threshold.
     pub low: u32,
-    /// Over the high threshold.
+    /// The number of consecutive rounds in which the difference reached the high threshold.
     pub high: u32,
 }
 
-/// The counts of each broker.
+/// Tracks the [`HitCounts`] of each broker from round to round.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HitCounter {
     counts: BTreeMap<BrokerId, HitCounts>,
@@ -39,8 +40,8 @@ impl HitCounter {
         &self.counts
     }
 
-    /// Counts one round of safe mode: each broker that leads the coldest one by the threshold has a
-    /// hit, and the counts of all others start again.
+    /// Counts one round of safe mode. Each broker whose score exceeds the lowest one by the low
+    /// threshold gets a hit, and the counts of all others are reset.
     ///
     /// Counting only for the coldest one's partner would never finish, because noise keeps
     /// reordering brokers of similar load. For the same reason a cold broker needs no hits. So a
@@ -68,7 +69,7 @@ impl HitCounter {
         }
     }
 
-    /// Counts one round of reference mode.
+    /// Counts the hits of one round as Apache Pulsar does.
     ///
     /// A count belongs to both brokers and survives a change of partner. The counts of brokers that
     /// left survive until a round without any pair over the threshold.
@@ -92,7 +93,8 @@ impl HitCounter {
         }
     }
 
-    /// Returns the difference and the counts that decide whether a pair is due.
+    /// Returns a pair's difference in score and its hit counts, which decide whether it may move
+    /// bundles.
     pub(super) fn verdict(&self, pair: &Pair<'_>, config: &Config) -> PairVerdict {
         let own = |broker: &BrokerId| self.counts.get(broker).copied().unwrap_or_default();
         let hot = own(pair.hot.state.id);
@@ -122,7 +124,7 @@ impl HitCounter {
         }
     }
 
-    /// Restarts the counts of one broker.
+    /// Resets a broker's hit counts to zero.
     pub(super) fn forget(&mut self, broker: &BrokerId) {
         self.counts.remove(broker);
     }

@@ -73,7 +73,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct AvgShedder {
     config: Config,
     hits: HitCounter,
-    /// The brokers that were due in the last round, and could not shed.
+    /// The brokers that should have shed in the last round, but could move no bundle.
     stuck: BTreeSet<BrokerId>,
     estimator: Estimator,
     unreported: UnreportedMoves,
@@ -84,7 +84,8 @@ pub struct AvgShedder {
 with_settings!(AvgShedder);
 
 impl AvgShedder {
-    /// Returns the counts for the next round, by broker; a broker that is not listed has none.
+    /// Returns each broker's hit counts, from which the next round continues; a broker that is not
+    /// listed has none.
     #[must_use]
     pub const fn hits(&self) -> &BTreeMap<BrokerId, HitCounts> {
         self.hits.counts()
@@ -113,7 +114,7 @@ impl AvgShedder {
 
 // The global planner runs the steps of a safe round itself, and changes the plan between them.
 impl AvgShedder {
-    /// Records the reports of a round, and returns the load to plan by.
+    /// Records the reports of a round, and returns the estimate of the sustained load.
     pub(crate) fn observe<'a>(
         &mut self,
         load: &'a ClusterLoad,
@@ -132,7 +133,7 @@ impl AvgShedder {
         Round::new(self, lasting, constraints, basis).plan()
     }
 
-    /// Restarts the counts of all brokers of a changed plan.
+    /// Resets the hit counts of every source and destination in `plan`.
     pub(crate) fn reset_hits(&mut self, plan: &Plan) {
         for planned in &plan.moves {
             self.hits.forget(&planned.from);

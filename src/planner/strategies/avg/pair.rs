@@ -17,17 +17,18 @@ const SHARE_OF_MEAN_MAX: f64 = 0.5;
 /// A broker that takes part in the round, with its score.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RankedBroker<'a> {
-    /// Its score at the start of the round, which decides whether a pair is due.
+    /// The broker's score at the start of the round, which decides whether its pair moves bundles.
     pub(super) points: f64,
-    /// Its load after the moves so far, which decides how much moves.
+    /// The broker's load after the moves planned so far, which decides how much more moves.
     pub(super) state: BrokerState<'a>,
-    /// The factor for the thresholds by which it must lead.
+    /// The factor, at most 1, by which both thresholds are multiplied when this is the hot broker
+    /// of a pair.
     pub(super) threshold_scale: f64,
-    /// With how many partners it has moved bundles in this round.
+    /// The number of brokers that this one has shed to or received from in this round.
     pub(super) partners: usize,
 }
 
-/// Returns the brokers that take part, coldest first.
+/// Returns the brokers that may shed or receive in this round, lowest score first.
 pub(super) fn rank<'a>(
     draft: &mut Draft<'a>,
     unsettled: &BTreeSet<BrokerId>,
@@ -45,7 +46,8 @@ pub(super) fn rank<'a>(
     ranked.collect()
 }
 
-/// Adapts the thresholds of each broker to the even level of the cluster.
+/// Lowers the brokers' thresholds if the cluster is so lightly or heavily loaded that scores cannot
+/// differ by the configured points.
 pub(super) fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weights) {
     let Some((hottest, others @ &[coldest, ..])) = ranking.split_last() else {
         return;
@@ -68,7 +70,8 @@ pub(super) fn scale_thresholds(ranking: &mut [RankedBroker<'_>], weights: Weight
     }
 }
 
-/// Returns a function that gives a broker's limit of the resource of which `hot` uses the most.
+/// Returns a function that gives a broker's capacity in the resource that `hot` uses most, or 0 if
+/// that capacity is unknown.
 pub(super) fn capacity_for(
     hot: &RankedBroker<'_>,
     weights: Weights,
@@ -98,7 +101,7 @@ pub(super) fn even_level<'r, 'a>(
     all_load / all_capacity
 }
 
-/// Two brokers to compare.
+/// A more loaded broker (`hot`) and a less loaded one (`cold`), between which bundles may move.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pair<'a> {
     pub(super) hot: RankedBroker<'a>,
@@ -106,7 +109,7 @@ pub(super) struct Pair<'a> {
 }
 
 impl Pair<'_> {
-    /// Returns the lead of the hot broker, in points.
+    /// Returns the hot broker's score minus the cold one's at the start of the round, in points.
     pub(super) fn difference(&self) -> f64 {
         self.hot.points - self.cold.points
     }
@@ -169,7 +172,8 @@ impl Decision<'_> {
         }
     }
 
-    /// Adds the reasons to a plan, which already has the moves.
+    /// Records in `plan` why the pair does or does not move bundles. The plan already has the
+    /// moves.
     pub(super) fn explain_in(self, plan: &mut Plan) {
         let mut verdict = self.verdict;
         if let Some(cold) = plan.brokers.get_mut(&verdict.cold) {

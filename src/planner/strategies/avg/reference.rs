@@ -36,7 +36,8 @@ pub(super) fn plan(
     draft.finish()
 }
 
-/// Pulsar converts a score into a ratio and back. The rounding can decide at a threshold.
+/// Scores a broker as Pulsar does, which converts the score into a ratio and back. The rounding
+/// error can decide whether a threshold is reached.
 fn rounded_score(report: &BrokerLoad, config: &Config) -> Option<Score> {
     let mut score = score(report, config.weights, Mode::Reference)?;
     score.points = score.points / 100.0 * 100.0;

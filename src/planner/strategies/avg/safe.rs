@@ -1,8 +1,10 @@
 //! One round of safe mode. [`Round::plan`] lists its steps.
 //!
-//! A pair meets in the middle, unless that is more than half of the low threshold from the even
-//! level. It then stops when the cold broker reaches the level, or the hot one is a third of that
-//! threshold below it. The other broker takes the next partner, until it is that close too.
+//! The *even level* is the score that the brokers would have if they shared their load evenly. A
+//! pair normally moves load until its two scores are equal. If they would then be more than half of
+//! the low threshold from the even level, it aims at that level instead. It stops when the cold
+//! broker reaches the level, or the hot one is a third of the threshold below it. The broker that
+//! is still far from the level then takes another partner.
 
 use super::config::EVEN_RATIO;
 use super::pair::{
@@ -19,22 +21,25 @@ use crate::planner::{
 };
 use std::collections::{BTreeMap, VecDeque};
 
-/// How many of the free brokers at the other end of the ranking one tries as its partner. Without a
-/// limit, a cluster in which nothing can move would try every possible pair in every round.
+/// How many unpaired brokers at the other end of the ranking a broker tries as its partner. Without
+/// a limit, a cluster in which nothing can move would try every possible pair in every round.
 const PARTNERS_TRIED: usize = 4;
 
-/// With how many partners a broker may move bundles in a round. Each one examines all its bundles.
+/// The maximum number of brokers that one broker sheds to in a round. All its bundles are examined
+/// again for each of them.
 const PARTNERS_MAX: usize = 32;
 
-/// A broker is at the even level if it is within this share of the low threshold from it.
+/// How close a broker must be to the target score to need no further partner, as a share of the low
+/// threshold.
 const TOLERANCE: f64 = 1.0 / 3.0;
 
-/// What a round balances.
+/// Which reported numbers a round uses to measure load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::planner) enum Basis {
-    /// Resources score the brokers, and traffic sizes the bundles.
+    /// Brokers are scored by their resource usage, and bundles are measured by their traffic.
     Resources,
-    /// A metric does both.
+    /// One metric measures both brokers and bundles. `has_limit` says whether any broker reports a
+    /// capacity for it.
     Metric { has_limit: bool },
 }
 
@@ -48,16 +53,17 @@ impl Basis {
     }
 }
 
-/// A plan under construction, with the strategy whose memory it updates.
+/// One round of safe mode: the plan under construction, and the shedder whose hit counts it
+/// updates.
 pub(super) struct Round<'a> {
     shedder: &'a mut AvgShedder,
     basis: Basis,
     weights: Weights,
     uses_level: bool,
     draft: Draft<'a>,
-    /// The brokers that take part, coldest first.
+    /// The brokers that may shed or receive in this round, lowest score first.
     ranking: Vec<RankedBroker<'a>>,
-    /// Those that can still get a partner, in the same order.
+    /// The brokers that can still get a partner, in the order of `ranking`.
     free: VecDeque<RankedBroker<'a>>,
 }
 
@@ -115,7 +121,8 @@ impl<'a> Round<'a> {
         plan
     }
 
-    /// Pairs the hottest free broker with the coldest, until none is left.
+    /// Repeatedly pairs the most loaded available broker with the least loaded one, and returns the
+    /// decision for each pair.
     fn pair_brokers(&mut self) -> Vec<Decision<'a>> {
         let mut decisions: Vec<Decision<'a>> = Vec::new();
         while let Some(hot) = self.free.pop_back() {
@@ -146,7 +153,7 @@ impl<'a> Round<'a> {
         decisions
     }
 
-    /// Whether a pair is due, but can move nothing.
+    /// Whether a pair has differed for long enough to shed, but can move no bundle.
     fn is_blocked(&self, decision: &Decision<'_>) -> bool {
         // Barred bundles may still find another broker, unless that failed in the last round.
         let may_divert =
@@ -154,7 +161,8 @@ impl<'a> Round<'a> {
         decision.verdict.is_due() && !decision.has_moves() && !may_divert
     }
 
-    /// Whether one of the hottest free brokers would be due in a pair with the coldest.
+    /// Whether one of the most loaded available brokers has enough hits to shed to the least loaded
+    /// one.
     fn has_due_partner(&self) -> bool {
         let AvgShedder { hits, config, .. } = &*self.shedder;
         let mut free = self.free.iter();
@@ -164,7 +172,8 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Sheds to the first broker after the coldest that can take a bundle.
+    /// Tries further partners for `hot`, after the least loaded broker could take no bundle.
+    /// Returns the first decision that moves one.
     fn try_other_partners(&mut self, hot: RankedBroker<'a>) -> Option<Decision<'a>> {
         let capacity_of = capacity_for(&hot, self.weights);
         let mut largest_tried = capacity_of(self.free.front()?);
@@ -183,7 +192,8 @@ impl<'a> Round<'a> {
         None
     }
 
-    /// Pairs a broker with the free one at an index, and adds their moves to the plan.
+    /// Pairs `hot` with the broker at `index` in `free`, and adds their moves to the plan. Returns
+    /// `None` if there is no such broker.
     fn decide(&mut self, hot: RankedBroker<'a>, index: usize) -> Option<Decision<'a>> {
         let cold = *self.free.get(index)?;
         let pair = Pair { hot, cold };
@@ -203,7 +213,8 @@ impl<'a> Round<'a> {
         Some(Decision { verdict, outcome })
     }
 
-    /// Returns the even level, or `None` if the pair should simply meet in the middle.
+    /// Returns the score that a pair should aim at: the one that it and the remaining brokers would
+    /// have under even load. Returns `None` if the pair should simply equalize its own two scores.
     fn level_to_aim_at(&self, pair: &Pair<'a>, index: usize) -> Option<f64> {
         if !self.uses_level && self.basis == Basis::Resources {
             return None;
@@ -218,7 +229,8 @@ impl<'a> Round<'a> {
         (is_far || has_moved).then_some(level)
     }
 
-    /// A configured `unload_ratio_max` limits what a broker sheds in a round.
+    /// Whether a broker may have more than one partner in this round. It may not if the user has
+    /// changed `unload_ratio_max`, which then limits what a broker sheds in a round.
     fn allows_several_partners(&self) -> bool {
         self.uses_level && self.shedder.config.unload_ratio_max == EVEN_RATIO
     }
@@ -244,7 +256,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Adds the moves of a pair that is due to the plan.
+    /// Chooses the bundles that move within a pair, and adds them to the plan. `level` is the score
+    /// to aim at, or `None` to equalize the two brokers.
     fn even_out(&mut self, pair: &Pair<'a>, level: Option<f64>) -> Result<Chosen<'a>, StopReason> {
         let mut to_middle = self.share_of_difference(pair)?;
         let mut wanted = to_middle;
@@ -280,7 +293,7 @@ impl<'a> Round<'a> {
         Ok(chosen)
     }
 
-    /// Returns what would move if the cluster had no other brokers.
+    /// Returns the traffic that should move within a pair if the cluster had no other brokers.
     fn share_of_difference(&self, pair: &Pair<'a>) -> Result<Wanted, StopReason> {
         for broker in [&pair.hot.state, &pair.cold.state] {
             if !broker.load.traffic.is_sound() {
@@ -301,8 +314,9 @@ impl<'a> Round<'a> {
         })
     }
 
-    /// Moves each bundle that the partner may not have to the coldest broker that may. This comes
-    /// after all pairs, or it would fill brokers before their own partners shed to them.
+    /// Moves each bundle that the constraints kept from its owner's partner to the least loaded
+    /// broker that may have it. This comes after all pairs, or it would fill brokers before their
+    /// own partners shed to them.
     fn divert_barred_bundles(mut self, decisions: &mut [Decision<'a>]) -> Self {
         let brokers = self.brokers_after(decisions);
         let mut rebalancer = Rebalancer::continuing(self.draft, brokers.into_iter(), self.weights);
@@ -324,7 +338,8 @@ impl<'a> Round<'a> {
         self
     }
 
-    /// Returns the brokers with valid traffic as they will be after the moves so far, by name.
+    /// Returns the brokers with valid traffic as they will be after the moves so far, sorted by
+    /// name.
     fn brokers_after(&self, decisions: &[Decision<'a>]) -> Vec<BrokerState<'a>> {
         let mut states = BTreeMap::new();
         for RankedBroker { state, .. } in &self.ranking {
@@ -340,7 +355,8 @@ impl<'a> Round<'a> {
         states.into_values().collect()
     }
 
-    /// Updates what the next round starts from.
+    /// Prepares the next round: resets the hit counts of the pairs that moved bundles, and records
+    /// the brokers that should have shed but could not.
     fn remember(&mut self, decisions: &[Decision<'_>]) {
         self.shedder.stuck.clear();
         for decision in decisions {

@@ -51,7 +51,8 @@ pub(super) struct Chosen<'a> {
     pub(super) count: usize,
     /// The traffic wanted, and the traffic that moves.
     pub(super) amount: Amount,
-    /// Bundles that the colder broker would gain by but may not have.
+    /// The bundles whose move would improve the balance, but that the constraints keep from the
+    /// colder broker.
     pub(super) barred: Vec<BarredBundle<'a>>,
     pub(super) kept_bundles: KeptBundles,
     /// Both brokers after the moves.
@@ -62,12 +63,12 @@ pub(super) struct Chosen<'a> {
 #[derive(Debug)]
 pub(super) struct BarredBundle<'a> {
     pub(super) movable: MovableBundle<'a>,
-    /// In the measure of the choice.
+    /// The bundle's messages or bytes per second, whichever the pair balances by.
     pub(super) traffic: f64,
     pub(super) rule: KeepReason,
 }
 
-/// A choice of bundles in progress.
+/// The state of choosing which bundles move from a pair's hot broker to its cold one.
 struct Selection<'r, 'a> {
     mode: Mode,
     draft: &'r mut Draft<'a>,
@@ -156,7 +157,7 @@ impl<'a> Selection<'_, 'a> {
         } else if traffic > 0.0 && traffic <= remaining {
             None
         } else {
-            // Negative or not a number: only the reference gets this far with such traffic.
+            // Negative or not a number: only reference mode gets this far with such traffic.
             Some(KeepReason::UnsoundTraffic)
         }
     }
@@ -181,8 +182,8 @@ impl<'a> Selection<'_, 'a> {
     fn select_move(&mut self, movable: &MovableBundle<'a>, after: &AfterMove) {
         let hot = self.pair.hot.state.id;
         let cold = self.pair.cold.state.id;
-        // Copying a name waits for all earlier writes. The guard writes to distant memory, so it
-        // comes last.
+        // The order matters for speed. Cloning a name updates an atomic counter, which waits for
+        // all earlier writes, and the guard's writes miss the cache. So the guard comes last.
         let planned = after.build_move(movable, (hot, cold), by(self.wanted.measure));
         self.draft.plan.moves.push(planned);
         self.draft.guard.record_move(movable, hot, cold);

@@ -20,12 +20,13 @@ const IDLE: i64 = AVERAGE / 10;
 /// A move must leave the destination at least this far below the source's former weight.
 const MARGIN_MIN: i64 = AVERAGE / 4;
 
-/// The sum of the weights on each worker.
+/// The total weight of the partitions on each worker.
 #[derive(Default)]
 struct Weights<'a>(BTreeMap<&'a BrokerId, i64>);
 
 struct Partition<'a> {
-    /// From its owner to where the plan has it so far. Both are the same until it is moved.
+    /// The partition's current owner and its planned destination, which are the same until the plan
+    /// moves it.
     route: ProposedMove<'a>,
     weight: i64,
 }
@@ -33,7 +34,7 @@ struct Partition<'a> {
 struct Job<'a> {
     partitions: Vec<Partition<'a>>,
     weights: Weights<'a>,
-    /// Whether its partitions differ in traffic.
+    /// Whether the job's partitions differ in traffic.
     is_weighted: bool,
 }
 
@@ -51,7 +52,8 @@ struct Spread<'a, 'b> {
     totals: Weights<'a>,
 }
 
-/// Returns the moves of partitions, at most one for each, and records them in `legality`.
+/// Plans moves that spread each job's partitions evenly, and records them in `legality`. Returns at
+/// most one move for each partition.
 pub(super) fn spread<'a>(
     load: &'a ClusterLoad,
     constraints: &Constraints,
@@ -115,7 +117,7 @@ impl<'a> Spread<'a, '_> {
         }
     }
 
-    /// Moves remainders: partitions whose move makes their job no less even.
+    /// Evens out the workers' totals over all jobs, using only moves that make no job less even.
     fn even_out_totals(&mut self, jobs: &mut [Job<'a>]) {
         let is_weighted = jobs.iter().any(|job| job.is_weighted);
         let margin = self.totals.tolerance(is_weighted);
@@ -133,7 +135,8 @@ impl<'a> Spread<'a, '_> {
         }
     }
 
-    /// Moves the partition that closes the gap best. Returns `false` if none may move.
+    /// Moves the partition, of at most `weight_max`, that best evens out a pair of workers. Returns
+    /// `false` if none may move.
     fn move_one(&mut self, job: &mut Job<'a>, pair: Pair<'a>, weight_max: i64) -> bool {
         let Pair { from, to, gap } = pair;
         if weight_max < IDLE || !job.weights.0.contains_key(to) {
@@ -207,15 +210,16 @@ impl<'a> Weights<'a> {
         self.0.get(worker).copied().unwrap_or(0)
     }
 
-    /// The workers with their weights, the lightest first.
+    /// Returns the workers with their weights, the lightest first.
     fn ranked(&self, tie_breaker: &Self) -> Vec<(&'a BrokerId, i64)> {
         let mut workers = Vec::from_iter(self.0.clone());
         workers.sort_by_key(|&(worker, weight)| (weight, tie_breaker.of(worker)));
         workers
     }
 
-    /// The margin that justifies a move. Counts are exact. Traffic fluctuates, so it must be off by
-    /// a quarter of a worker's share, and by half a partition.
+    /// Returns the margin by which a move must leave its destination below the source's former
+    /// weight. Counts are exact. Traffic fluctuates, so it must be off by a quarter of a worker's
+    /// share, and by half a partition.
     fn tolerance(&self, is_weighted: bool) -> i64 {
         if !is_weighted {
             return MARGIN_MIN;
@@ -229,7 +233,8 @@ impl<'a> Weights<'a> {
     }
 }
 
-/// The pairs of ranked workers that differ by more than `margin`, beginning with the extremes.
+/// Returns the pairs of ranked workers that differ by more than `margin`, beginning with the
+/// extremes.
 fn pairs<'a>(workers: &[(&'a BrokerId, i64)], margin: i64) -> impl Iterator<Item = Pair<'a>> {
     workers.iter().rev().flat_map(move |&(from, heavier)| {
         let pair = move |&(to, lighter)| Pair {

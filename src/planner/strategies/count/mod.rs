@@ -31,21 +31,22 @@ pub struct Config {}
 /// The partitions of jobs are [spread](jobs) first, and count towards the totals.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CountShedder {
-    /// Varies the choice among equal bundles, so that one that cannot move is not chosen forever.
+    /// The number of rounds so far. It varies the choice among equal bundles, so that one that
+    /// cannot move is not chosen forever.
     rounds: usize,
 }
 
-/// The brokers of a round, after the moves so far.
+/// The numbers of bundles on the brokers, after the moves planned so far.
 struct Tally<'a> {
     load: &'a ClusterLoad,
     legality: Legality<'a>,
-    /// The brokers that take part, by their number of bundles.
+    /// The brokers that are not being drained, ordered by their number of bundles.
     order: BTreeSet<(usize, &'a BrokerId)>,
     counts: IdMap<(&'a BrokerId, &'a Namespace), usize>,
     movable: BTreeMap<&'a BrokerId, Movable<'a>>,
     /// The namespace of the last move.
     last_moved: Option<&'a Namespace>,
-    /// For each source and destination.
+    /// The namespaces examined so far, for each pair of source and destination.
     leads: BTreeMap<(&'a BrokerId, &'a BrokerId), Leads<'a>>,
 }
 
@@ -57,7 +58,8 @@ type Movable<'a> = BTreeMap<&'a Namespace, Vec<&'a BundleId>>;
 struct Leads<'a> {
     first: &'a Namespace,
     last: Option<&'a Namespace>,
-    /// Ordered by the source's lead over the destination.
+    /// The examined namespaces, ordered by how many more of their bundles the source has than the
+    /// destination.
     heap: BinaryHeap<(i64, Reverse<&'a Namespace>)>,
 }
 
@@ -133,7 +135,8 @@ impl Shedder for CountShedder {
         true
     }
 
-    /// The number of bundles is known as soon as one has moved.
+    /// Returns zero. Bundle counts are exact as soon as a bundle has moved, so they need no time to
+    /// settle.
     fn cool_down(&self) -> Option<Duration> {
         Some(Duration::ZERO)
     }
@@ -193,8 +196,9 @@ impl<'a> Tally<'a> {
         None
     }
 
-    /// Chooses a bundle of the namespace in which the source is furthest ahead of the destination.
-    /// Leads fall as bundles move, so an entry is corrected only when it reaches the top.
+    /// Chooses a bundle of the examined namespace in which the source has the largest surplus over
+    /// the destination. Surpluses fall as bundles move, so a heap entry is corrected only when it
+    /// reaches the top.
     fn choose(&mut self, from: &'a BrokerId, to: &'a BrokerId) -> Option<ProposedMove<'a>> {
         let count = |broker, namespace| self.counts.get(&(broker, namespace)).map_or(0, |n| *n);
         let lead = |namespace| count(from, namespace) as i64 - count(to, namespace) as i64;

@@ -86,7 +86,7 @@ impl GlobalPlanner {
         Ok(Self { config, avg })
     }
 
-    /// Returns the settings.
+    /// Returns the planner's settings.
     #[must_use]
     pub const fn config(&self) -> &Config {
         &self.config

@@ -7,24 +7,25 @@ use crate::planner::Move;
 use crate::planner::common::projection::Imbalance;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Tries this many bundles of about the right size.
+/// How many bundles the search tries on each side of the ideal size.
 const ITEMS_TRIED: usize = 8;
 
-/// Prefers one bundle of up to this many times the needed size to several smaller ones.
+/// The search prefers one bundle of up to this many times the needed size to several smaller ones.
 const SURPLUS: f64 = 1.5;
 
 /// How much load one move should carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum MoveSize {
-    /// Until one of the two brokers reaches the limit of the tolerance: no more than necessary.
+    /// Move no more than necessary: only until one of the two brokers reaches the highest tolerated
+    /// score.
     Sufficient,
-    /// Until both brokers are even: the fewest moves.
+    /// Move enough to equalize the two brokers, which takes the fewest moves.
     Even,
 }
 
 impl<'a> SearchState<'a> {
-    /// Finds moves that are never worse than the given ones, and returns the outcome of the given
-    /// ones.
+    /// Searches for a plan that is at least as good as the `given` moves, and leaves it in this
+    /// state. Returns the outcome of the `given` moves, for comparison.
     pub(super) fn run(&mut self, given: &[Move]) -> Outcome {
         self.follow(given);
         let of_given = self.outcome;
@@ -109,7 +110,8 @@ impl<'a> SearchState<'a> {
         self.undo(best.1);
     }
 
-    /// Whether the current state is better than another one.
+    /// Whether the current outcome is better than `best`. An outcome whose imbalance is within
+    /// `bound` beats one whose imbalance is not.
     fn is_eligible(&self, best: Outcome, bound: Imbalance) -> bool {
         let within = |outcome: Outcome| outcome.imbalance.is_no_worse_than(bound);
         match (within(self.outcome), within(best)) {
@@ -240,8 +242,9 @@ impl<'a> SearchState<'a> {
         alternatives
     }
 
-    /// Replaces one move and repeats the later ones. Undoes that unless each move is still an
-    /// improvement and the outcome is better.
+    /// Replaces the move at `index`, or drops it if `instead` is `None`, and repeats the later
+    /// moves. Keeps the change and returns `true` only if each move is still an improvement and the
+    /// outcome is better.
     fn replace(&mut self, index: usize, instead: Option<SearchMove>, bound: Imbalance) -> bool {
         let before = self.outcome;
         let better = |outcome: &Outcome| {

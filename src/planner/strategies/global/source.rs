@@ -10,11 +10,11 @@ use crate::planner::{BrokerLoad, KeepReason, Traffic};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Item<'a> {
     pub(super) movable: MovableBundle<'a>,
-    /// Its contribution to its broker's score, in points.
+    /// The bundle's contribution to its broker's score, in points.
     pub(super) size: f64,
-    /// Its share of the cluster's traffic, averaged over messages and bytes.
+    /// The bundle's share of the cluster's traffic, averaged over messages and bytes.
     pub(super) weight: f64,
-    /// Whether it moves.
+    /// Whether the plan moves the bundle.
     pub(super) is_moved: bool,
 }
 
@@ -26,7 +26,7 @@ pub(super) struct SourceBundles<'a> {
 }
 
 impl<'a> SourceBundles<'a> {
-    /// Considers every bundle of a broker once.
+    /// Divides a broker's bundles into those that may move and those that must stay.
     pub(super) fn new(
         broker: &'a BrokerLoad,
         reported: &Projection,

@@ -9,15 +9,16 @@ use crate::planner::{ClusterLoad, Constraints, Traffic};
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Tries this many of the coldest brokers as a destination, and as many of those with the most
-/// room.
+/// The search tries this many of the coldest brokers as a destination, and as many of those with
+/// the most room.
 const DESTINATIONS_TRIED: usize = 6;
 
-/// A broker that takes part.
+/// A broker that may shed or receive bundles in the search.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SearchBroker<'a> {
     pub(super) state: BrokerState<'a>,
-    /// The size of the broker: its share of all limits.
+    /// The size of the broker: its share of the cluster's capacity, summed over the scored
+    /// resources.
     capacity: f64,
 }
 
@@ -33,9 +34,9 @@ pub(super) struct SearchMove {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Outcome {
     pub(super) imbalance: Imbalance,
-    /// The sum of the squares of all points above the tolerance.
+    /// The points by which each broker exceeds the highest tolerated score, squared and added up.
     pub(super) excess: f64,
-    /// The number of brokers above the tolerance.
+    /// The number of brokers above the highest tolerated score.
     pub(super) above: usize,
     /// The share of the cluster's traffic that moves, averaged over messages and bytes.
     pub(super) moved: f64,
@@ -57,9 +58,10 @@ pub(super) struct SearchState<'a> {
     pub(super) guard: Guard<'a>,
     pub(super) brokers: Vec<SearchBroker<'a>>,
     pub(super) sources: BTreeMap<usize, SourceBundles<'a>>,
-    /// All brokers by the higher one of their two scores, which is never negative, stored as bits.
+    /// All brokers as `(bits of the score, index)`, lowest score first. Scores are never negative,
+    /// so their bits sort correctly.
     order: BTreeSet<(u64, usize)>,
-    /// All brokers below the tolerance by how much load they could take, stored as bits.
+    /// The brokers below the highest tolerated score, as `(bits of the spare capacity, index)`.
     room: BTreeSet<(u64, usize)>,
     pub(super) made: Vec<MadeMove>,
     pub(super) outcome: Outcome,
@@ -132,7 +134,7 @@ impl<'a> SearchState<'a> {
         }
     }
 
-    /// Returns the two brokers of a move.
+    /// Returns the source and the destination of a move.
     pub(super) fn endpoints(
         &self,
         candidate: SearchMove,
@@ -205,13 +207,13 @@ impl<'a> SearchState<'a> {
         broker.map_or(0.0, |broker| broker.state.score())
     }
 
-    /// Returns all brokers with their scores, hottest first.
+    /// Returns the score and index of each broker, highest score first.
     pub(super) fn hottest_first(&self) -> impl DoubleEndedIterator<Item = (f64, usize)> {
         let order = self.order.iter().rev();
         order.map(|&(key, index)| (f64::from_bits(key), index))
     }
 
-    /// Returns the broker that follows another one in that order.
+    /// Returns the score and index of the next broker in [`hottest_first`](Self::hottest_first).
     pub(super) fn next_colder(&self, (score, index): (f64, usize)) -> Option<(f64, usize)> {
         let next = self.order.range(..(score.to_bits(), index)).next_back();
         next.map(|&(key, index)| (f64::from_bits(key), index))
@@ -302,7 +304,7 @@ impl<'a> SearchState<'a> {
         self.outcome = outcome;
     }
 
-    /// Replaces one broker's part of an outcome.
+    /// Updates `outcome` for a broker whose load changes from `old` to `new`.
     fn account(&self, outcome: &mut Outcome, old: &Projection, new: &Projection) {
         let was = self.squared_excess(old);
         let is = self.squared_excess(new);
@@ -341,7 +343,7 @@ impl<'a> SearchState<'a> {
         (below > 0.0).then(|| ((below * capacity).to_bits(), index))
     }
 
-    /// Returns the square of the points above the tolerance.
+    /// Returns the square of the points by which a broker exceeds the highest tolerated score.
     fn squared_excess(&self, projection: &Projection) -> f64 {
         let beyond = (projection.scores().worst() - self.top()).max(0.0);
         beyond * beyond
@@ -367,7 +369,8 @@ impl<'a> SearchState<'a> {
 }
 
 impl Outcome {
-    /// Whether less load is above the tolerance or, if that is equal, less traffic moves.
+    /// Whether this outcome leaves less load above the tolerance than `other` or, if that is equal,
+    /// moves less traffic.
     pub(super) fn is_better_than(&self, other: &Self) -> bool {
         const ROUNDING: f64 = 1e-9;
         let less = |a: f64, b: f64| a < b * (1.0 - ROUNDING);

@@ -14,10 +14,11 @@ use crate::planner::input::score;
 use crate::planner::strategies::two_modes::two_modes;
 use crate::planner::{BrokerLoad, Measure, Mode, Score, StopReason, Trigger, Weights};
 
-/// How far below the limit a broker is brought, as a ratio.
+/// How far below the limit shedding aims to bring a broker; 0.05 is 5 points.
 const MARGIN: f64 = 0.05;
 
-/// All resources count alike, as in releases of Apache Pulsar that have no weights here.
+/// Equal weights for all resources, as in releases of Apache Pulsar that have no weights for this
+/// strategy.
 const UNWEIGHTED: Weights = Weights {
     cpu: 1.0,
     direct_memory: 1.0,
@@ -25,14 +26,14 @@ const UNWEIGHTED: Weights = Weights {
     bandwidth_out: 1.0,
 };
 
-/// Sheds from every broker whose fullest resource reaches a limit: the excess and 5 points more, in
-/// bytes, the biggest bundle first, at least one.
+/// Sheds from every broker whose most used resource reaches a limit. The broker sheds its excess
+/// plus 5 points, converted into a share of its throughput. The biggest bundles go first.
 ///
-/// [`Mode::Reference`] decides like Apache Pulsar and leaves the destination to placement. It does
-/// not check whether other brokers have room: if all brokers are overloaded, all shed. With all
-/// weights at 1 it decides like Apache Pulsar 3, which has no weights here and keeps usage in
-/// single precision to the end: 90 of 100 are less than 90 %, and 85 of 100 are 85 %.
-/// [`Mode::Safe`], the default, differs:
+/// [`Mode::Reference`] decides like Apache Pulsar and leaves the destination to placement. It takes
+/// at least one bundle, and does not check whether other brokers have room: if all brokers are
+/// overloaded, all shed. With all weights at 1 it decides like Apache Pulsar 3, which has no
+/// weights here and keeps usage in single precision to the end: 90 of 100 are less than 90 %, and
+/// 85 of 100 are 85 %. [`Mode::Safe`], the default, differs:
 ///
 /// - Percentages are exact, and brokers without a valid report are excluded.
 /// - The excess counts as a share of the broker's bytes, or of its messages if it has no bytes. A
@@ -99,8 +100,8 @@ impl OverloadShedder {
     }
 }
 
-/// Returns the usage as a ratio, like the reference. Without weights it divides before it leaves
-/// single precision.
+/// Returns a broker's usage as a ratio, rounded as in Apache Pulsar. If all weights are 1, the
+/// division is in single precision too.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "without weights the points come from single precision, so nothing is lost"

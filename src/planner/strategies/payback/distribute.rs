@@ -1,4 +1,5 @@
-//! Moves that distribute the bundles of a surge.
+//! Moves that distribute a *surge*: a group of bundles whose load repeatedly spikes at the same
+//! time.
 
 use super::round::{CHECKS_MAX, Round};
 use crate::planner::Trigger;
@@ -7,11 +8,13 @@ use crate::planner::common::model::Step;
 /// How many of the hottest and of the coldest brokers in a surge are tried for a move.
 const ENDS_TRIED: usize = 8;
 
-/// A surge is distributed if it takes two brokers apart by this share of the trigger.
+/// Bundles that spike together are distributed if their spike makes two brokers differ by more than
+/// this share of `trigger_points`.
 const EARLY_RATIO: f64 = 0.8;
 
 impl<'a> Round<'a> {
-    /// Moves bundles that burst together apart, as far as the lasting load stays even.
+    /// Spreads bundles that spike together over more brokers, as long as the sustained load stays
+    /// even.
     pub(super) fn distribute_surge(&mut self) {
         self.checks_left = CHECKS_MAX;
         let mut apart = self.config.trigger_points * EARLY_RATIO;
@@ -21,8 +24,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Finds a move between brokers that are this many points apart in a surge. Returns it with the
-    /// points of its source there.
+    /// Finds a move between two brokers that differ by more than `apart` points during the
+    /// recurring spike. Returns the move, and its source's score during the spike.
     fn find_surge_move(&mut self, apart: f64) -> Option<(Step<'a>, f64)> {
         let peaks = self.peaks.as_ref().filter(|_| !self.is_exhausted())?;
         let nodes = self.model.coldest_first();

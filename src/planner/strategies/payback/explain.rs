@@ -8,7 +8,7 @@ use crate::planner::common::model::Step;
 use crate::planner::{Headroom, KeepReason, Plan, StopReason};
 
 impl Round<'_> {
-    /// Returns the worst failure of each kind.
+    /// Returns the worst case for each kind of failure that the setting `survive` lists.
     pub(super) fn headroom(&self) -> Vec<Headroom> {
         let mut pools = Pool::required(&self.model, &self.layouts);
         pools.push(Pool::whole(&self.model));

@@ -1,4 +1,4 @@
-//! The scores and places of a cluster while bundles move.
+//! Predicts the scores of brokers, and violations of placement rules, after hypothetical moves.
 
 use super::config::Config;
 use super::placement::ByPlaces;
@@ -12,7 +12,8 @@ use crate::planner::{ClusterLoad, Placement, Profiles};
 pub struct Forecast(ByPlaces);
 
 impl Forecast {
-    /// Starts without moves, by the weights and placement rules of these settings.
+    /// Creates a forecast of the cluster as reported, with the weights and placement rules of
+    /// `config`.
     #[must_use]
     pub fn new(config: Config, load: &ClusterLoad, profiles: &Profiles) -> Self {
         let mut placement = ByPlaces::new(config, None);
@@ -46,7 +47,7 @@ impl Forecast {
         self.0.choose(bundle, candidates)
     }
 
-    /// Moves a bundle.
+    /// Moves a bundle between two brokers in the forecast, and updates their scores.
     pub fn shift(&mut self, bundle: &BundleId, (from, to): (&BrokerId, &BrokerId)) {
         self.0.by_load.ledger.shift(bundle, from, to);
     }

@@ -11,17 +11,18 @@ use std::collections::BTreeMap;
 /// Brokers that must take over from each other: all, or those that some namespaces require.
 #[derive(Debug)]
 pub(super) struct Pool {
-    /// For each of its nodes, the load in each dimension that cannot leave the pool.
+    /// For each broker of the pool, by index, the load in each dimension that must stay within the
+    /// pool if the broker fails.
     bound: BTreeMap<usize, Vec<f64>>,
 }
 
-/// Some brokers in one dimension, added up.
+/// The total usage and capacity of a group of brokers, in one resource or metric.
 #[derive(Clone, Copy, Debug, Default)]
 struct Total {
     brokers: usize,
     usage: f64,
     bound: f64,
-    /// The units per point.
+    /// The usage that would raise the score of every broker in the group by one point.
     capacity: f64,
 }
 
@@ -40,7 +41,8 @@ impl<'a> Pool {
         }
     }
 
-    /// Returns the pools that namespaces require, after the moves so far.
+    /// Returns a pool for each distinct `require` rule, with the load after the moves planned so
+    /// far.
     pub(super) fn required(
         model: &Model<'a>,
         layouts: &BTreeMap<&Namespace, Layout<'a>>,
@@ -86,7 +88,7 @@ impl<'a> Pool {
         self.bound.contains_key(&node)
     }
 
-    /// Whether it survives every failure that it should.
+    /// Whether the pool has enough spare capacity for every kind of failure in `config.survive`.
     pub(super) fn has_room(&self, model: &Model<'a>, config: &Config) -> bool {
         let mut worst = config
             .survive
@@ -95,7 +97,8 @@ impl<'a> Pool {
         worst.all(|headroom| headroom.has_room())
     }
 
-    /// Returns the worst loss of one broker, or of all with one value of a label.
+    /// Returns the failure that would load the remaining brokers most. `domain` is `broker` for the
+    /// loss of one broker, or a label for the loss of all brokers that share a value of it.
     pub(super) fn worst(
         &self,
         model: &Model<'a>,
@@ -119,8 +122,8 @@ impl<'a> Pool {
         })
     }
 
-    /// Returns the points up to which its brokers may hold load that could run elsewhere; `None` if
-    /// it would not survive even without such load.
+    /// Returns the score up to which the pool's brokers may hold load that could run elsewhere;
+    /// `None` if the pool would not survive a failure even without such load.
     pub(super) fn ceiling(&self, model: &Model<'a>, config: &Config) -> Option<f64> {
         let mut losses = config
             .survive
@@ -133,7 +136,8 @@ impl<'a> Pool {
         })
     }
 
-    /// Returns each loss in each dimension: its name, the brokers that are lost, and the others.
+    /// Returns each possible failure in each dimension, as
+    /// `(dimension, name of what fails, lost brokers, remaining brokers)`.
     fn losses(&self, model: &Model<'a>, domain: &str) -> Vec<(usize, &'a str, Total, Total)> {
         let mut all: BTreeMap<usize, Total> = BTreeMap::new();
         let mut parts: BTreeMap<_, Total> = BTreeMap::new();

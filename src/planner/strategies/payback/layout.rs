@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(super) struct Layout<'a> {
     pub(super) places: &'a Places,
-    /// Its bundles, each with the node that reported it.
+    /// The namespace's bundles, each with the index of the broker that reported it.
     pub(super) items: Vec<(usize, Item<'a>)>,
-    /// How many are in each [domain](Places::domain).
+    /// How many of the namespace's bundles are in each [domain](Places::domain).
     counts: BTreeMap<&'a str, usize>,
-    /// How many are on brokers that may not have them.
+    /// How many of the namespace's bundles are on brokers that may not have them.
     outside: usize,
 }
 
@@ -78,18 +78,21 @@ impl<'a> Layout<'a> {
         selects(&self.places.prefer, node.report.profile)
     }
 
-    /// Whether the domain of a broker has the most bundles, and too many.
+    /// Whether the namespace is spread too unevenly, and the broker's [domain](Places::domain),
+    /// such as its zone, has the most bundles.
     pub(super) fn is_crowded(&self, node: &Node<'a>) -> bool {
         let (least, most) = self.extremes();
         most - least > self.places.skew_max && self.count(node) == Some(most)
     }
 
-    /// Whether the domain of a broker has the fewest bundles.
+    /// Whether the broker's [domain](Places::domain), such as its zone, has the fewest bundles of
+    /// the namespace.
     pub(super) fn is_sparse(&self, node: &Node<'a>) -> bool {
         self.count(node) == Some(self.extremes().0)
     }
 
-    /// Returns the rule that bars a move.
+    /// Returns the placement rule that forbids moving one of the namespace's bundles between two
+    /// brokers, if there is one.
     pub(super) fn bar(&self, from: &Node<'a>, to: &Node<'a>) -> Option<DenyReason> {
         let Some(there) = self.count(to) else {
             return Some(DenyReason::LacksLabel);
@@ -104,7 +107,7 @@ impl<'a> Layout<'a> {
         (skew > self.places.skew_max).then_some(DenyReason::Skew)
     }
 
-    /// Records a move.
+    /// Updates the counts for the move of one bundle.
     pub(super) fn note(&mut self, from: &Node<'a>, to: &Node<'a>) {
         *self.count_mut(from) -= 1;
         *self.count_mut(to) += 1;

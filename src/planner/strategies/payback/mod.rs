@@ -48,7 +48,8 @@ pub struct PaybackPlanner {
     config: Config,
     observer: Observer,
     surge: Surge,
-    /// How many rounds ago each broker last owned a bundle, as long as that matters.
+    /// How many rounds ago each broker last owned a bundle. An entry is dropped after
+    /// `restart_rounds` rounds.
     emptied: BTreeMap<BrokerId, u32>,
     findings: Findings,
 }

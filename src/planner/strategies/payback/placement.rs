@@ -57,8 +57,8 @@ impl ByPlaces {
         counts
     }
 
-    /// Returns the candidates that may have a bundle. A spread that is not strict yields if it
-    /// leaves only brokers without room, while others have room.
+    /// Returns the candidates that may have a bundle. A `spread` rule that is not strict is relaxed
+    /// if it leaves only brokers without room, while others have room.
     fn allowed(&self, bundle: &BundleId, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
         let mut counts = self.counts(bundle.namespace(), places, all);
         counts.remove(&None);
@@ -84,7 +84,7 @@ impl ByPlaces {
         open.map(|(broker, _)| broker.clone()).collect()
     }
 
-    /// Returns the broker for a bundle, without counting it there.
+    /// Chooses a broker for a bundle, without adding the bundle to that broker's expected load.
     pub(super) fn choose(&mut self, bundle: &BundleId, all: &[BrokerId]) -> Option<BrokerId> {
         let places = self.config.places.get(bundle.namespace());
         let allowed = places.map(|places| self.allowed(bundle, places, all));

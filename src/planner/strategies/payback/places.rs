@@ -4,10 +4,12 @@ use crate::planner::Profile;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Selects the brokers that have, for each of these labels, one of its values.
+/// A label selector, which maps label names to accepted values. A broker matches if it has an
+/// accepted value for every listed label.
 pub type Selector = BTreeMap<String, BTreeSet<String>>;
 
-/// Where the bundles of a namespace belong. `require` counts most, then `spread`, then `prefer`.
+/// The placement rules of a namespace, in terms of broker labels. `require` takes precedence over
+/// `spread`, and `spread` over `prefer`.
 ///
 /// # Examples
 ///
@@ -25,17 +27,20 @@ pub type Selector = BTreeMap<String, BTreeSet<String>>;
 #[must_use]
 #[doc(alias = "PlacementRules")]
 pub struct Places {
-    /// The only brokers that may have them. Default: all.
+    /// The only brokers that may have the namespace's bundles. Default: all.
     pub require: Selector,
-    /// The brokers that should have them, such as those in the zone of its clients. Default: all.
+    /// The brokers that should have the namespace's bundles, such as those in the zone of its
+    /// clients. Default: all.
     pub prefer: Selector,
-    /// A label whose values should have equally many of them. Brokers without the label count as
-    /// one more value. Default: none.
+    /// A label, such as `zone`, over whose values the namespace's bundles are spread evenly.
+    /// Brokers without the label count as one more value. Default: none.
     pub spread: Option<String>,
-    /// By how many bundles two of these values may differ. Default: 1.
+    /// The largest allowed difference in bundle count between two values of the `spread` label.
+    /// Default: 1.
     pub skew_max: usize,
-    /// Whether `spread` holds even if it overloads a broker. Default: `false`; it yields at
-    /// [`limit_points`](super::Config::limit_points) while other brokers have room.
+    /// Whether `spread` holds even if it overloads a broker. Default: `false`, which relaxes the
+    /// rule when a broker reaches [`limit_points`](super::Config::limit_points) while other brokers
+    /// have room.
     pub strict_spread: bool,
 }
 
@@ -72,15 +77,15 @@ impl Places {
         self
     }
 
-    /// Returns the value of a broker among those that the namespace is spread over; `None` if the
-    /// broker may not have the namespace.
+    /// Returns a broker's *domain*: its value of the `spread` label, or an empty string if it has
+    /// none. Returns `None` if the broker may not have the namespace.
     pub(super) fn domain<'p>(&self, broker: Option<&'p Profile>) -> Option<&'p str> {
         let value = || broker?.labels.get(self.spread.as_ref()?);
         selects(&self.require, broker).then(|| value().map_or("", String::as_str))
     }
 }
 
-/// Whether a selector selects a broker.
+/// Whether a broker's labels match a selector.
 pub(super) fn selects(selector: &Selector, broker: Option<&Profile>) -> bool {
     selector.iter().all(|(label, values)| {
         let value = broker.and_then(|profile| profile.labels.get(label));

@@ -6,10 +6,10 @@ use crate::planner::common::model::Report;
 use crate::planner::{Context, KeepReason};
 use std::collections::BTreeMap;
 
-/// A gain of fewer points may be rounding.
+/// The smallest gain that counts, in points. A smaller one may be a rounding error.
 const GAIN_MIN: f64 = 1e-3;
 
-/// The prices of one round.
+/// Estimates the cost of moves in one round, in seconds of disruption.
 #[derive(Debug)]
 pub(super) struct Prices<'a> {
     config: &'a Config,
@@ -33,8 +33,9 @@ impl<'a> Prices<'a> {
         }
     }
 
-    /// Returns for how many seconds a move disturbs a bundle: as its owner reports, else as long as
-    /// its last handover took, else as long as those of its namespace.
+    /// Returns for how many seconds a move disrupts a bundle, and at least `move_seconds_min`. Uses
+    /// the cost that the owner reports, or else the duration of the bundle's last handover, or else
+    /// the average of its namespace.
     pub(super) fn seconds(&self, owner: &Report<'_>, bundle: &BundleId) -> f64 {
         let reported = owner
             .profile

@@ -7,10 +7,10 @@ use crate::ids::Namespace;
 use crate::planner::Trigger;
 use crate::planner::common::model::{Item, Node, Step};
 
-/// Chooses brokers by the layout of a namespace.
+/// A predicate that selects brokers by how a namespace is placed.
 type Filter<'a> = fn(&Layout<'a>, &Node<'a>) -> bool;
 
-/// How many of the coldest preferred brokers a bundle tries.
+/// How many of the least loaded preferred brokers are tried as a bundle's destination.
 const PREFERRED_TRIED: usize = 4;
 
 impl<'a> Round<'a> {
@@ -102,7 +102,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Moves unrestricted load off the brokers that must take over from each other.
+    /// Frees capacity for failover on the brokers that a `require` rule selects, by moving away
+    /// bundles that may run elsewhere.
     fn reserve_headroom(&mut self) {
         let model = &self.model;
         let config = self.config;
@@ -154,7 +155,7 @@ impl<'a> Round<'a> {
             .is_some_and(|layout| filter(layout, self.model.node(node)))
     }
 
-    /// Returns the coldest nodes that pass a filter.
+    /// Returns the indexes of up to `count` brokers that pass a filter, lowest score first.
     fn nodes(&mut self, namespace: &Namespace, filter: Filter<'a>, count: usize) -> Vec<usize> {
         self.checks_left = self
             .checks_left

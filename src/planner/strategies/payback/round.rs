@@ -28,13 +28,13 @@ pub(super) struct Round<'a> {
     pub(super) checks_left: u64,
     /// How many moves were checked against the rules.
     pub(super) permit_checks: u64,
-    /// Why each move so far is made.
+    /// The reason for each move planned so far, in the order of the moves.
     pub(super) triggers: Vec<Trigger>,
-    /// The reported number of bundles of each namespace, for the nodes that were asked about.
+    /// A cache of how many bundles of each namespace a broker has reported, by the broker's index.
     namespaces: BTreeMap<usize, BTreeMap<&'a Namespace, isize>>,
-    /// What the moves so far add to those numbers.
+    /// The net number of bundles that the planned moves add, for each broker index and namespace.
     moved: BTreeMap<(usize, &'a Namespace), isize>,
-    /// The namespaces whose spread had to yield to the limit of a broker.
+    /// The namespaces whose `spread` rule was relaxed to avoid overloading a broker.
     pub(super) yielded: BTreeSet<Namespace>,
 }
 
@@ -110,8 +110,8 @@ impl<'a> Round<'a> {
         if heats || !relieves && bonus <= 0.0 {
             return Err(KeepReason::WouldNotGain);
         }
-        // Both are the same between equal machines. The second keeps a small machine from being
-        // emptied.
+        // The two terms are the same between equal machines. The second keeps a small machine from
+        // being emptied.
         let gain = (hot - cold_after).min(f64::midpoint(hot - cold_after, hot_after - cold));
         self.prices.check(self.price(step), gain + bonus)?;
         // A preferred broker is a gain that does not depend on the load.
@@ -121,8 +121,8 @@ impl<'a> Round<'a> {
         self.permit(step)
     }
 
-    /// Returns the score above which a spread yields. In a cluster that is full as a
-    /// whole, that is where a broker stands out from the rest.
+    /// Returns the score above which a `spread` rule that is not strict is relaxed. In a cluster
+    /// that is full as a whole, that is where a broker stands out from the rest.
     pub(super) fn spread_limit(&self) -> f64 {
         if self.targets.level < self.config.limit_points - self.config.tolerance_points {
             self.config.limit_points

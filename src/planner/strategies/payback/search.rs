@@ -15,7 +15,8 @@ const DESTINATIONS_TRIED: usize = 12;
 /// How many of the coldest brokers are tried as the host of a big bundle.
 const HOSTS_TRIED: usize = 8;
 
-/// A bundle of fewer points is taken only if no bigger one fits.
+/// The smallest bundle size that a move aims at, in points, unless the two brokers differ too
+/// little for it.
 const WANTED_POINTS_MIN: f64 = 1.25;
 
 /// How many more bundles to examine for a cheaper move.
@@ -24,7 +25,8 @@ const CHEAPER_TRIED: usize = 16;
 /// Bundles whose points differ by no more than this share are equal choices.
 const EQUAL_RATIO: f64 = 1e-4;
 
-/// How many equal bundles are examined for one of a better namespace.
+/// How many equally heavy bundles are examined for one whose move also spreads its namespace
+/// better.
 const EQUAL_TRIED: usize = 64;
 
 impl<'a> Round<'a> {
@@ -47,7 +49,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns the nodes that one should shed to, coldest first: one of the two misses its target.
+    /// Returns the brokers that `from` should shed to, lowest score first. They are clearly less
+    /// loaded, and either `from` is above its target or they are below theirs.
     pub(super) fn colder(&self, from: usize) -> impl Iterator<Item = usize> {
         let points = self.score(from);
         let is_hot = self.targets.is_hot(self.model.node(from));
@@ -117,8 +120,8 @@ impl<'a> Round<'a> {
     }
 
     /// Among the bundles that are as heavy as the chosen one, prefers the namespace in which the
-    /// source is furthest ahead of the destination. Of many, it examines an even sample, which is
-    /// another one for each move.
+    /// source is furthest ahead of the destination. If there are many such bundles, it examines an
+    /// evenly spaced sample that changes with each move.
     fn best_for_spread(&mut self, chosen: Step<'a>, items: &[Item<'a>]) -> Step<'a> {
         let points = chosen.item.points;
         let first = items.partition_point(|item| item.points < points * (1.0 - EQUAL_RATIO));
@@ -160,7 +163,8 @@ impl<'a> Round<'a> {
     }
 
     /// Moves a bundle that is too big for every other broker to one that sheds smaller ones in
-    /// exchange. Keeps these moves if all their brokers end clearly below where the source was.
+    /// exchange. Keeps these moves, and returns `true`, only if all their brokers end clearly below
+    /// where the source was.
     fn exchange(&mut self, from: usize, trigger: &Trigger) -> bool {
         let hot = self.score(from);
         let margin = self.config.trigger_points / 2.0;

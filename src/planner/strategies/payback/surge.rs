@@ -9,18 +9,18 @@ use crate::planner::common::model::{BURST_MEMORY, Item, Model, Node, Smoothing, 
 /// A burst that lifts no broker by this many points is not remembered.
 const POINTS_MIN: f64 = 6.0;
 
-/// The last big burst of bundles.
+/// The last large burst in which the load of a group of bundles rose at the same time.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Surge {
-    /// The dimension in which it was the highest.
+    /// The name of the resource or metric in which the burst was highest.
     metric: String,
-    /// By how much each bundle rose. Used for lookups only.
+    /// By how much each bundle's load rose in the burst. Used for lookups only.
     rises: IdMap<BundleId, f64>,
-    /// The greatest sum of these in one round.
+    /// The largest total rise of the bundles in any one round of the burst.
     total: f64,
-    /// The lasting load of the cluster when it was last seen.
+    /// The sustained load of the cluster when the burst was last seen.
     base: f64,
-    /// The seconds since a round last showed it; 0 while it lasts.
+    /// The seconds since a round last showed the burst; 0 while it lasts.
     age: f64,
     /// Whether an earlier burst had mostly the same bundles.
     has_returned: bool,
@@ -31,7 +31,7 @@ pub(super) struct Surge {
 pub(super) struct Peaks<'a> {
     surge: &'a Surge,
     pub(super) dimension: usize,
-    /// By how much each node would rise.
+    /// By how much each broker's usage would rise if the burst recurred.
     rises: Vec<f64>,
 }
 
@@ -76,7 +76,7 @@ impl Surge {
         self.metric = metric;
         self.base = lasting_load(model, index);
         self.total = self.total.max(total);
-        // Reports have different timestamps, so one round may show only a part of it.
+        // Reports have different timestamps, so one round may show only a part of the burst.
         self.rises.extend(
             rises
                 .into_iter()
@@ -84,7 +84,8 @@ impl Surge {
         );
     }
 
-    /// Returns its effect on a cluster; `None` unless it has recurred.
+    /// Returns how the burst would affect each broker. Returns `None` if it has not recurred, or if
+    /// the cluster's load has since fallen below half.
     pub(super) fn peaks(&self, model: &Model<'_>) -> Option<Peaks<'_>> {
         let dimension = model
             .dimension(&self.metric)
@@ -115,12 +116,12 @@ fn lasting_load(model: &Model<'_>, dimension: usize) -> f64 {
 }
 
 impl Peaks<'_> {
-    /// Returns by how much a bundle rises.
+    /// Returns by how much a bundle's load rises in the burst.
     pub(super) fn rise(&self, item: &Item<'_>) -> f64 {
         self.surge.rises.get(item.bundle).copied().unwrap_or(0.0)
     }
 
-    /// Returns the points of a node in the surge, with this amount added.
+    /// Returns a broker's score during the burst, with `more` usage added.
     pub(super) fn points(&self, model: &Model<'_>, node: usize, more: f64) -> f64 {
         let gauge = model.node(node).gauges.get(self.dimension);
         let both = gauge.zip(self.rises.get(node));
@@ -129,7 +130,8 @@ impl Peaks<'_> {
         })
     }
 
-    /// Returns by how many points a bundle's new broker is colder in the surge than its old one.
+    /// Returns the source's score before a move minus the destination's score after it, both during
+    /// the burst.
     pub(super) fn gain<'a>(&self, model: &Model<'a>, step: &Step<'a>) -> f64 {
         let lasting = model
             .node(step.from)
@@ -144,7 +146,7 @@ impl Peaks<'_> {
         source - self.points(model, step.to, amount)
     }
 
-    /// Records a move.
+    /// Transfers a moved bundle's part of the burst to its new broker.
     pub(super) fn note(&mut self, item: &Item<'_>, from: usize, to: usize) {
         let rise = self.rise(item);
         for (node, change) in [(from, -rise), (to, rise)] {

@@ -11,7 +11,8 @@ use crate::planner::input::score;
 /// a share of a fifth leaves fewer rounds even.
 const RESERVE_RATIO: f64 = 1.0 / 3.0;
 
-/// A broker within this share of the level needs no move: loads vary by as much.
+/// A broker needs no move if its score is within this share of the target score, because loads vary
+/// by that much anyway.
 const SLACK_RATIO: f64 = 0.1;
 
 /// The scores that a round aims at.
@@ -19,9 +20,9 @@ const SLACK_RATIO: f64 = 0.1;
 pub(super) struct Targets {
     /// The score of the brokers in a cluster that is as even as its biggest bundles allow.
     pub(super) level: f64,
-    /// A broker sheds if it exceeds the level by more points.
+    /// A broker sheds if its score exceeds `level` by more than this many points.
     above: f64,
-    /// A broker receives if it is below the level by more points.
+    /// A broker receives if its score is below `level` by more than this many points.
     pub(super) below: f64,
 }
 
@@ -55,7 +56,8 @@ impl Targets {
     }
 }
 
-/// Returns the level without the brokers that one bundle alone lifts above it.
+/// Returns the score of the brokers under even load, leaving out those whose biggest bundle alone
+/// exceeds the cluster's average score.
 fn level(model: &Model<'_>) -> f64 {
     let all = model.level();
     model.level_of(|gauge| {

@@ -8,10 +8,12 @@ use crate::planner::{Context, StopReason};
 /// A new leader acts immediately on a difference above this many points.
 const SEVERE_POINTS: f64 = 40.0;
 
-/// The share of the trigger that the spread of the lasting load must exceed.
+/// The share of `trigger_points` by which the sustained scores must differ before a round balances
+/// load.
 const LASTING_RATIO: f64 = 0.8;
 
-/// A rolling restart is left alone while no broker is above this share of its limit.
+/// Balancing pauses during a rolling restart, as long as no broker is above this share of its
+/// limit.
 const RESTART_LIMIT_RATIO: f64 = 0.8;
 
 impl<'a> Round<'a> {
@@ -65,13 +67,15 @@ impl<'a> Round<'a> {
         self.sources().all(|node| node.score() <= limit)
     }
 
-    /// Returns the hottest score of the brokers that can shed, minus the coldest of all.
+    /// Returns the highest score of the brokers that can shed, minus the lowest score of all, in
+    /// points.
     fn spread(&self, score_of: fn(&Node<'a>) -> f64) -> f64 {
         let coldest = self.active().map(score_of).reduce(f64::min).unwrap_or(0.0);
         self.sources().map(score_of).fold(coldest, f64::max) - coldest
     }
 
-    /// Returns the nodes except those with a single bundle that would be as hot anywhere else.
+    /// Returns the brokers that could usefully shed. A broker with a single bundle counts only if
+    /// there is a larger machine.
     fn sources(&self) -> impl Iterator<Item = &Node<'a>> {
         self.active().filter(|node| {
             let slope =

@@ -16,14 +16,15 @@ use crate::planner::{BrokerLoad, Measure, Mode, Score, StopReason, Trigger, Want
 use history::History;
 use std::collections::BTreeMap;
 
-/// How far below the threshold a broker is brought, as a ratio.
+/// How far below the threshold shedding aims to bring a broker; 0.05 is 5 points.
 const MARGIN: f64 = 0.05;
-/// The share of the threshold that leaves the most loaded broker if another one is far below the
-/// average.
+/// How much the most loaded broker sheds if another one is far below the average, as a share of the
+/// threshold.
 const LOWER_BOUNDARY_SHARE: f64 = 0.5;
 
-/// Sheds from every broker whose load is far above the average: what it has above the threshold and
-/// 5 points more, in bytes, the biggest bundle first, at least one.
+/// Sheds from every broker whose load is far above the average. The broker sheds its excess over
+/// the threshold plus 5 points, converted into a share of its throughput. The biggest bundles go
+/// first, and reference mode takes at least one.
 ///
 /// The load is that of the fullest resource, smoothed: nine parts history and one part current
 /// report. So a broker sheds for some rounds after it has become even, and a broker that became hot
@@ -77,10 +78,11 @@ pub struct ThresholdShedder {
 
 two_modes!(ThresholdShedder as Threshold, config => Scoring::by_resources(config.weights));
 
-/// What all brokers are compared with, as ratios.
+/// The average load, and the distance above it at which a broker sheds; 1.0 is a fully used
+/// resource.
 #[derive(Clone, Copy, Debug)]
 struct Baseline {
-    /// The average of all brokers.
+    /// The average of all brokers' smoothed loads.
     average: f64,
     threshold: f64,
 }
@@ -119,7 +121,8 @@ impl ThresholdShedder {
         }
     }
 
-    /// Records the reports, and returns what to compare the brokers with.
+    /// Adds this round's reports to the smoothed loads, and returns their average with the
+    /// threshold.
     fn smooth(&mut self, draft: &mut Draft<'_>) -> Baseline {
         let usage = draft.brokers().map(|(broker, load)| {
             let score = score::score(load, self.config.weights, Mode::Reference);

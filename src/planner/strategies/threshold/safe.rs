@@ -1,4 +1,4 @@
-//! The decisions of the safe mode.
+//! The safe mode of the threshold strategy.
 
 use super::{LOWER_BOUNDARY_SHARE, MARGIN, ThresholdShedder};
 use crate::planner::common::demand::Demand;
@@ -7,12 +7,12 @@ use crate::planner::input::score;
 use crate::planner::{Measure, StopReason, Trigger};
 use std::collections::BTreeMap;
 
-/// The averages of all brokers, in points.
+/// The average score of all brokers, in points.
 #[derive(Clone, Copy, Debug)]
 struct Averages {
-    /// With history.
+    /// The average of the scores that are smoothed over earlier rounds.
     smoothed: f64,
-    /// Without history.
+    /// The average of this round's scores.
     current: f64,
 }
 
@@ -115,7 +115,8 @@ impl ThresholdShedder {
         }
     }
 
-    /// Only an amount of bytes has a minimum.
+    /// Returns a demand to shed at most `most` points, stopping at `enough`. The configured minimum
+    /// applies only if the demand is measured in bytes.
     fn demand(&self, participant: &Participant<'_>, most: f64, enough: f64) -> Demand {
         let demand = participant.demand(most, enough);
         let minimum = match demand.measure {

@@ -6,10 +6,11 @@ use crate::ids::{BrokerId, BundleId};
 use crate::planner::common::draft::{Destination, Draft};
 use crate::planner::{Amount, BundleLoad, KeepReason, Measure, Trigger};
 
-/// After a swap, the source must have less than this share of its bytes.
+/// After a swap, the source must have less than this share of its original throughput.
 const SWAP_SHARE_MAX: f64 = 0.75;
 
-/// Two brokers, and the bundles chosen so far.
+/// The state of choosing which bundles a loaded broker (`top`) sheds to a less loaded one
+/// (`bottom`), and which it takes in return.
 #[derive(Debug)]
 pub(super) struct Exchange<'a, 'c> {
     config: &'c Config,
@@ -91,7 +92,7 @@ impl<'a, 'c> Exchange<'a, 'c> {
         (self.moved > 0.0).then(|| self.load_moved())
     }
 
-    /// Returns the load that the receiver gets.
+    /// Returns the net usage that the receiver gains; 1.0 is a fully used resource.
     fn load_moved(&self) -> f64 {
         (self.moved - self.returned) * self.top.smoothed.usage / self.top_bytes
     }
@@ -129,7 +130,8 @@ impl<'a, 'c> Exchange<'a, 'c> {
         Ok(())
     }
 
-    /// Finds bundles of the receiver that make up for a bundle of this many bytes.
+    /// Finds bundles of the receiver that make up for a bundle of this many bytes per second, and
+    /// adds them to `swapped`. Returns whether they suffice.
     fn swap(&mut self, draft: &mut Draft<'a>, bytes: f64, swapped: &mut Vec<Bundle<'a>>) -> bool {
         let mut top = self.top_bytes - self.moved + self.returned - bytes;
         let mut bottom = self.bottom_bytes + self.moved - self.returned + bytes;
@@ -184,7 +186,7 @@ enum Direction {
     InReturn,
 }
 
-/// Returns the load and the bytes of a bundle that may move.
+/// Checks that a bundle may move, and returns its load and its bytes per second.
 fn admit<'a>(
     draft: &mut Draft<'a>,
     owner: ReportedBroker<'a>,

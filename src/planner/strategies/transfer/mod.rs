@@ -22,7 +22,8 @@ use ranking::{Ranking, ReportedBroker};
 
 /// Moves bundles from the most loaded brokers to the least loaded ones, a few brokers per round,
 /// while the cluster is uneven: the loads deviate too much, one broker has hardly any load, or one
-/// has far too much. The cluster must be uneven for more than some rounds in a row.
+/// has far too much. The cluster must be uneven for more than [`Config::rounds_exceeded`] rounds in
+/// a row.
 ///
 /// [`Mode::Reference`](crate::planner::Mode::Reference) decides like Apache Pulsar. Brokers smooth their own
 /// load and report their biggest bundles: see [`Smoothed`](crate::planner::Smoothed). Half of the difference
@@ -59,8 +60,8 @@ two_modes!(TransferShedder as Transfer, config => {
 });
 
 impl TransferShedder {
-    /// Returns for how many rounds in a row the cluster was uneven, as far as they count for the
-    /// next one.
+    /// Returns for how many consecutive rounds the cluster has been uneven. A round that moves
+    /// bundles resets the count.
     #[must_use]
     pub const fn hits(&self) -> u32 {
         self.hits
@@ -138,7 +139,8 @@ impl TransferShedder {
         self.hits > self.config.rounds_exceeded
     }
 
-    /// Sheds from one broker at a time while the cluster is uneven.
+    /// Sheds from one broker at a time while the cluster is uneven. Returns why nothing moved, or
+    /// `None` if a bundle did.
     fn shed(&mut self, draft: &mut Draft<'_>) -> Option<Skip> {
         let mut ranking = match self.rank(draft) {
             Ok(ranking) => ranking,
@@ -200,7 +202,7 @@ impl TransferShedder {
         Err(Skip::NoBundles)
     }
 
-    /// Records why some brokers had no turn.
+    /// Gives the brokers that the round did not reach the reason why it was skipped, if it was.
     fn explain(&self, draft: &mut Draft<'_>) {
         let needed = self.config.rounds_exceeded.saturating_add(1);
         let count = self.hits;

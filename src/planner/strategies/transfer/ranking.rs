@@ -18,7 +18,7 @@ pub(super) struct ReportedBroker<'a> {
 /// it has received a bundle.
 #[derive(Debug)]
 pub(super) struct Ranking<'a> {
-    /// Least loaded first; ties are broken by name. Includes brokers with old reports.
+    /// The brokers, least loaded first; ties are broken by name. Includes brokers with old reports.
     brokers: Vec<ReportedBroker<'a>>,
     bottom: usize,
     top: usize,

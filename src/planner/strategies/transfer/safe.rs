@@ -1,4 +1,4 @@
-//! The decisions of the safe mode.
+//! The safe mode of the transfer strategy.
 
 use super::statistics::{Extreme, Statistics};
 use super::{Skip, TransferShedder, Uneven};
@@ -21,7 +21,8 @@ impl TransferShedder {
         self.explain(&mut rebalancer.draft);
     }
 
-    /// Returns why a report is invalid.
+    /// Returns why a broker's report cannot be used: it is too old, or was made too soon after an
+    /// unload. Returns `None` if it can.
     fn rejection_reason(&self, participant: &Participant<'_>) -> Option<StopReason> {
         let reported = participant.broker.load;
         let age = reported.age;
@@ -34,7 +35,8 @@ impl TransferShedder {
         Some(StopReason::CoolDown { since, delay })
     }
 
-    /// Sheds from one broker at a time while the cluster is uneven.
+    /// Sheds from one broker at a time while the cluster is uneven. Returns why nothing moved, or
+    /// `None` if a bundle did.
     fn even_out(&mut self, rebalancer: &mut Rebalancer<'_>) -> Option<Skip> {
         let mut sources = rebalancer.hottest_first().into_iter().peekable();
         let Some(first) = sources.peek() else {
@@ -62,7 +64,7 @@ impl TransferShedder {
         None
     }
 
-    /// Returns why the next source should shed.
+    /// Returns why `source` should shed, or `None` if the cluster is even enough.
     fn uneven(&self, rebalancer: &Rebalancer<'_>, source: &Participant<'_>) -> Option<Uneven> {
         let extreme = |participant: &Participant<'_>| Extreme {
             usage: participant.broker.score() / 100.0,

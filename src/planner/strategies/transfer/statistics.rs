@@ -7,18 +7,18 @@ use crate::planner::input::score;
 /// How even the loads of all brokers are; 1.0 is a fully used resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Statistics {
-    /// The average load.
+    /// The average load of the brokers; 1.0 is a fully used resource.
     pub average: f64,
-    /// The standard deviation of the loads.
+    /// The standard deviation of the brokers' loads; 1.0 is a fully used resource.
     pub deviation: f64,
 }
 
-/// The most or the least loaded broker.
+/// The load of the most or the least loaded broker.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extreme {
-    /// A ratio.
+    /// The broker's resource usage; 1.0 is a fully used resource.
     pub(super) usage: f64,
-    /// Bytes per second.
+    /// The broker's traffic, in bytes per second.
     pub(super) throughput: f64,
 }
 
@@ -31,7 +31,8 @@ impl Statistics {
         Self { average, deviation }
     }
 
-    /// Computes the statistics like the reference.
+    /// Computes the statistics from the sum of the loads and the sum of their squares, as Apache
+    /// Pulsar does.
     pub(super) fn from_sums(sum: f64, squares: f64, count: f64) -> Self {
         let average = sum / count;
         let deviation = (squares / count - average * average).sqrt();

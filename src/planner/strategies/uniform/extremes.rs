@@ -1,12 +1,12 @@
-//! Finds the busiest and the idlest broker, with the arithmetic of the reference.
+//! Finds the busiest and the idlest broker, with the arithmetic of Apache Pulsar.
 
 use crate::ids::BrokerId;
 use crate::planner::{BrokerLoad, Measure};
 
-/// The reference starts its search for the least traffic here, so it never finds a broker with
-/// more.
+/// The value at which Apache Pulsar starts its search for the least traffic. The result is
+/// therefore never higher.
 const LEAST_START: f64 = i32::MAX as f64;
-/// Traffic this close to zero counts as one.
+/// If the least traffic is this close to zero, it is replaced with 1, to avoid dividing by zero.
 const NEAR_ZERO: f64 = 1e-6;
 
 /// The most and the least traffic of all brokers; ties are broken by name.
@@ -14,9 +14,9 @@ const NEAR_ZERO: f64 = 1e-6;
 pub(super) struct Extremes<'a> {
     pub(super) measure: Measure,
     pub(super) busiest: Option<(&'a BrokerId, &'a BrokerLoad)>,
-    /// Per second.
+    /// The traffic of the busiest broker, in messages or bytes per second.
     pub(super) most: f64,
-    /// Per second; never zero.
+    /// The traffic of the idlest broker, in messages or bytes per second. Zero is replaced with 1.
     pub(super) least: f64,
 }
 
@@ -47,17 +47,18 @@ impl<'a> Extremes<'a> {
         extremes
     }
 
-    /// Returns by how many percent the most exceeds the least.
+    /// Returns by how many percent the busiest broker's traffic exceeds the idlest one's.
     pub(super) fn percent(&self) -> f64 {
         (self.most - self.least) * 100.0 / self.least
     }
 
-    /// Returns the most divided by the least.
+    /// Returns the busiest broker's traffic divided by the idlest one's.
     pub(super) fn factor(&self) -> f64 {
         self.most / self.least
     }
 
-    /// Returns a share of the difference. The reference keeps it in 32 bits.
+    /// Returns `ratio` times the difference between the most and the least traffic, truncated to 32
+    /// bits as in Apache Pulsar.
     #[expect(
         clippy::cast_possible_truncation,
         reason = "the reference truncates it to an integer, saturating"

@@ -16,7 +16,7 @@ use extremes::Extremes;
 
 /// Sheds from the broker with the most messages, if it has far more than the one with the fewest: a
 /// share of the difference, the biggest bundle that fits first. If messages do not differ enough,
-/// the same by bytes.
+/// the strategy compares bytes instead.
 ///
 /// [`Mode::Reference`](crate::planner::Mode::Reference) decides like Apache Pulsar and leaves the
 /// destination to placement. Only traffic counts, not the capacity of a broker. Bundles without
@@ -135,7 +135,7 @@ impl UniformShedder {
     }
 }
 
-/// Returns what the reference subtracts for a bundle: an integer.
+/// Truncates a bundle's traffic to an integer, as Apache Pulsar does before subtracting it.
 #[expect(
     clippy::cast_possible_truncation,
     reason = "the reference truncates it to an integer, saturating"

@@ -1,4 +1,4 @@
-//! The decisions of the safe mode.
+//! The safe mode of the uniform strategy.
 
 use super::UniformShedder;
 use crate::planner::common::demand::Demand;
@@ -10,14 +10,14 @@ use crate::planner::{Measure, StopReason, Trigger};
 struct Spread<'a> {
     measure: Measure,
     busiest: Participant<'a>,
-    /// Per second.
+    /// The traffic of the busiest broker, in messages or bytes per second.
     most: f64,
-    /// Per second.
+    /// The traffic of the idlest broker, in messages or bytes per second.
     least: f64,
 }
 
 impl<'a> Spread<'a> {
-    /// Returns `None` if no broker takes part.
+    /// Finds the most and the least traffic among `participants`. Returns `None` if there are none.
     fn new(participants: &[Participant<'a>], measure: Measure) -> Option<Self> {
         let traffic = |participant: &Participant<'_>| measure.of(&participant.traffic);
         let more = |a: Participant<'a>, b: &Participant<'a>| {
@@ -36,7 +36,7 @@ impl<'a> Spread<'a> {
         })
     }
 
-    /// Returns the most divided by the least.
+    /// Returns the busiest broker's traffic divided by the idlest one's.
     fn factor(&self) -> f64 {
         if self.most > self.least {
             self.most / self.least
@@ -45,7 +45,7 @@ impl<'a> Spread<'a> {
         }
     }
 
-    /// Returns by how many percent the most exceeds the least.
+    /// Returns by how many percent the busiest broker's traffic exceeds the idlest one's.
     fn percent(&self) -> f64 {
         (self.factor() - 1.0) * 100.0
     }
