@@ -36,7 +36,8 @@ impl Tick {
         self.0
     }
 
-    /// The instant `wait` later. It saturates instead of overflowing (after 584 years).
+    /// Returns this instant plus `wait`. The result saturates instead of overflowing (after 584
+    /// years).
     #[must_use]
     pub fn after(self, wait: Duration) -> Self {
         Self(

@@ -3,7 +3,7 @@
 use super::{BootClock, Clock, Tick};
 use std::cell::Cell;
 
-/// For how long a reading of a thread's CPU clock is extrapolated.
+/// For how long a reading of a thread's CPU clock is extrapolated, in nanoseconds.
 const EXTRAPOLATION_NANOS_MAX: u64 = 100_000;
 
 /// The CPU clock of one thread. Any thread of the process can read it.
@@ -24,7 +24,7 @@ impl ThreadCpuClock {
         Some(Self { id }).filter(|clock| clock.read().is_some())
     }
 
-    /// Returns `None` once the thread has ended.
+    /// Returns the CPU time that the thread has used, in nanoseconds, or `None` once it has ended.
     pub(crate) fn read(self) -> Option<u64> {
         let time = std::time::Duration::from(self.id.now().ok()?);
         u64::try_from(time.as_nanos()).ok()
@@ -54,12 +54,13 @@ impl ThreadCpuClock {
 #[derive(Debug)]
 pub(crate) struct FastCpuClock {
     clock: Option<ThreadCpuClock>,
-    /// The last real reading, with the time at which it was taken.
+    /// The last real reading of the CPU time, in nanoseconds, with the time at which it was taken.
     reading: Cell<Option<(u64, Tick)>>,
 }
 
 impl FastCpuClock {
-    /// Without a `clock`, the time stays 0.
+    /// Creates an extrapolating wrapper around a thread's CPU clock. Without a `clock`, the time
+    /// stays 0.
     pub(crate) const fn new(clock: Option<ThreadCpuClock>) -> Self {
         let reading = Cell::new(None);
         Self { clock, reading }
@@ -79,8 +80,9 @@ impl FastCpuClock {
         time
     }
 
-    /// Makes the next reading exact after work that was long enough to pay for it. Otherwise each
-    /// short sleep between two such pieces of work would be deducted from the second.
+    /// Makes the next reading a real one if the work that just ended, which took `nanos`
+    /// nanoseconds, was long enough to justify the system call. Otherwise each short sleep between
+    /// two such pieces of work would be deducted from the second.
     pub(crate) fn after_work(&self, nanos: u64) {
         if nanos >= EXTRAPOLATION_NANOS_MAX / 2 {
             self.reading.set(None);

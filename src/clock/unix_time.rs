@@ -34,7 +34,7 @@ impl UnixTime {
         self.0
     }
 
-    /// The time `wait` later.
+    /// Returns this time plus `wait`, rounded down to whole seconds.
     #[must_use]
     pub const fn after(self, wait: Duration) -> Self {
         Self(self.0.saturating_add(wait.as_secs()))

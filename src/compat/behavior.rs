@@ -3,7 +3,7 @@
 use crate::protocol::Behavior;
 
 impl Behavior {
-    /// That of release 0.2.0, on which programs that call `Channel::builder` rely.
+    /// The behavior of release 0.2.0, on which programs that call `Channel::builder` rely.
     pub(crate) const LEGACY: Self = Self {
         keeps_bundles_wanted: false,
         serves_as_last_resort: false,

@@ -12,8 +12,8 @@ impl Channel {
     /// handovers for the whole cluster. Without [`Builder::cluster`], the broker gets a cluster of
     /// its own in memory.
     ///
-    /// Its brokers free a bundle that no broker can take, stay empty once they are drained, and never
-    /// cancel an overdue `acquire` or `release`.
+    /// Brokers from this builder free a bundle that no broker can take, stay empty once they are
+    /// drained, and never cancel an overdue `acquire` or `release`.
     #[doc(hidden)]
     pub fn builder(broker: BrokerId) -> Builder {
         Builder::with_behavior(broker, Behavior::LEGACY)

@@ -26,39 +26,39 @@ pub enum Input {
     ReadFailed,
     /// An append was answered.
     Appended {
-        /// The entry.
+        /// The ID of the entry that was appended.
         id: EntryId,
-        /// How it ended.
+        /// The log's answer to the append.
         result: AppendResult,
     },
     /// The registry answered.
     Registry(RegistryAnswer),
     /// A client sent a request.
     Ask {
-        /// Returned with the answer.
+        /// Identifies the request, and is returned with its answer.
         ticket: Ticket,
-        /// The request.
+        /// The client's command or lookup.
         request: Request,
-        /// The deadline; `None` uses the configured timeout.
+        /// The deadline of the request; `None` uses the configured timeout.
         deadline: Option<Tick>,
     },
     /// A hook ended.
     HookDone {
-        /// The run of the hook.
+        /// Identifies the call of the hook, as given in [`Effect::RunHook`].
         id: HookId,
-        /// How it ended.
+        /// The outcome of the hook.
         result: HookResult,
     },
     /// The load that all brokers report, for placement.
     Load(Box<ClusterLoad>),
-    /// Replaces the constraints.
+    /// Replaces the placement constraints.
     Constrain(Box<Constraints>),
     /// The broker hands over what it owns and closes, by the deadline.
     Close {
         /// The deadline for closing, even if bundles remain.
         deadline: Tick,
     },
-    /// Time passed.
+    /// Time has passed, so the protocol checks its timers.
     Wake,
 }
 
@@ -67,9 +67,9 @@ pub enum Input {
 pub enum Effect {
     /// Append this entry; answer with [`Input::Appended`].
     Append {
-        /// The entry.
+        /// The entry to append.
         entry: Arc<Entry>,
-        /// What the log checks first.
+        /// The condition that the log checks before it accepts the entry.
         guard: Guard,
     },
     /// Begin a session; answer with [`RegistryAnswer::Registered`].
@@ -78,7 +78,7 @@ pub enum Effect {
     Renew(SessionToken),
     /// List the members; answer with [`RegistryAnswer::Members`].
     ListMembers {
-        /// Returned with the answer.
+        /// Identifies the request, and must be returned with its answer.
         request: u64,
     },
     /// Run for leader; answer with [`RegistryAnswer::Campaigned`].
@@ -93,14 +93,14 @@ pub enum Effect {
     RunHook {
         /// Identifies this call of the hook.
         id: HookId,
-        /// The hook.
+        /// The hook to run, with its arguments.
         hook: Hook,
     },
     /// Answer a request.
     Answer {
-        /// The request.
+        /// The ticket that came with the request in [`Input::Ask`].
         ticket: Ticket,
-        /// The answer.
+        /// The answer to send to the client.
         answer: Answer,
     },
     /// An entry was accepted or rejected. Pass these to listeners, in log order.
@@ -147,8 +147,8 @@ impl From<Input> for Event {
 
 /// # Driving the protocol
 ///
-/// A [`Channel`](crate::Channel) does this for you. These methods are for programs that bring their
-/// own threads and I/O.
+/// A [`Channel`](crate::Channel) drives the protocol for you. These methods are for programs that
+/// bring their own threads and I/O.
 impl Protocol {
     /// Creates a broker that has read nothing yet, and returns its first effects.
     #[must_use]

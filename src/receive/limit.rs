@@ -69,18 +69,20 @@ struct Shared {
     /// Guards the list of waiters. No other lock is taken and no waiter is woken while it is held.
     waiters: Mutex<MemoryWaiters>,
     served: Condvar,
-    /// How many wait. While it is zero, a release need not take the lock.
+    /// The number of reservations that wait for memory. While it is zero, a release need not take
+    /// the lock.
     waiting: AtomicUsize,
-    /// How often a queue that holds little was not allowed to grow.
+    /// How often a queue below its fair share could not grow, and so asked the larger queues to
+    /// shrink.
     shrink_requests: AtomicU64,
-    /// How many queues share it.
+    /// The number of queues that share the limit.
     queues: AtomicU64,
     /// The bytes that queues with remote producers would hold if all their permits were used.
     committed: AtomicU64,
 }
 
 impl MemoryLimit {
-    /// A limit in bytes; 0 means no limit.
+    /// Creates a limit of `bytes` bytes. Zero means no limit.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         Self(Arc::new(Shared {
@@ -117,7 +119,7 @@ impl MemoryLimit {
         limit.map_or(0.0, |limit| self.used() as f64 * 100.0 / limit as f64)
     }
 
-    /// How many reservations wait.
+    /// Returns the number of reservations that are waiting for memory.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.0.waiting.load(Ordering::SeqCst)
@@ -177,7 +179,7 @@ impl MemoryLimit {
         self.0.usage.limit().is_some()
     }
 
-    /// Whether queues may grow.
+    /// Returns whether memory usage is low enough for queues to grow.
     pub(super) fn may_grow(&self) -> bool {
         self.0.usage.may_grow()
     }
@@ -192,7 +194,7 @@ impl MemoryLimit {
         self.0.usage.halvings()
     }
 
-    /// How many shrink requests there were.
+    /// Returns how often the queues above their fair share have been asked to shrink.
     pub(super) fn shrink_requests(&self) -> u64 {
         self.0.shrink_requests.load(Ordering::Acquire)
     }
@@ -202,8 +204,9 @@ impl MemoryLimit {
         self.0.shrink_requests.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// The fair share of a queue in the memory that queues may grow into, in bytes. If they may not
-    /// grow, and no producer has reserved memory, at least one of them holds this much.
+    /// Returns one queue's equal share of the memory below the growth threshold, in bytes. If
+    /// queues may not grow, and no producer has reserved memory, at least one queue holds this
+    /// much.
     pub(super) fn fair_share(&self) -> u64 {
         self.share(1).map_or(u64::MAX, |share| {
             let hundredths = u128::from(share) * u128::from(GROWTH_STOPS_PERCENT);
@@ -211,14 +214,16 @@ impl MemoryLimit {
         })
     }
 
-    /// The share of a queue in the limit divided by `divisor`, in bytes; `None` without a limit.
+    /// Returns the limit in bytes, divided by `divisor` and by the number of queues, or `None` if
+    /// there is no limit.
     pub(super) fn share(&self, divisor: u64) -> Option<u64> {
         let limit = self.0.usage.limit()?;
         let queues = self.0.queues.load(Ordering::Acquire).max(1);
         Some(limit / divisor / queues)
     }
 
-    /// How many bytes a queue may commit in place of its `own` commitment.
+    /// Returns how many bytes' worth of permits a queue may have granted to its remote producer in
+    /// total. `own` is the amount currently recorded for that queue.
     ///
     /// The memory above the growth threshold is only for queues within their fair share. As they
     /// take it, the larger queues have less room, and shrink.
@@ -235,8 +240,8 @@ impl MemoryLimit {
             .max(self.guaranteed_share())
     }
 
-    /// How many bytes a queue may commit whatever the others have committed. Idle queues never
-    /// return their permits, and must not starve a busy one.
+    /// Returns how many bytes' worth of permits a queue may grant, whatever other queues have
+    /// granted. Idle queues never return their permits, and must not starve a busy one.
     pub(super) fn guaranteed_share(&self) -> u64 {
         self.fair_share() / 2
     }
@@ -263,7 +268,7 @@ impl MemoryLimit {
         self.0.queues.fetch_sub(1, Ordering::AcqRel);
     }
 
-    /// Reserves memory for data that exists already.
+    /// Reserves memory for data that exists already, even beyond the limit.
     pub(super) fn force_reserve(&self, bytes: u64) {
         self.0.usage.force_reserve(bytes);
     }
@@ -327,7 +332,7 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// The size, in bytes.
+    /// Returns the size of the reservation, in bytes.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.bytes
@@ -345,7 +350,7 @@ impl Drop for Reservation {
 pub struct Reserve {
     limit: MemoryLimit,
     bytes: u64,
-    /// Its place among the waiters, after a poll without success.
+    /// The future's place among the waiters, or `None` if it is not waiting.
     ticket: Option<Ticket>,
 }
 

@@ -1,4 +1,4 @@
-//! The waiters for memory, in order. Pure.
+//! The FIFO queue of reservations that wait for memory. It does no locking or waiting itself.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
@@ -12,7 +12,7 @@ pub(super) struct MemoryWaiters {
     waiting: VecDeque<(Ticket, u64)>,
     /// Waiters that were granted their memory and have not noticed yet.
     granted: BTreeSet<Ticket>,
-    /// The wakers of those that are tasks.
+    /// The wakers of the waiters that are async tasks.
     wakers: BTreeMap<Ticket, Waker>,
     next_ticket: Ticket,
 }
@@ -21,7 +21,7 @@ pub(super) struct MemoryWaiters {
 #[derive(Debug, Default)]
 #[must_use = "the waiters must be woken"]
 pub(super) struct WokenWaiters {
-    /// Whether there are threads among them.
+    /// Whether any of the waiters to wake is a blocked thread.
     pub(super) threads: bool,
     pub(super) tasks: Vec<Waker>,
 }
@@ -44,7 +44,7 @@ impl MemoryWaiters {
         self.wakers.insert(ticket, waker);
     }
 
-    /// Whether a waiter was granted its memory. True only once.
+    /// Returns whether the waiter was granted its memory, and consumes the grant.
     pub(super) fn take_grant(&mut self, ticket: Ticket) -> bool {
         self.granted.remove(&ticket)
     }

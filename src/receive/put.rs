@@ -32,7 +32,7 @@ impl<T> fmt::Debug for PutError<T> {
 }
 
 impl<T> PutError<T> {
-    /// The item.
+    /// Returns the item that the queue did not accept.
     pub fn into_item(self) -> T {
         match self {
             Self::Full(item) | Self::Closed(item) => item,
@@ -149,9 +149,9 @@ impl<T> Queue<T> {
 #[must_use = "futures do nothing unless awaited"]
 pub struct Put<T> {
     queue: Queue<T>,
-    /// The weight of the item, and the item. `None` once the future has completed.
+    /// The item's size in bytes, and the item. `None` once the future has completed.
     weighed: Option<(usize, T)>,
-    /// Its key among the waiters, if it waits.
+    /// The future's key among the waiting producers, or `None` if it is not waiting.
     key: Option<WaiterKey>,
 }
 
@@ -187,7 +187,7 @@ impl<T> Drop for Put<T> {
         if state.putters.remove_task(key) || state.flow.held() == 0 {
             return;
         }
-        // It was woken for a permit and does not use it, so wake another waiter.
+        // This future was woken for a permit and does not use it, so wake another waiter.
         let putters = state.putters.wake(1);
         drop(state);
         self.queue.shared.run_deferred(Deferred {

@@ -15,8 +15,8 @@ pub struct Closed;
 
 /// An auto-scaling queue. Cheap to clone; clones refer to the same queue.
 ///
-/// It starts small and doubles, up to its maximum size, whenever a put has filled it and a consumer
-/// later finds it empty. Under a [`MemoryLimit`] it shrinks when memory is scarce.
+/// The queue starts small and doubles, up to its maximum size, whenever a put has filled it and a
+/// consumer later finds it empty. Under a [`MemoryLimit`] it shrinks when memory is scarce.
 ///
 /// # Examples
 ///
@@ -61,9 +61,9 @@ pub(super) struct Shared<T> {
 pub struct QueueStatus {
     /// The current size: how many items the queue may hold.
     pub size: usize,
-    /// How many items are in it.
+    /// The number of items in the queue.
     pub len: usize,
-    /// The weight of the items in it, in bytes.
+    /// The total size of the queued items, in bytes.
     pub bytes: usize,
     /// How many items may still come: the permits that producers hold.
     pub permits: usize,
@@ -85,7 +85,7 @@ impl<T> Queue<T> {
         self.status().size
     }
 
-    /// How many items are in it.
+    /// Returns the number of items in the queue.
     #[must_use]
     pub fn len(&self) -> usize {
         self.status().len
@@ -113,8 +113,8 @@ impl<T> Queue<T> {
         }
     }
 
-    /// Returns permits that produced no item, because the items were duplicates or unreadable. The
-    /// count is capped at the permits that producers held.
+    /// Gives back permits that produced no item, because the items were duplicates or unreadable.
+    /// The count is capped at the permits that producers held.
     pub fn skip(&self, permits: usize) {
         let deferred = self.shared.state.lock().skip(permits);
         self.shared.run_deferred(deferred);
@@ -127,7 +127,7 @@ impl<T> Queue<T> {
         self.shared.run_deferred(deferred);
     }
 
-    /// Closes the queue for new items. Those in it can still be taken; after that consumers get
+    /// Closes the queue for new items. Queued items can still be taken; after that consumers get
     /// [`Closed`]. Wakes all waiters.
     pub fn finish(&self) {
         let deferred = self.shared.state.lock().finish();
@@ -157,7 +157,7 @@ impl<T> Shared<T> {
         }
     }
 
-    /// Wakes consumers. Hold no lock.
+    /// Wakes consumers. The caller must hold no lock.
     pub(super) fn wake_takers(&self, takers: Woken) {
         wake(&self.takeable, takers);
     }

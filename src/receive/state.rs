@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
     Open,
-    /// No items come in any more. Those in the queue can be taken.
+    /// The queue accepts no new items, but the queued ones can still be taken.
     Finished,
     /// The queue is empty, and no items come in.
     Closed,
@@ -21,11 +21,11 @@ pub(super) enum Phase {
 /// What to do with an item if there is no permit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnNoPermit {
-    /// Refuse it.
+    /// Refuse the item.
     Refuse,
-    /// Accept it if the queue is below its maximum size and the memory limit allows growth.
+    /// Accept the item if the queue is below its maximum size and the memory limit allows growth.
     Exceed,
-    /// Accept it.
+    /// Accept the item unconditionally.
     Force,
 }
 
@@ -36,7 +36,8 @@ pub(super) struct QueueState<T> {
     items: VecDeque<(T, usize)>,
     bytes: usize,
     account: Option<QueueAccount>,
-    /// Set while the queue is open, if it has a limit and a remote producer.
+    /// The estimated memory of the permits granted to a remote producer. Set while the queue is
+    /// open, if it has a limit and a remote producer.
     commitment: Option<Commitment>,
     phase: Phase,
     pub(super) takers: Waiters,
@@ -44,12 +45,12 @@ pub(super) struct QueueState<T> {
     pub(super) putters: Waiters,
 }
 
-/// What to do after the lock is released.
+/// The wake-ups, permits and memory releases that a queue defers until its lock is released.
 #[derive(Debug, Default)]
 pub(super) struct Deferred {
-    /// Permits for the producer.
+    /// The number of new permits to grant to the producer.
     pub(super) granted: usize,
-    /// Bytes to release to the limit.
+    /// The number of bytes to release to the memory limit.
     pub(super) released: u64,
     pub(super) takers: Woken,
     pub(super) batch_takers: Woken,
@@ -62,12 +63,12 @@ impl Deferred {
     }
 }
 
-/// The result of taking.
+/// The result of trying to take an item or a batch from a queue.
 pub(super) enum TakeResult<T> {
     Got(T),
-    /// There is nothing, or not enough.
+    /// The queue is empty, or has too few items for a batch.
     Nothing,
-    /// There is nothing, and nothing will come.
+    /// The queue is empty, and closed for new items.
     Ended,
 }
 
@@ -96,7 +97,8 @@ impl<T> QueueState<T> {
         self.bytes
     }
 
-    /// Applies pending halvings of the limit, and shrinks in favour of queues that hold less.
+    /// Halves the queue as often as the memory limit has requested, or once if a queue below its
+    /// fair share needs room.
     pub(super) fn apply_memory_pressure(&mut self) {
         let Some(account) = &mut self.account else {
             return;
@@ -250,13 +252,14 @@ impl<T> QueueState<T> {
         TakeResult::Nothing
     }
 
-    /// Whether this is a remote queue that is too small for a batch. It has started that small, and
-    /// the memory that others use must not keep it there if its own permits fit.
+    /// Returns whether the queue may grow regardless of current memory usage: it has a remote
+    /// producer, and is too small for a batch. Such a queue starts small, and the memory that
+    /// others use must not keep it so if its own permits fit.
     fn grows_by_commitment_alone(&self) -> bool {
         self.commitment.is_some() && self.flow.is_below_initial_size()
     }
 
-    /// Handles a consumer that wants more than there is.
+    /// Grows the queue, if that is allowed, because a consumer wants more items than it holds.
     fn on_demand(&mut self, deferred: &mut Deferred) {
         let next_size = match &self.commitment {
             Some(commitment) => commitment.next_size(&self.flow),
@@ -303,7 +306,7 @@ impl<T> QueueState<T> {
         }
     }
 
-    /// Returns permits that brought no item.
+    /// Takes back permits that brought no item.
     pub(super) fn skip(&mut self, count: usize) -> Deferred {
         let mut deferred = Deferred::default();
         self.apply_memory_pressure();

@@ -1,5 +1,5 @@
-//! The ways to take items from a queue: one item or a batch; at once, within a limit, without a
-//! limit, or awaited.
+//! The ways to take items from a queue: one item or a batch; at once, with or without a timeout, or
+//! asynchronously.
 
 use super::queue::{Closed, Queue, Shared};
 use super::state::{Deferred, QueueState, TakeResult};
@@ -26,17 +26,17 @@ pub(super) trait TakeMode<T> {
         deferred: &mut Deferred,
     ) -> TakeResult<Self::Output>;
 
-    /// The waiters for it.
+    /// Returns the consumers that wait in this mode.
     fn waiters(state: &mut QueueState<T>) -> &mut Waiters;
 
-    /// The condition variable for its threads.
+    /// Returns the condition variable on which threads wait in this mode.
     fn condvar(shared: &Shared<T>) -> &Condvar;
 
     /// Wakes another waiter, because one was woken and then cancelled.
     fn wake_next(state: &mut QueueState<T>) -> Deferred;
 }
 
-/// A single item.
+/// The [`TakeMode`] of a consumer that takes one item at a time.
 pub(super) enum SingleItem {}
 
 impl<T> TakeMode<T> for SingleItem {
@@ -66,7 +66,7 @@ impl<T> TakeMode<T> for SingleItem {
     }
 }
 
-/// A batch.
+/// The [`TakeMode`] of a consumer that takes batches.
 pub(super) enum WholeBatch {}
 
 impl<T> TakeMode<T> for WholeBatch {
@@ -102,12 +102,12 @@ impl<T> TakeMode<T> for WholeBatch {
 
 /// How long a consumer waits.
 pub(super) enum WaitMode<'a> {
-    /// Not at all.
+    /// Do not wait.
     Now,
-    /// Up to this time.
+    /// Wait for at most this long.
     For(Duration),
-    /// Until it comes, or until the function returns true. The function runs whenever consumers are
-    /// woken.
+    /// Wait until an item or a batch is ready, or until the function returns true. The function
+    /// runs whenever consumers are woken.
     Stopped(&'a dyn Fn() -> bool),
 }
 
@@ -121,7 +121,7 @@ impl<T> Queue<T> {
         self.wait::<SingleItem>(&WaitMode::Now)
     }
 
-    /// Takes the oldest item. Waits for it.
+    /// Takes the oldest item, blocking until there is one.
     ///
     /// # Errors
     ///
@@ -234,10 +234,10 @@ impl<T> Queue<T> {
     }
 }
 
-/// A future that takes something.
+/// The shared implementation of the futures that take an item or a batch.
 struct Receive<T, W: TakeMode<T>> {
     queue: Queue<T>,
-    /// Its key among the waiters, if it waits.
+    /// The future's key among the waiting consumers, or `None` if it is not waiting.
     key: Option<WaiterKey>,
     want: PhantomData<fn() -> W>,
 }

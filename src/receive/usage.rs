@@ -15,7 +15,7 @@ pub const SHRINK_STARTS_PERCENT: u64 = 95;
 /// succeeds, too. The usage exceeds the limit by at most one reservation, apart from forced ones.
 #[derive(Debug)]
 pub(super) struct Usage {
-    /// None if there is no limit.
+    /// The limit in bytes, or `None` if there is no limit.
     limit: Option<u64>,
     used: AtomicU64,
     /// The pressure level. Level 1 begins where queues start to shrink, level 2 at twice that
@@ -29,7 +29,7 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// A limit in bytes; 0 means no limit.
+    /// Creates a usage counter with a limit in bytes. Zero means no limit.
     pub(super) fn new(limit: u64) -> Self {
         Self {
             limit: (limit > 0).then_some(limit),
@@ -56,7 +56,7 @@ impl Usage {
         self.overruns.load(Ordering::Acquire)
     }
 
-    /// Whether queues may grow.
+    /// Returns whether memory usage is low enough for queues to grow.
     pub(super) fn may_grow(&self) -> bool {
         self.allows_growth(self.used())
     }
@@ -67,7 +67,7 @@ impl Usage {
         self.raise_pressure_level(before.saturating_add(bytes));
     }
 
-    /// Reserves if the usage is at most the limit.
+    /// Reserves `bytes` unless the usage already exceeds the limit. Returns whether it succeeded.
     pub(super) fn reserve(&self, bytes: u64) -> bool {
         let add = |used: u64| {
             let is_within_limit = self.limit.is_none_or(|limit| used <= limit);

@@ -6,8 +6,8 @@ use std::task::Waker;
 /// Identifies a waiting task.
 pub(super) type WaiterKey = u64;
 
-/// The waiters for one thing. Threads wait on a condition variable, and are only counted here.
-/// Tasks leave a waker.
+/// The threads and tasks that wait for one condition of a queue, such as a free permit. Threads
+/// wait on a condition variable, and are only counted here. Tasks leave a waker.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     threads: usize,
@@ -34,7 +34,7 @@ impl Woken {
 }
 
 impl Waiters {
-    /// How many wait.
+    /// Returns the number of waiting threads and tasks.
     pub(super) fn count(&self) -> usize {
         self.threads + self.tasks.len()
     }

@@ -15,10 +15,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 const SLOTS: usize = 1024;
 
-/// Each slot has a tag in its upper half, and an error code in its lower half.
+/// A hash table of the latest OS error codes, by path and error kind. Each slot has a tag in its
+/// upper half, and an error code in its lower half.
 static CODES: [AtomicU64; SLOTS] = [const { AtomicU64::new(0) }; SLOTS];
 
-/// Marks a code as that of a directory's sync. No error code of a file operation has this bit.
+/// The bit that marks a stored error code as coming from a directory's sync. No error code of a
+/// file operation has this bit.
 const FAILED_SYNC: u32 = 1 << 30;
 
 /// Remembers the code of an error about `path`, unless its kind describes it.
@@ -42,7 +44,8 @@ fn store(path: &Path, error: &io::Error, mark: u32) {
     }
 }
 
-/// Describes an error of this kind about `path`.
+/// Returns an I/O error for a message about `path`: with the OS error code that was remembered for
+/// this path and kind, or else with the kind alone.
 pub(crate) fn cause(path: &Path, kind: ErrorKind) -> io::Error {
     let (slot, tag) = locate(path, kind);
     let stored = slot.load(Ordering::Relaxed);

@@ -37,31 +37,31 @@ pub enum Error {
         advice(ErrorKind::PermissionDenied)
     )]
     Permission {
-        /// The path.
+        /// The path to which access was denied.
         path: PathBuf,
     },
     /// The path does not exist.
     #[error("{} does not exist", .path.display())]
     NotFound {
-        /// The path.
+        /// The path that does not exist.
         path: PathBuf,
     },
     /// The path exists already.
     #[error("{} exists already", .path.display())]
     AlreadyExists {
-        /// The path.
+        /// The path that already exists.
         path: PathBuf,
     },
     /// Another writer holds the lock of this directory.
     #[error("{} is open for writing elsewhere; close it there, or open it read-only", .path.display())]
     Locked {
-        /// The directory.
+        /// The locked directory.
         path: PathBuf,
     },
     /// Any other error of the operating system.
     #[error("{}: {}", .path.display(), cause(.path, *.kind))]
     Io {
-        /// The path.
+        /// The path on which the operation failed.
         path: PathBuf,
         /// The kind of I/O error.
         kind: ErrorKind,
@@ -112,7 +112,7 @@ impl Error {
         }
     }
 
-    /// Whether deleting files would help.
+    /// Returns whether the disk is full or the quota is exceeded.
     pub(crate) const fn is_out_of_space(&self) -> bool {
         matches!(self, Self::Full { .. } | Self::Quota { .. })
     }

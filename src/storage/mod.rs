@@ -26,16 +26,16 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many zeroes to write at a time. Linux caches a file in folios as large as the writes that
-/// created them, and each later write and sync walks its whole folio.
+/// The buffer from which files are zeroed. It is small, because Linux caches a file in folios as
+/// large as the writes that created them, and each later write and sync walks its whole folio.
 static ZEROES: [u8; 8 * 1024] = [0; 8 * 1024];
 
 /// How to open a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// For reading.
+    /// Open the file for reading only.
     Read,
-    /// For reading and writing.
+    /// Open the file for reading and writing.
     Write,
 }
 
@@ -88,11 +88,11 @@ pub trait Storage: Send + Sync + Debug {
     /// [`Error::NotFound`] if the file does not exist.
     fn remove(&self, name: &str) -> Result<(), Error>;
 
-    /// Makes the names durable.
+    /// Makes the directory's entries durable: all files that were created, renamed or removed.
     ///
     /// # Errors
     ///
-    /// [`Error`]. It is then unknown which of the changed names are durable.
+    /// [`Error`] if the sync fails. It is then unknown which of the changed names are durable.
     fn sync(&self) -> Result<(), Error>;
 
     /// Locks the directory for a single writer, until the result is dropped.
@@ -114,7 +114,7 @@ pub trait Storage: Send + Sync + Debug {
 /// An implementation must write all given bytes or fail, and continue after an interruption.
 /// Unsynced bytes may be lost.
 pub trait File: Send + Sync + Debug {
-    /// Its size in bytes.
+    /// Returns the size of the file, in bytes.
     ///
     /// # Errors
     ///
@@ -147,7 +147,8 @@ pub trait File: Send + Sync + Debug {
     ///
     /// # Errors
     ///
-    /// [`Error`]. It is then unknown what is durable, and another sync proves nothing.
+    /// [`Error`] if the sync fails. It is then unknown what is durable, and another sync proves
+    /// nothing.
     fn sync(&self) -> Result<(), Error>;
 
     /// Checks that the file is still linked. A removed file accepts writes and syncs like any
@@ -155,8 +156,8 @@ pub trait File: Send + Sync + Debug {
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`] if it was removed, or replaced by a rename. A file that was moved, alone
-    /// or with its directory, is still linked.
+    /// [`Error::NotFound`] if the file was removed, or replaced by a rename. A file that was moved,
+    /// alone or with its directory, is still linked.
     fn check_name(&self) -> Result<(), Error>;
 
     /// Returns a direct I/O writer that starts at an offset. The file must hold durable zeroes from
@@ -177,7 +178,7 @@ pub trait DirectWriter: Send + Debug {
     fn append(&mut self, bytes: &[u8]) -> Result<(), Error>;
 }
 
-/// The lock of the writer. Dropping it releases it.
+/// A writer's exclusive lock on a directory. Dropping the value releases the lock.
 pub trait Lock: Send + Sync + Debug {}
 
 /// Fills `[start, end)` with zeroes. This allocates the space, so later writes to it change no

@@ -129,7 +129,6 @@ impl<T> fmt::Debug for RwLock<T> {
     }
 }
 
-/// A condition variable.
 #[derive(Debug, Default)]
 pub(crate) struct Condvar(sync::Condvar);
 

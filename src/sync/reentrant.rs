@@ -5,16 +5,18 @@ use std::cell::RefCell;
 use std::ops::{Deref, DerefMut};
 
 super::thread_local! {
-    /// The locks of this kind that the thread holds, the innermost last.
+    /// The [`ReentrantLock`]s that this thread holds, each with the thread's role, the innermost
+    /// last.
     static HELD: RefCell<Vec<(LockId, Role)>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Why the lock's writer cannot take its next step while this thread blocks.
+/// How a thread uses a [`ReentrantLock`]. In each role, blocking the thread would stall the lock's
+/// writer.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     Reader,
     Writer,
-    /// The thread is the writer, between two steps.
+    /// The thread is the lock's only writer, but does not hold the lock at the moment.
     NextWriter,
 }
 
@@ -40,7 +42,8 @@ impl LockId {
         }
     }
 
-    /// The same for a future. The writer may poll one between its steps, when it wakes a task.
+    /// Panics if the thread holds the lock, where waiting for a future would deadlock. The writer
+    /// may poll a future between its writes, when it wakes a task.
     pub(crate) fn check_may_poll(self) {
         if self.role() != Some(Role::NextWriter) {
             self.check_may_wait();
@@ -89,7 +92,8 @@ impl<T> ReentrantLock<T> {
         self.enter((), Role::NextWriter)
     }
 
-    /// Panics if the thread is the writer. Call it before taking a lock whose holder may read.
+    /// Panics if the thread holds the lock for writing. Call it before taking a lock whose holder
+    /// may read.
     pub(crate) fn check_may_read(&self) {
         if self.id().role() == Some(Role::Writer) {
             reject("a Placement must not call its own channel");

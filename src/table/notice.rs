@@ -36,10 +36,10 @@ pub enum Notice {
     CrashLoop,
     /// The broker gives the bundle up although its `release` hook has not finished.
     Unreleased,
-    /// A guest (a client that is not a member of the cluster) asks the next broker that starts to
+    /// A guest (a process that joins but never owns bundles) asks the next broker that starts to
     /// unload the bundle.
     Unload,
-    /// A guest (a client that is not a member of the cluster) asks the next broker that starts to
+    /// A guest (a process that joins but never owns bundles) asks the next broker that starts to
     /// suspend the bundle.
     Suspend,
     /// The author withdraws an [`Unload`](Self::Unload) or a [`Suspend`](Self::Suspend).

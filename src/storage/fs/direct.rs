@@ -9,24 +9,27 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::{fmt, fs};
 
-/// The alignment of the buffer, and the largest block.
+/// The alignment of the direct I/O buffer, and the largest supported block size, in bytes.
 const PAGE: usize = 4096;
 
-/// Writes whole blocks, so it buffers the partly filled last one.
+/// A file opened for direct I/O. Only whole blocks can be written, so it buffers the partly filled
+/// last one.
 pub(super) struct DirectFile {
     file: fs::File,
     path: PathBuf,
-    /// Offsets and lengths of writes are multiples of this.
+    /// The block size in bytes. The offset and length of each write are multiples of it.
     block: usize,
     /// Where the last block begins in the file.
     offset: u64,
-    /// From its first aligned address: the `partial_len` bytes of the last block, then zeroes.
+    /// The write buffer. From its first aligned address on, it holds the `partial_len` bytes of the
+    /// last block, then zeroes.
     buffer: Vec<u8>,
     partial_len: usize,
 }
 
 impl DirectFile {
-    /// None if the file system has no direct I/O, or if the file ends within a block.
+    /// Reopens `file` for direct writes from the offset `from`. Returns `None` if the file system
+    /// has no direct I/O, or if the file ends within a block.
     pub(super) fn open(file: &fs::File, path: &Path, from: u64) -> Option<Self> {
         let block = direct_io_block_size(file)?;
         // Reopens the same file, even if it was renamed.
@@ -95,7 +98,8 @@ impl fmt::Debug for DirectFile {
     }
 }
 
-/// The flag goes with the write: rustix's `OFlags::DSYNC` may be `O_SYNC`, which also syncs times.
+/// Writes and syncs `blocks` in one system call. The sync flag is passed with the write, because
+/// rustix's `OFlags::DSYNC` may be `O_SYNC`, which also syncs times.
 fn write_durably(file: &fs::File, blocks: &[u8], offset: u64) -> io::Result<()> {
     let write = || pwritev2(file, &[IoSlice::new(blocks)], offset, ReadWriteFlags::DSYNC);
     if retry_on_intr(write)? < blocks.len() {
@@ -104,7 +108,7 @@ fn write_durably(file: &fs::File, blocks: &[u8], offset: u64) -> io::Result<()> 
     Ok(())
 }
 
-/// This many bytes from the first aligned address on.
+/// Returns `len` bytes of `buffer`, starting at its first page-aligned address.
 fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
     let start = buffer.as_ptr().addr().wrapping_neg() % PAGE;
     buffer
@@ -112,7 +116,8 @@ fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
         .expect("the buffer has a spare page")
 }
 
-/// The smallest direct write, if the whole file can be written in such blocks.
+/// Returns the block size for direct I/O in bytes, or `None` if the whole file cannot be written in
+/// such blocks.
 fn direct_io_block_size(file: &fs::File) -> Option<usize> {
     let fields = StatxFlags::DIOALIGN | StatxFlags::SIZE;
     let found = statx(file, "", AtFlags::EMPTY_PATH, fields).ok()?;
@@ -127,7 +132,7 @@ fn direct_io_block_size(file: &fs::File) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// Through the cache, so that it runs on every file system.
+    /// The test writes through the page cache, so that it runs on every file system.
     #[test]
     fn direct_writes_at_any_alignment_leave_data_then_zeroes() {
         let starts = [0, 1, PAGE - 1, PAGE, PAGE + 7];

@@ -12,7 +12,7 @@ use std::{fs, io};
 /// A directory, as resolved for one operation.
 pub(super) struct Directory<'a> {
     pub(super) path: &'a Path,
-    /// Only a writer has one.
+    /// The descriptor of the locked directory. Only a writer has one.
     #[cfg_attr(
         not(target_os = "linux"),
         expect(dead_code, reason = "only the path is used")
@@ -25,9 +25,9 @@ pub(super) struct Directory<'a> {
 pub(super) enum OpenMode {
     Read,
     ReadWrite,
-    /// For reading and writing. The file must not exist.
+    /// Create the file for reading and writing. It must not exist yet.
     CreateNew,
-    /// For writing. An existing file keeps its content.
+    /// Open the file for writing, and create it if needed. An existing file keeps its content.
     WriteOrCreate,
 }
 

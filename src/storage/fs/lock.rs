@@ -23,7 +23,8 @@ pub(super) const LOCK: &str = "LOCK";
 /// How long a writer waits for readers that probe the lock.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Dropping it releases the lock, and so does the end of the process.
+/// A writer's exclusive lock on a directory. Dropping it releases the lock, and so does the end of
+/// the process.
 #[derive(Debug)]
 pub(super) struct FsLock {
     file: fs::File,
@@ -110,7 +111,8 @@ mod directory {
     use nix::libc::{F_RDLCK, F_UNLCK, F_WRLCK, SEEK_SET, c_int, c_short, flock};
     use std::fs::{File, TryLockError};
 
-    /// Fails if another writer has locked the directory. Succeeds if it cannot be locked at all.
+    /// Locks the directory for this writer. Fails if another writer has locked the directory.
+    /// Succeeds if it cannot be locked at all.
     ///
     /// A directory cannot be opened for writing, which an exclusive lock needs. So each writer takes
     /// a shared lock, and then looks for another one. Of two writers, at least the later finds it.

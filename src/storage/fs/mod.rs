@@ -38,9 +38,9 @@ pub(crate) fn read_kernel_file(path: &Path) -> Option<String> {
 
 /// A directory of the file system.
 ///
-/// While it holds the [lock](Storage::lock), it uses only the directory that it has locked. If its
-/// path no longer leads there, operations on names fail with [`Error::NotFound`] until it does
-/// again. The process may change its working directory meanwhile.
+/// While this storage holds the [lock](Storage::lock), it uses only the directory that it has
+/// locked. If its path no longer leads there, operations on names fail with [`Error::NotFound`]
+/// until it does again. The process may change its working directory meanwhile.
 ///
 /// # Examples
 ///
@@ -60,7 +60,7 @@ pub(crate) fn read_kernel_file(path: &Path) -> Option<String> {
 #[derive(Debug)]
 pub struct FsStorage {
     dir: PathBuf,
-    /// What `dir` meant in the original working directory.
+    /// The absolute form of `dir`, resolved when the storage was created.
     absolute_dir: PathBuf,
     /// Guards the descriptor of the directory, which is open while this storage holds the lock.
     /// A failed sync stops a log, so a sync must not depend on a free descriptor.
@@ -72,7 +72,7 @@ impl FsStorage {
     ///
     /// # Errors
     ///
-    /// [`Error`] if it cannot be created.
+    /// [`Error`] if the directory cannot be created.
     pub fn create(dir: impl Into<PathBuf>) -> Result<Self, Error> {
         let storage = Self::new(dir.into());
         let parents = unsynced_parents(&storage.dir);
@@ -91,7 +91,7 @@ impl FsStorage {
     ///
     /// # Errors
     ///
-    /// [`Error::NotFound`] if it does not exist.
+    /// [`Error::NotFound`] if the directory does not exist.
     pub fn existing(dir: impl Into<PathBuf>) -> Result<Self, Error> {
         let storage = Self::new(dir.into());
         storage.with_path(fs::read_dir(&storage.dir))?;
@@ -116,8 +116,9 @@ impl FsStorage {
         FsLock::is_held(self.directory()?.path)
     }
 
-    /// Fails if the path no longer leads to the locked directory. The writer could continue there,
-    /// but its next start would not find what it has written.
+    /// Resolves the directory for one operation. Fails if the path no longer leads to the locked
+    /// directory. The writer could continue there, but its next start would not find what it has
+    /// written.
     fn directory(&self) -> Result<Directory<'_>, Error> {
         let descriptor = self.locked_directory.lock().upgrade();
         let Some(locked) = &descriptor else {
@@ -160,7 +161,8 @@ fn unsynced_parents(dir: &Path) -> Vec<&Path> {
     parents
 }
 
-/// A relative path with a single part has an empty parent.
+/// Returns `dir`, or `.` if it is empty, as the parent of a relative path with a single component
+/// is.
 fn or_current(dir: &Path) -> &Path {
     if dir.as_os_str().is_empty() {
         Path::new(".")
@@ -267,8 +269,8 @@ struct FsFile {
     file: fs::File,
     /// The path when the file was opened. A rename does not change it.
     path: PathBuf,
-    /// Held during each sync, and keeps the first failure. The system reports a lost write only
-    /// once, so a concurrent or later sync would report success.
+    /// Guards the error of the first failed sync. Held during each sync. The system reports a lost
+    /// write only once, so a concurrent or later sync would report success.
     synced: Mutex<Result<(), Error>>,
 }
 
@@ -391,7 +393,7 @@ mod tests {
         assert_eq!(file.sync(), Err(error));
     }
 
-    /// A pipe refuses a sync with the same error as such a file system.
+    /// A pipe refuses a sync with the same error as a file system that cannot sync directories.
     #[cfg(unix)]
     #[test]
     fn directory_that_cannot_be_synced_is_named_with_its_whole_path() {

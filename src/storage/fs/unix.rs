@@ -17,8 +17,8 @@ pub(super) fn open_directory(dir: &Path) -> io::Result<fs::File> {
     fs::File::open(dir)
 }
 
-/// Whether a path leads to an open directory. Both are read each time, because some file systems
-/// renumber their inodes.
+/// Returns whether `path` still refers to the open `directory`. Both are read each time, because
+/// some file systems renumber their inodes.
 pub(super) fn leads_to(path: &Path, directory: &fs::File) -> io::Result<bool> {
     let identity = |found: fs::Metadata| (found.dev(), found.ino());
     Ok(identity(fs::metadata(path)?) == identity(directory.metadata()?))
@@ -36,8 +36,8 @@ pub(super) fn link_count(file: &fs::File) -> io::Result<u64> {
     )
 }
 
-/// Falls back to `fstat` if `statx` fails: kernels before 4.11 lack it, and some containers forbid
-/// it.
+/// Returns the link count from the `statx` result `found`, or from `fstat` if `statx` failed:
+/// kernels before 4.11 lack it, and some containers forbid it.
 #[cfg(target_os = "linux")]
 fn link_count_or_fstat(
     file: &fs::File,
@@ -61,7 +61,7 @@ pub(super) fn link_count(file: &fs::File) -> io::Result<u64> {
 mod tests {
     use super::*;
 
-    /// As on old kernels, and in containers that forbid it.
+    /// `statx` fails on old kernels, and in containers that forbid it.
     #[test]
     fn link_count_works_without_statx() {
         use rustix::io::Errno;

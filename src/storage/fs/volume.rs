@@ -4,7 +4,8 @@ use super::read_kernel_file;
 use std::path::Path;
 use std::sync::LazyLock;
 
-/// Btrfs keeps nothing for root. Its free blocks include those that only metadata can use.
+/// The `statfs` magic number of Btrfs, which reserves no blocks for root. Its free blocks include
+/// those that only metadata can use.
 const BTRFS_MAGIC: u32 = 0x9123_683e;
 
 /// The most blocks that ext4 counts as free but keeps for its own use.
@@ -16,7 +17,8 @@ static IS_ROOT_REAL: LazyLock<bool> = LazyLock::new(|| {
     map.is_none_or(|map| map.split_whitespace().take(2).eq(["0", "0"]))
 });
 
-/// The space for new files of a user. `None` if it is unknown or has no limit.
+/// Returns how many bytes `user` can still write on the volume of `dir`, or `None` if that is
+/// unknown or unlimited.
 pub(super) fn free_bytes(dir: &Path, user: u32) -> Option<u64> {
     let volume = rustix::fs::statfs(dir).ok()?;
     // A file system without a limit reports a total of zero.
@@ -36,10 +38,12 @@ pub(super) fn lacks_inodes(dir: &Path) -> bool {
     rustix::fs::statfs(dir).is_ok_and(|volume| volume.f_files > 0 && volume.f_ffree == 0)
 }
 
-/// ext4 keeps 5 % of a volume for root, which can be many gigabytes. But even root gets none of the
-/// last free blocks, so a reserve that counted on them would be missing when it is needed.
+/// Returns how many of a volume's free blocks root can write. ext4 keeps 5 % of a volume for root,
+/// which can be many gigabytes. But even root gets none of the last free blocks, so a reserve that
+/// counted on them would be missing when it is needed.
 fn blocks_for_root(total: u64, free: u64, unprivileged: u64) -> u64 {
-    // They are 2 % of the device, which is larger than `total` by the journal and the inodes.
+    // The internal blocks are 2 % of the device, which is larger than `total` by the journal and
+    // the inodes.
     let internal = (total / 40).min(INTERNAL_BLOCKS_MAX);
     free.saturating_sub(internal).max(unprivileged)
 }

@@ -7,7 +7,7 @@ use std::io::{self, ErrorKind};
 use std::os::windows::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Without this flag, `CreateFile` refuses to open a directory.
+/// The flag that `CreateFile` needs in order to open a directory.
 const FILE_FLAG_BACKUP_SEMANTICS: u32 = 0x0200_0000;
 
 pub(super) fn read_at(file: &fs::File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
@@ -33,7 +33,7 @@ pub(super) fn open_directory(dir: &Path) -> io::Result<fs::File> {
         .open(dir)
 }
 
-/// Whether a path leads to an open directory.
+/// Returns whether `path` still refers to the open `directory`.
 pub(super) fn leads_to(path: &Path, directory: &fs::File) -> io::Result<bool> {
     let identity = |file: &fs::File| {
         let found = winapi_util::file::information(file);

@@ -25,27 +25,30 @@ const LOCAL_FILE_SYSTEMS: [u32; 6] = [
     0x794c_7630, // overlayfs
 ];
 
-/// A name is the log's id, a hyphen and a random number. Each has this many hexadecimal digits.
+/// The number of hexadecimal digits in each part of a witness file's name, which is the log's ID, a
+/// hyphen and a random number.
 const NAME_PART_DIGITS: usize = 32;
 
-/// An open directory of witnesses, which has passed all checks.
+/// An open directory of witness files, which processes keep locked until they exit. Its owner, mode
+/// and file system have been checked.
 #[derive(Debug)]
 pub(crate) struct WitnessDir {
     directory: File,
     identity: &'static Identity,
 }
 
-/// A witness in a directory, as it was when it was examined.
+/// A witness file, which a process keeps locked until it exits, as it was when it was examined.
 #[derive(Debug)]
 pub(crate) struct Witness {
     pub(crate) id: String,
-    /// Whether the kernel has proved that its process has exited. This never changes back.
+    /// Whether the file's lock is free, which proves that its process has exited. This never
+    /// changes back.
     pub(crate) has_exited: bool,
-    /// The time since it was last touched.
+    /// The time since the file's modification time was last updated.
     pub(crate) age: Duration,
 }
 
-/// Where and as whom this process runs.
+/// The boot ID of this machine, and the user ID of this process.
 #[derive(Debug)]
 struct Identity {
     boot_id: String,
@@ -53,7 +56,8 @@ struct Identity {
 }
 
 impl WitnessDir {
-    /// `deedbook-UID` in the temporary directory, if that exists.
+    /// Returns the default witness directory, `deedbook-UID` in the temporary directory, or `None`
+    /// if there is no temporary directory or the user is unknown.
     pub(crate) fn default_path() -> Option<PathBuf> {
         let name = format!("deedbook-{}", Identity::get()?.user);
         let parent = std::env::temp_dir();
@@ -112,7 +116,7 @@ impl WitnessDir {
         self.examine(name_of(id)).filter(|found| found.id == id)
     }
 
-    /// The witnesses of all logs that can be read.
+    /// Returns all readable witness files in the directory, whichever log they belong to.
     pub(crate) fn list(&self) -> Vec<Witness> {
         let entries = Dir::read_from(&self.directory).into_iter().flatten();
         entries
@@ -140,7 +144,8 @@ impl WitnessDir {
         Ok(id)
     }
 
-    /// Gives a witness of this process another name, for another log. Returns the id of that name.
+    /// Hard-links this process's witness file under a new name for another log. Returns the new
+    /// witness ID, or `None` if linking fails.
     pub(crate) fn link(&self, own: &Witness, log: LogId) -> Option<String> {
         let directory = &self.directory;
         let (old_name, file) = own.id.split_once(' ')?;
@@ -220,8 +225,9 @@ fn name_of(id: &str) -> &str {
     id.split(' ').next().unwrap_or(id)
 }
 
-/// Names come from the registry, and must not lead out of the directory. The exact form also keeps
-/// the cleanup away from the user's own files.
+/// Returns whether `name` has the exact form of a witness file's name. Names come from the
+/// registry, and must not lead out of the directory. The exact form also keeps the cleanup away
+/// from the user's own files.
 fn is_witness_name(name: &str) -> bool {
     let is_number = |part: &str| {
         part.len() == NAME_PART_DIGITS && part.bytes().all(|byte| byte.is_ascii_hexdigit())

@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// The default size of a sector: how many bytes a disk writes at once.
 pub(super) const SECTOR_BYTES: usize = 512;
 
-/// The most older contents of a sector that are remembered.
+/// The maximum number of earlier unsynced versions that are remembered for a sector.
 const OLD_VERSIONS_MAX: usize = 8;
 
 /// An unsynced change. A crash may or may not keep it.
@@ -18,14 +18,14 @@ pub enum Unsynced<'a> {
     Sector {
         /// The name with which the file was created.
         file: &'a str,
-        /// Where the sector begins.
+        /// The byte offset at which the sector begins in the file.
         offset: u64,
     },
     /// A new size of a file, in bytes.
     Size {
         /// The name with which the file was created.
         file: &'a str,
-        /// The new size.
+        /// The new size of the file, in bytes.
         bytes: u64,
     },
     /// A file that was created, renamed or removed.
@@ -44,17 +44,17 @@ struct Inode {
     /// The sectors whose visible content may not be durable.
     dirty: BTreeMap<usize, DirtySector>,
     size_is_dirty: bool,
-    /// Each open file holds a clone.
+    /// A reference count of the file's open handles, each of which holds a clone.
     handles: Arc<()>,
 }
 
 /// What a crash may leave in a sector instead of its durable content.
 #[derive(Clone, Debug)]
 struct DirtySector {
-    /// The contents after all writes but the last one.
+    /// The sector's contents after its recent unsynced writes, except the last write.
     older: Vec<Vec<u8>>,
-    /// Whether the next sync makes it durable. A failed sync sets it to false: the operating system
-    /// has marked the sector as clean, and only another write changes that.
+    /// Whether the next sync makes the sector durable. A failed sync sets this to false: the
+    /// operating system has marked the sector as clean, and only another write changes that.
     is_syncable: bool,
 }
 
@@ -65,7 +65,8 @@ enum NameChange {
         name: String,
         inode: u64,
     },
-    /// It moves this file, never an earlier one of the same name whose removal was lost.
+    /// A rename. It applies only to the file `inode`, never to an earlier one of the same name
+    /// whose removal was lost.
     Rename {
         from: String,
         to: String,
@@ -322,7 +323,7 @@ impl Disk {
         self.inodes.get(&inode).map_or(0, |inode| inode.live.len())
     }
 
-    /// The total size of all files that have a name.
+    /// The total size of all files that have a name, in bytes.
     pub(super) fn used(&self) -> usize {
         self.live.values().map(|inode| self.size(*inode)).sum()
     }

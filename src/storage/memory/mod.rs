@@ -78,7 +78,7 @@ impl Default for MemoryStorage {
 }
 
 impl MemoryStorage {
-    /// An empty directory.
+    /// Creates an empty directory in memory.
     #[must_use]
     pub fn new() -> Self {
         Self::with_sector_bytes(disk::SECTOR_BYTES)
@@ -164,9 +164,9 @@ impl MemoryStorage {
         self.shared.lock().faults.failing_syncs += 1;
     }
 
-    /// Whether a failed sync persists every other sector and discards the rest, like file systems
-    /// that drop pages that they cannot write. Default: `false`, like file systems that keep such
-    /// pages and mark them clean.
+    /// Sets whether a failed sync persists every other sector and discards the rest, like file
+    /// systems that drop pages that they cannot write. Default: `false`, like file systems that
+    /// keep such pages and mark them clean.
     pub fn drop_pages_of_failed_syncs(&self, drops: bool) {
         self.shared.lock().faults.drops_pages = drops;
     }
