@@ -34,7 +34,7 @@ pub enum Error {
     /// The compactor panicked in this attempt or an earlier one, and must be restarted.
     #[error("the compactor panicked and must be restarted")]
     Panicked,
-    /// The thread could not be spawned.
+    /// The compactor's thread could not be spawned.
     #[error("failed to spawn the compactor's thread: {kind}")]
     NoThread {
         /// The kind of I/O error.

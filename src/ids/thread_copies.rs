@@ -30,7 +30,8 @@ impl BrokerId {
 }
 
 impl Namespace {
-    /// Like [`new`](Self::new), but returns this thread's copy if it has one.
+    /// Returns this thread's cached copy of the namespace `name`, after validating and caching it
+    /// if necessary.
     #[inline]
     pub(super) fn thread_copy(name: &str) -> Result<Self, Error> {
         let hash = std::hash::BuildHasher::hash_one(&TEXT_HASHER, name);

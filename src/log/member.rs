@@ -41,7 +41,7 @@ pub enum Member {
     },
 }
 
-/// A live session.
+/// The broker of a live session, and whether that session is draining.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
     /// The broker that the session belongs to.

@@ -125,7 +125,7 @@ impl Guard {
     }
 }
 
-/// A successful append.
+/// The result of a successful append: the entry's position, and whether it was a duplicate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     /// The position of the entry.
@@ -329,8 +329,9 @@ pub trait MemberLog: EventLog {
 /// A reader that follows a log.
 pub trait Tail: Send + Debug {
     /// Returns the next item, if one is available. After the last payload it returns
-    /// [`TailItem::CaughtUp`] once, and again after each later series of payloads. The end of a page
-    /// is not the end of the log: a broker starts to act on its table at the first `CaughtUp`.
+    /// [`TailItem::CaughtUp`] once, and again after each later series of payloads. For an engine
+    /// that reads in pages, the end of a page is not the end of the log: a broker starts to act on
+    /// its table at the first `CaughtUp`.
     ///
     /// # Errors
     ///
@@ -340,7 +341,7 @@ pub trait Tail: Send + Debug {
     /// store has lost records that the tail has returned, it is [`ReadError::Gap`].
     fn poll(&mut self) -> Result<Option<TailItem>, ReadError>;
 
-    /// Waits for the next item, with the timeout `limit`.
+    /// Waits for the next item. Returns `None` if none arrives within the timeout `limit`.
     ///
     /// # Errors
     ///

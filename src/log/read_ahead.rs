@@ -44,7 +44,8 @@ enum Decoded {
 }
 
 impl ReadAhead {
-    /// Like [`Tail::replay`]. It stops reading ahead at `end`.
+    /// Passes the next records of `tail` to `visit`, and stops reading ahead once it reaches `end`.
+    /// Like [`Tail::replay`], returns `false` if the tail must be polled instead.
     pub(crate) fn replay(
         &mut self,
         tail: &mut dyn Tail,

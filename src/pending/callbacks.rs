@@ -7,7 +7,8 @@ use std::task::{Wake, Waker};
 
 impl<T: Clone + Send + 'static> Pending<T> {
     /// Calls `then` once with the result: inline if it is available, otherwise on the thread that
-    /// provides it. Work without a worker thread is driven inline.
+    /// provides it. If the result comes from [`SharedWork`](super::SharedWork) that has no worker
+    /// thread, this call blocks and does that work itself.
     pub(crate) fn on_answer(self, then: impl Fn(Result<T, Abandoned>) + Send + Sync + 'static) {
         if self.0.work().is_some_and(|work| !work.has_worker()) {
             return then(self.wait());

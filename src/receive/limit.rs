@@ -133,8 +133,8 @@ impl MemoryLimit {
         reserved.then(|| self.reservation(bytes))
     }
 
-    /// Reserves memory, waiting with the timeout `limit`. Reservations are granted in FIFO order,
-    /// regardless of size.
+    /// Reserves memory, or returns `None` if that is not possible within the timeout `limit`.
+    /// Reservations are granted in FIFO order, regardless of size.
     ///
     /// A consumer that reserves from the limit of its own queues can block until the timeout: the
     /// queues may exceed the limit, and only that consumer can empty them. A relay needs a second

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::task::Waker;
 
-/// Identifies a waiter.
+/// Identifies a reservation that waits for memory.
 pub(super) type Ticket = u64;
 
 /// The reservations that wait, oldest first.

@@ -131,7 +131,7 @@ impl<T> Queue<T> {
         taken.ok_or(Closed)
     }
 
-    /// Takes the oldest item, waiting with the timeout `limit`.
+    /// Takes the oldest item. Returns `None` if none arrives within the timeout `limit`.
     ///
     /// # Errors
     ///

@@ -183,7 +183,8 @@ impl Attempts {
 }
 
 impl BundleAttempts {
-    /// Whether the owner has yet to report how the current attempt ends.
+    /// Returns whether the broker has yet to report the outcome of its current attempt to open the
+    /// bundle.
     pub(crate) const fn is_pending(&self) -> bool {
         matches!(
             self.current,
@@ -191,7 +192,8 @@ impl BundleAttempts {
         )
     }
 
-    /// Whether an attempt has failed, and no later one has got as far as a confirmation.
+    /// Returns whether an attempt to open the bundle has failed, and no broker has got as far as
+    /// confirming an assignment since.
     pub(crate) fn is_unserved(&self, row: Option<&Row>) -> bool {
         // After a crash, the `Unproven` notice is written before `acquire`, and not just before the
         // confirmation.

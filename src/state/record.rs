@@ -97,7 +97,7 @@ pub enum Record<Broker = BrokerId> {
 }
 
 impl<Broker> Record<Broker> {
-    /// The state without its data.
+    /// Returns the bundle's state, without data such as its owner.
     #[must_use]
     pub const fn state(&self) -> State {
         match self {

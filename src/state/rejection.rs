@@ -24,9 +24,9 @@ pub enum Rejection {
     InvalidTransition {
         /// The bundle that the entry tried to change.
         bundle: BundleId,
-        /// The current state.
+        /// The bundle's current state.
         from: State,
-        /// The requested state.
+        /// The state that the entry asked for.
         to: State,
         /// Whether the author writes as leader.
         forced: bool,
@@ -56,9 +56,9 @@ pub enum Rejection {
     /// A newer session of the author's broker has already written entries.
     #[error("stale session {session} of {broker}: superseded by session {highest}")]
     StaleSession {
-        /// The author's broker.
+        /// The broker that wrote the rejected entry.
         broker: BrokerId,
-        /// The author's session.
+        /// The outdated session in which the entry was written.
         session: SessionToken,
         /// The broker's newest session that has written an entry.
         highest: SessionToken,
@@ -66,7 +66,7 @@ pub enum Rejection {
     /// A newer leader has already written entries.
     #[error("stale epoch {epoch}: superseded by epoch {highest}")]
     StaleEpoch {
-        /// The author's epoch.
+        /// The outdated epoch in which the entry was written.
         epoch: Epoch,
         /// The newest epoch in which a leader has written an entry.
         highest: Epoch,

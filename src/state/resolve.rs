@@ -47,8 +47,9 @@ impl Resolved {
     }
 }
 
-/// Like [`resolve_entry`], but reuses a buffer for the rows. After a rejection the buffer's content
-/// is unspecified.
+/// Validates an entry like [`resolve_entry`], but writes the changed rows and offers into the
+/// reusable buffer `resolved`. Returns the change to the table's metadata, if any. After a
+/// rejection the buffer's content is unspecified.
 pub(crate) fn resolve_into(
     view: &impl View,
     position: Position,

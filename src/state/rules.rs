@@ -10,7 +10,7 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[doc(alias = "Role")]
 pub enum By {
-    /// Any broker.
+    /// Any broker may make the transition.
     Anyone,
     /// The broker that is going to own the bundle.
     Destination,
@@ -48,16 +48,17 @@ pub enum Term {
     NamespaceStays,
     /// If there is a destination, the namespace is not being deleted.
     NamespaceStaysIfDestination,
-    /// The same step creates the children, and the source owns them.
+    /// The entry that completes a split also creates the children, which the splitting session
+    /// owns.
     ChildrenAreBorn,
 }
 
 /// An allowed transition of a bundle: its two states, who may make it, and its conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
-    /// The current state.
+    /// The bundle's state before the transition.
     pub from: State,
-    /// The next state.
+    /// The bundle's state after the transition.
     pub to: State,
     /// Who may make the transition.
     pub by: By,

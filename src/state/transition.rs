@@ -35,7 +35,8 @@ pub(super) fn is_offer_change(current: &Row, next: &Record<impl Borrow<BrokerId>
     }
 }
 
-/// Like [`resolve_change`], but with the given table of rules.
+/// Validates one change against the rules in `table`, and returns the bundle's new row, or `None`
+/// if the change removes it.
 #[inline(always)]
 pub(super) fn resolve_by(
     table: &'static [Rule],
@@ -56,7 +57,8 @@ pub(super) fn resolve_by(
     }))
 }
 
-/// Like [`resolve_change`] for a change with a record, but changes the row in place.
+/// Validates a change under protocol version 1, and applies it to `row` in place. The change must
+/// not be a removal.
 #[inline(always)]
 pub(crate) fn change_row(
     row: &mut Row,

@@ -108,7 +108,7 @@ pub enum FeedItem {
     /// The table at the horizon of a snapshot. The entries below it were trimmed: continue from
     /// this table.
     Jump(Box<Table>),
-    /// The next item of the tail.
+    /// The next record of the log, or the report that the reader has caught up.
     Tail(TailItem),
 }
 
@@ -174,7 +174,7 @@ enum ReadOutcome<T> {
     Reopened,
 }
 
-/// What one step of a replay found in the tail.
+/// What one step of a replay found in the log: records, a timeout, or the current end.
 enum TailProgress {
     Records,
     TimedOut,
@@ -234,7 +234,8 @@ impl Feed {
         self.next_item(Duration::ZERO, |tail| tail.poll())
     }
 
-    /// Waits for the next item, with the timeout `limit`.
+    /// Waits for the next item. Returns `None` if there is none yet, as when the timeout `limit`
+    /// elapses.
     ///
     /// # Errors
     ///

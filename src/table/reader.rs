@@ -106,7 +106,8 @@ impl Reader {
         self.read(Feed::poll)
     }
 
-    /// Waits for the next item, with the timeout `limit`, and reads it.
+    /// Waits for the next item and applies it. Returns `None` if there is none yet, as when the
+    /// timeout `limit` elapses.
     ///
     /// # Errors
     ///

@@ -66,7 +66,6 @@ struct NamespaceRows {
 }
 
 impl Rows {
-    /// How many rows there are.
     pub(super) fn count(&self) -> usize {
         self.slots.len() - self.vacant.len()
     }
@@ -124,7 +123,7 @@ impl Rows {
         }
     }
 
-    /// Like [`prefetch`](Self::prefetch), without a hint.
+    /// Prefetches the probable row of `bundle` into the CPU cache, locating it by its hash.
     #[inline]
     pub(super) fn prefetch_by_name(&self, bundle: &BundleId) {
         self.slots.prefetch(self.guess(bundle));
@@ -150,7 +149,7 @@ impl Rows {
         Some(slot)
     }
 
-    /// The row in a slot.
+    /// Returns the bundle and row in `slot`, or `None` if the slot is vacant.
     #[inline]
     pub(super) fn row(&self, slot: SlotId) -> Option<(&BundleId, &Row)> {
         let (bundle, row) = self.slots.get(slot)?;
@@ -236,7 +235,7 @@ impl Rows {
         Some(slot)
     }
 
-    /// Like [`insert`](Self::insert), but [`index_all`](Self::index_all) must be called before the
+    /// Appends a row without indexing it. [`index_all`](Self::index_all) must be called before the
     /// row can be found.
     #[inline]
     pub(super) fn push(&mut self, bundle: BundleId, row: Row) {

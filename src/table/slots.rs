@@ -37,7 +37,7 @@ impl Slots {
         full + self.0.last().map_or(0, Vec::len)
     }
 
-    /// The row in a slot.
+    /// Returns the bundle and row in `slot`, or `None` if the slot is vacant.
     #[inline]
     pub(super) fn get(&self, slot: SlotId) -> Option<&(BundleId, Row)> {
         let slot = slot as usize;
@@ -48,7 +48,7 @@ impl Slots {
             .as_ref()
     }
 
-    /// Prefetches a slot.
+    /// Prefetches a slot into the CPU cache.
     #[inline]
     pub(super) fn prefetch(&self, slot: SlotId) {
         let slot = slot as usize;

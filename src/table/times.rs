@@ -62,7 +62,7 @@ impl Times {
         Some(latest.time)
     }
 
-    /// The first known time.
+    /// Returns the earliest recorded timestamp, or `None` if there is none.
     #[must_use]
     pub fn first(&self) -> Option<UnixTime> {
         self.known.first().map(|known| known.time)

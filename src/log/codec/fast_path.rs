@@ -87,7 +87,7 @@ const NUMBER_BYTES_MAX: usize = 9;
 const NONE: u64 = 0;
 const SOME: u64 = 1;
 
-/// Writes one record.
+/// Encodes one entry of changes directly into bytes, without serde.
 struct Encoder<'a> {
     dictionary: &'a mut Dictionary,
     bytes: &'a mut Vec<u8>,
@@ -330,7 +330,7 @@ fn is_below(number: u32, count: usize) -> bool {
     (number as usize) < count
 }
 
-/// Reads one entry.
+/// Decodes one entry of changes directly from bytes, without serde.
 struct Decoder<'b> {
     bytes: Cursor<'b>,
     tracker: NameTracker<'b>,

@@ -63,7 +63,7 @@ impl FrameAddress {
 }
 
 impl FrameBuilder {
-    /// Empties the builder.
+    /// Removes all records, and leaves room for the next frame's header.
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
         self.bytes.resize(frame::PAYLOAD, 0);

@@ -64,7 +64,7 @@ enum Worker {
 }
 
 impl Queue {
-    /// Adds submissions at the end, all or none.
+    /// Queues appends for the writer, either all of them or none.
     ///
     /// # Errors
     ///

@@ -111,7 +111,7 @@ impl Spare {
         }
     }
 
-    /// Stops the worker.
+    /// Tells the thread that prepares segments to stop.
     pub(super) fn stop(&self) {
         *self.request.lock() = Request::Stop;
         self.requested.notify_one();
@@ -340,7 +340,8 @@ impl Spare {
 pub(super) enum TakeError {
     /// The segment file could not be prepared. The log is unchanged.
     Prepare(storage::Error),
-    /// The segment has its name, but the name may not be durable.
+    /// The file was renamed to the new segment, but syncing the directory failed, so the name may
+    /// not be durable.
     SyncDirectory(storage::Error),
 }
 

@@ -110,7 +110,8 @@ impl Table {
         self.offers.get(bundle)
     }
 
-    /// Like [`offer`](Self::offer), for a caller that has the row.
+    /// Returns the offer of `bundle`, if any. `row` is the bundle's row, which saves the lookup
+    /// unless it is `Owned`.
     #[inline]
     pub(crate) fn offer_for(&self, bundle: &BundleId, row: Option<&Row>) -> Option<&Offer> {
         // Only owned bundles have offers, so other rows need no lookup.

@@ -29,7 +29,8 @@ impl SignalRows {
         }
     }
 
-    /// Gives a signal its row if it has none, as in a snapshot that was made by hand.
+    /// Adds a `Free` row for a signal (a reserved namespace) that has none, as in a snapshot that a
+    /// program built from the table's visible rows.
     pub(super) fn complete(&mut self, signal: &Namespace) {
         if !self.0.contains_key(signal) {
             let row = Row {
@@ -52,7 +53,8 @@ impl Table {
         Stored(self)
     }
 
-    /// The signals that are set or being cleared, in order.
+    /// Returns the reserved namespaces of the signals to brokers that are set or being cleared, in
+    /// order.
     #[doc(hidden)]
     pub fn signals(&self) -> impl Iterator<Item = &Namespace> {
         self.signal_rows.0.keys()

@@ -176,7 +176,8 @@ impl<'a> Transition<'a> {
 }
 
 impl<'a> Destination<'a> {
-    /// Like [`Table::destination`], for a caller that has the row.
+    /// Returns where `bundle` is going, according to `row` or else its offer. Unlike
+    /// [`Table::destination`], this does not look the row up.
     #[inline]
     pub(crate) fn from_row(table: &'a Table, bundle: &BundleId, row: &'a Row) -> Option<Self> {
         let offered = || table.offer(bundle)?.destination();

@@ -59,7 +59,7 @@ impl Log {
         log
     }
 
-    /// With the first bundle owned by `a1`.
+    /// Creates a log whose first bundle is owned by `a1`.
     fn owned() -> Self {
         let mut log = Self::new();
         log.own(0);
