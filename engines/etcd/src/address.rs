@@ -44,13 +44,13 @@ impl Address {
         text.starts_with("etcd://") || text.starts_with("etcds://")
     }
 
-    /// The URLs of the servers.
+    /// Returns the URLs of the etcd servers.
     #[must_use]
     pub fn endpoints(&self) -> &[String] {
         &self.endpoints
     }
 
-    /// The prefix of the cluster's keys, if there is one.
+    /// Returns the prefix of the cluster's keys in etcd, if the address has one.
     #[must_use]
     pub fn prefix(&self) -> Option<&str> {
         self.prefix.as_deref()
@@ -60,7 +60,7 @@ impl Address {
     ///
     /// # Errors
     ///
-    /// As [`EtcdCluster::connect`].
+    /// Fails for the same reasons as [`EtcdCluster::connect`].
     pub fn connect(&self, options: Options) -> Result<EtcdCluster, Error> {
         EtcdCluster::connect(&self.endpoints, self.complete(options))
     }
@@ -139,7 +139,7 @@ impl FromStr for Address {
     }
 }
 
-/// Whether it is a name or an IP address, with a valid port or none.
+/// Whether `text` is a host name or an IP address, with a valid port or none.
 fn is_host(text: &str) -> bool {
     !text.is_empty() && (!text.contains(':') || text.ends_with(']') || has_port(text))
 }

@@ -5,16 +5,18 @@ use crate::fault::Fault;
 use etcd_client::{AlarmAction, AlarmType, Client};
 use std::sync::Arc;
 
-/// Why etcd refuses writes, the worst last.
+/// An etcd alarm, which makes the servers refuse writes. The variants are in order of increasing
+/// severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Alarm {
-    /// A server has reached its quota.
+    /// A server has reached its storage quota.
     NoSpace,
-    /// The data of the servers differs.
+    /// etcd has detected that its servers' data is inconsistent.
     Corrupt,
 }
 
-/// The worst alarm that is raised, if this user may see it. Blocks the thread.
+/// Returns the most severe active alarm, or `None` if there is none or this user may not list
+/// alarms. Blocks the thread.
 pub fn alarm(cluster: &EtcdCluster) -> Result<Option<Alarm>, Error> {
     let connection = Arc::clone(&cluster.connection);
     let list = |mut client: Client| async move {

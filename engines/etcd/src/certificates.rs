@@ -16,9 +16,9 @@ use tower::BoxError;
 
 pub(crate) struct Certificates {
     tls: Tls,
-    /// Guards the result of the last successful load. Held to copy or replace it.
+    /// Guards the last TLS configuration that loaded successfully. Held only to copy or replace it.
     last_usable: Mutex<Option<Arc<ClientConfig>>>,
-    /// Guards the error of the last load. Held to copy or replace it.
+    /// Guards the error of the last attempt to load the certificates. Held to copy or replace it.
     last_error: Mutex<Option<String>>,
     /// Allows one load at a time, so that threads do not pile up on a hung file system.
     loading: Arc<Semaphore>,
@@ -44,22 +44,22 @@ impl Certificates {
         }
     }
 
-    /// The name that the certificate of this server must have.
+    /// Returns the name that the certificate of this server must have.
     pub(crate) fn server_name(&self, server: &Uri) -> Result<ServerName<'static>, TlsFault> {
         let host = server.host().unwrap_or_default().trim_matches(['[', ']']);
         let name = self.tls.server_name.as_deref().unwrap_or(host);
         ServerName::try_from(name.to_owned()).map_err(|_| TlsFault::OtherName)
     }
 
-    /// Which file the last load could not use, and why.
+    /// Returns which certificate or key file the last load could not use, and why.
     pub(crate) fn file_error(&self) -> Option<String> {
         let has_files = matches!(self.tls.authority, Some(Pem::File(_)))
             || matches!(self.tls.identity, Some((Pem::File(_), _)));
         self.last_error.lock().clone().filter(|_| has_files)
     }
 
-    /// Reads the files on a new thread. The runtime may be the application's, and heartbeats must
-    /// not wait for room in its blocking pool.
+    /// Loads the TLS configuration, reading its files on a new thread. The runtime may be the
+    /// application's, and heartbeats must not wait for room in its blocking pool.
     pub(crate) async fn load(self: Arc<Self>) -> Result<Arc<ClientConfig>, BoxError> {
         let permit = Arc::clone(&self.loading).acquire_owned().await?;
         let (sender, loaded) = oneshot::channel();
@@ -72,7 +72,8 @@ impl Certificates {
         Ok(loaded.await??)
     }
 
-    /// Files are not replaced atomically, so the last usable contents stand in for unusable ones.
+    /// Loads the TLS configuration. Falls back to the last usable one on an error, because
+    /// certificate files are not replaced atomically.
     fn load_blocking(&self) -> Result<Arc<ClientConfig>, TlsFault> {
         let loaded = self.client_config();
         self.failures
@@ -135,8 +136,8 @@ fn unusable<E: Display>(what: impl Display) -> impl FnOnce(E) -> LoadError {
     move |error| LoadError::Unusable(format!("{what}: {error}"))
 }
 
-/// The provider that the application has installed, or else ring. It installs none, because the
-/// application may still want to.
+/// Returns the cryptography provider that the application has installed, or else ring. It installs
+/// none, because the application may still want to.
 #[cfg(not(deedbook_no_ring))]
 #[allow(deprecated, reason = "ring builds quickly, and is only the fallback")]
 fn provider() -> Arc<CryptoProvider> {
@@ -144,7 +145,8 @@ fn provider() -> Arc<CryptoProvider> {
     installed.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
 }
 
-/// The provider that the application has installed, or has chosen with a feature of rustls.
+/// Returns the cryptography provider that the application has installed, or has chosen with a
+/// feature of rustls.
 #[cfg(deedbook_no_ring)]
 #[allow(deprecated, reason = "only this call applies those features")]
 fn provider() -> Arc<CryptoProvider> {

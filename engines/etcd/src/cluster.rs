@@ -69,23 +69,24 @@ pub enum Error {
     /// No server can be reached.
     #[error("cannot connect to {}: {kind}", .address.display())]
     Unreachable {
-        /// The endpoints and prefix.
+        /// The cluster's etcd endpoints and key prefix.
         address: PathBuf,
-        /// The cause.
+        /// The kind of I/O error that the attempt ended with.
         kind: ErrorKind,
     },
     /// The TLS connection failed.
     #[error("TLS connection to {} failed: {reason}", .address.display())]
     Insecure {
-        /// The endpoints and prefix, followed by any file of [`Tls`](crate::Tls) that is unusable.
+        /// The cluster's etcd endpoints and key prefix, followed by any file of [`Tls`](crate::Tls)
+        /// that is unusable.
         address: PathBuf,
-        /// The cause.
+        /// What is wrong with the certificates or the handshake.
         reason: TlsFault,
     },
     /// There is no cluster under the prefix, and the options do not allow creating one.
     #[error("{} holds no log", .address.display())]
     NoLog {
-        /// The endpoints and prefix.
+        /// The etcd endpoints, and the key prefix under which no log was found.
         address: PathBuf,
     },
     /// A newer version of this library created the cluster.
@@ -94,9 +95,9 @@ pub enum Error {
         .address.display()
     )]
     NewerFormat {
-        /// The endpoints and prefix.
+        /// The cluster's etcd endpoints and key prefix.
         address: PathBuf,
-        /// The version found.
+        /// The version of the storage format that was found in etcd.
         version: u32,
     },
 }
@@ -124,8 +125,8 @@ impl EtcdCluster {
         })
     }
 
-    /// Like [`connect`](Self::connect), but uses the threads of a tokio runtime with time and I/O
-    /// enabled. Await the result, or wait for it on a thread outside the runtime.
+    /// Connects like [`connect`](Self::connect), but uses the threads of a tokio runtime with time
+    /// and I/O enabled. Await the result, or wait for it on a thread outside the runtime.
     pub fn connect_on<E: Into<String>>(
         runtime: Handle,
         endpoints: impl IntoIterator<Item = E>,
@@ -176,25 +177,25 @@ impl EtcdCluster {
         })
     }
 
-    /// The log. Its calls block the thread, except `append`.
+    /// Returns the cluster's ownership log. All its methods except `append` block the thread.
     #[must_use]
     pub fn log(&self) -> Arc<dyn EventLog> {
         self.log.clone()
     }
 
-    /// The registry. Its calls block the thread.
+    /// Returns the registry of the cluster's live brokers and leader. Its methods block the thread.
     #[must_use]
     pub fn registry(&self) -> Arc<dyn Registry> {
         self.registry.clone()
     }
 
-    /// The store of the load reports. `collect` blocks the thread.
+    /// Returns the store of the brokers' load reports. Its `collect` method blocks the thread.
     #[must_use]
     pub fn loads(&self) -> Arc<dyn LoadStore> {
         self.loads.clone()
     }
 
-    /// The log for a process that runs a whole cluster. A
+    /// Returns the log for a process that runs all brokers of a cluster itself. A
     /// [`LogRegistry`](deedbook::registry::LogRegistry) on it tracks the leases by its own clock.
     /// The etcd leases only have to outlast the process ([`Options::session_ttl`]).
     #[must_use]
@@ -269,7 +270,7 @@ async fn find_or_create(
     parse_header(&connection.txn(&txn).await?)
 }
 
-/// The log's header in a response, and the id of the log. `None` if there is no header.
+/// Extracts the log's header and id from a response. Returns `None` if the log does not exist.
 fn parse_header(response: &TxnResponse) -> Result<Option<(LogHeader, LogId)>, Fault> {
     let cluster = response.header().ok_or(Fault::Unreadable)?.cluster_id();
     let Some(TxnOpResponse::Get(found)) = response.op_responses().pop() else {

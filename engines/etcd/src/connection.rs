@@ -32,7 +32,7 @@ pub(crate) struct Connection {
     failures: Arc<Failures>,
     address: PathBuf,
     handle: Handle,
-    /// Present if the connection has its own threads.
+    /// The runtime that the connection has started for itself; `None` if it uses the application's.
     _runtime: Option<OwnedRuntime>,
 }
 
@@ -68,8 +68,8 @@ impl AttemptHistory {
         }
     }
 
-    /// The fault of a write. After an attempt without a response the outcome is unknown, whatever
-    /// later attempts returned.
+    /// Returns the fault to report for a write. After an attempt without a response the outcome is
+    /// unknown, whatever later attempts returned.
     fn into_write_fault(self) -> Fault {
         if self.had_no_response {
             Fault::NoAnswer
@@ -97,7 +97,7 @@ impl fmt::Debug for Connection {
 }
 
 impl Connection {
-    /// A connection with its own thread.
+    /// Creates a connection that runs on its own runtime, with one thread.
     pub(crate) fn start(endpoints: Vec<String>, options: Options) -> std::io::Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -110,7 +110,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// A connection that uses the threads of a given runtime.
+    /// Creates a connection that runs on the given runtime.
     pub(crate) fn on(handle: Handle, mut endpoints: Vec<String>, mut options: Options) -> Self {
         for credentials in endpoints.iter_mut().filter_map(Credentials::take_from) {
             credentials.add_to(&mut options);
@@ -139,12 +139,12 @@ impl Connection {
         &self.servers
     }
 
-    /// The failures of the engine's background work.
+    /// Returns the failures of the engine's background work.
     pub(crate) fn failures(&self) -> &Arc<Failures> {
         &self.failures
     }
 
-    /// The name of the cluster in errors.
+    /// Returns the cluster's address as error messages show it, without credentials.
     pub(crate) fn address(&self) -> &Path {
         &self.address
     }
@@ -176,7 +176,8 @@ impl Connection {
             .map_err(AttemptHistory::into_fault)
     }
 
-    /// Like [`Connection::request`], with a longer timeout.
+    /// Sends a request like [`Connection::request`], with timeouts that are
+    /// [`LARGE_REQUEST_FACTOR`] times as long.
     pub(crate) async fn large_request<T, F>(
         &self,
         request: impl Fn(Client) -> F,
@@ -189,6 +190,9 @@ impl Connection {
             .map_err(AttemptHistory::into_fault)
     }
 
+    /// Sends a request, and retries on the next server until one responds or the timeout expires.
+    /// All timeouts are multiplied by `timeout_factor`.
+    ///
     /// An attempt that times out is not cancelled, and its response still counts. The server would
     /// do the work anyway, and slow servers would get the same request again and again.
     async fn request_with_retries<T, F>(
@@ -249,7 +253,8 @@ impl Connection {
         response.ok().flatten().ok_or(history)
     }
 
-    /// Sends a request once. Gives up the link or the token if that is why it fails.
+    /// Sends a request once. Switches to the next server if the link fails, and logs in again if
+    /// the auth token is stale.
     async fn send<T, F>(
         &self,
         link: Link,
@@ -325,7 +330,7 @@ impl Connection {
             .await
     }
 
-    /// Reads any number of keys.
+    /// Reads a range of keys that may be large, with the longer timeout of a large request.
     pub(crate) async fn list(&self, key: &str, options: &GetOptions) -> Result<GetResponse, Fault> {
         self.large_request(|client| async move { kv(client).get(key, Some(options.clone())).await })
             .await
@@ -342,7 +347,8 @@ async fn first_success<T>(
     }
 }
 
-/// Allows responses of any size: each request limits its own response.
+/// Returns a key-value client without a limit on the size of responses. Each request limits its own
+/// response.
 pub(crate) fn kv(client: Client) -> KvClient {
     client.kv_client().max_decoding_message_size(usize::MAX)
 }
@@ -374,7 +380,7 @@ mod tests {
         assert_eq!(after(&[broken, None]), Fault::NoAnswer);
     }
 
-    /// How much virtual time a small request takes if the first of two servers hangs.
+    /// Returns how much virtual time a small request takes if the first of two servers hangs.
     async fn response_time(options: Options) -> Duration {
         let servers = [(); 2].map(|()| TcpListener::bind(loopback(0)).unwrap());
         let endpoint = |server: &TcpListener| format!("http://{}", server.local_addr().unwrap());

@@ -28,7 +28,7 @@ impl Credentials {
         })
     }
 
-    /// A user in the options takes precedence.
+    /// Sets the user and password in `options`, unless the options already have a user.
     pub(crate) fn add_to(self, options: &mut Options) {
         options.user.get_or_insert((self.user, self.password));
     }
@@ -42,8 +42,9 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// The address for messages, if a part of it must be hidden. `app:12/word@db/` is a valid host,
-/// port and prefix, but may be a login whose password has an unescaped `/`.
+/// Returns a redacted address for messages if `prefix` contains an `@`, and otherwise `None`.
+/// `app:12/word@db/` is a valid host, port and prefix, but may be a login whose password has an
+/// unescaped `/`.
 pub(crate) fn redacted_address(prefix: &str) -> Option<String> {
     let (_, rest) = prefix.rsplit_once('@')?;
     Some(format!("etcd://***@{rest}"))

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// The least and the most keys to read at once. Records may be large, so the next page is only
-/// larger if the last one was small.
+/// The smallest and initial page size of a listing, in keys. Pages grow up to [`PAGE_KEYS_MAX`].
+/// Records may be large, so the next page is only larger if the last one was small.
 const PAGE_KEYS_MIN: i64 = 32;
 const PAGE_KEYS_MAX: i64 = 8_192;
 const PAGE_BYTES: usize = 1 << 20;
@@ -52,13 +52,14 @@ impl StopReason {
     }
 }
 
-/// The position of a reader.
+/// A reader's position in the log, with the state needed to detect that etcd was restored from a
+/// backup.
 #[derive(Clone, Debug)]
 pub(crate) struct Cursor {
     pub(crate) connection: Arc<Connection>,
     pub(crate) keys: Keys,
     log: LogId,
-    /// Everything below this position was read.
+    /// The next position to read. All records below it have been read.
     pub(crate) next: Position,
     /// The position after the last record that was read. No record can appear between it and
     /// `next`, unless the log holds another history.
@@ -68,11 +69,11 @@ pub(crate) struct Cursor {
     last: Option<(Vec<u8>, Position)>,
 }
 
-/// The records after a position.
+/// The result of listing all log records after a cursor's position.
 pub(crate) struct Records {
-    /// Some have no value yet ([`Cursor::fetch_values`]).
+    /// The records, by position. Some have no value until [`Cursor::fetch_values`] reads it.
     pub(crate) records: BTreeMap<Position, KeyValue>,
-    /// The revision at which all of them were found.
+    /// The etcd revision at which the records were listed.
     pub(crate) revision: i64,
 }
 
@@ -166,8 +167,8 @@ impl Cursor {
         Ok((header.revision(), floor))
     }
 
-    /// Compares the last record that was read with the log. An older state that was restored has
-    /// the same names with lower revisions.
+    /// Fails if the last record that was read is no longer at its position, although it was not
+    /// trimmed. That happens when etcd is restored from an older backup.
     fn compare_history(
         &self,
         floor: Position,
@@ -189,7 +190,7 @@ impl Cursor {
         Ok(())
     }
 
-    /// All records from this position on.
+    /// Lists all records from the cursor's position on, at one revision.
     pub(crate) async fn list_records(&self) -> Result<Records, StopReason> {
         let (revision, floor) = self.check().await?;
         let records = match self.list_recent(revision, floor).await? {
@@ -199,7 +200,8 @@ impl Cursor {
         Ok(Records { records, revision })
     }
 
-    /// The records from a position in the middle of the log on, if they are few.
+    /// Lists the keys of the records from the cursor's position on. Returns `None` if the cursor is
+    /// at the start of the log, or if there are more than [`RECENT_KEYS_MAX`].
     async fn list_recent(
         &self,
         at_revision: i64,
@@ -224,7 +226,8 @@ impl Cursor {
         Ok(Some(records.collect()))
     }
 
-    /// All records, page by page, in the order of their keys.
+    /// Scans all keys of the log page by page, and returns the records that the cursor has not read
+    /// yet.
     async fn list_all(&self, at_revision: i64) -> Result<BTreeMap<Position, KeyValue>, Fault> {
         let mut records = BTreeMap::new();
         let mut from = self.keys.log("");
@@ -264,7 +267,8 @@ impl Cursor {
         }
     }
 
-    /// Reads the values that are missing. Fails if a record was trimmed meanwhile.
+    /// Reads the values of the records that were listed without them. Fails if a record was trimmed
+    /// meanwhile.
     pub(crate) async fn fetch_values(
         &self,
         records: &mut [(Position, KeyValue)],

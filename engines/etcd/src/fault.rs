@@ -18,7 +18,7 @@ pub(crate) enum Fault {
     NoAnswer,
     /// No server listens at its port.
     PortClosed,
-    /// etcd has reached its quota.
+    /// etcd has reached its storage quota.
     Full,
     /// The requested revision was compacted: etcd's history does not hold it any more.
     Compacted,
@@ -26,7 +26,7 @@ pub(crate) enum Fault {
     NoLease,
     /// The user is unknown or has no permission.
     Denied,
-    /// The token has expired, the server has forgotten it, the users of etcd have changed, or
+    /// The auth token has expired, the server has forgotten it, the users of etcd have changed, or
     /// authentication was switched on or off. The server did nothing.
     StaleToken,
     /// The TLS connection failed.
@@ -77,7 +77,8 @@ impl Fault {
         }
     }
 
-    /// Like [`Self::from_client_error`], but also guesses the cause of a broken connection.
+    /// Converts a client error like [`Self::from_client_error`], and also guesses the cause of a
+    /// broken connection.
     pub(crate) fn classify(error: &Error, is_encrypted: bool) -> Self {
         match (Self::from_client_error(error), error) {
             // Only transport errors have a source; the responses of servers have none.
@@ -97,12 +98,12 @@ impl Fault {
         }
     }
 
-    /// Whether another server, or a new connection, may do better.
+    /// Whether a retry on another server, or on a new connection, may succeed.
     pub(crate) const fn is_link_failure(self) -> bool {
         matches!(self, Self::NoAnswer | Self::Broken(_) | Self::Tls(_))
     }
 
-    /// Whether an outage can cause this. A load balancer without a healthy server closes
+    /// Whether an outage can cause this fault. A load balancer without a healthy server closes
     /// connections, which looks like a TLS mismatch.
     pub(crate) const fn may_be_outage(self) -> bool {
         use TlsFault::{ClientPlain, ClientRefused, ServerPlain};
@@ -121,7 +122,7 @@ impl Fault {
             if status.message().contains("authentication is not enabled"))
     }
 
-    /// The matching error kind of the operating system, for the errors of the library.
+    /// Returns the closest I/O error kind, which is how deedbook's error types describe a cause.
     pub(crate) const fn kind(self) -> ErrorKind {
         match self {
             Self::NoAnswer | Self::Broken(_) => ErrorKind::TimedOut,
@@ -134,7 +135,8 @@ impl Fault {
         }
     }
 
-    /// The cause of a failure after the first connection, if [`Self::kind`] cannot express it.
+    /// Returns a description of a TLS failure on a cluster that was reached before, which
+    /// [`Self::kind`] cannot express. Returns `None` for other faults.
     fn detail(self) -> Option<String> {
         match self {
             // The scheme has worked before, so this is rather a load balancer without a server.
@@ -146,12 +148,13 @@ impl Fault {
         }
     }
 
-    /// The cause, for a broker's problems.
+    /// Describes the fault, for a broker's list of failed background work.
     pub(crate) fn describe(self) -> String {
         self.detail().unwrap_or_else(|| self.kind().to_string())
     }
 
-    /// Errors of the library hold only a place and a kind, so any detail is added to the address.
+    /// Returns `address` with any detail of the fault appended, because deedbook's error types hold
+    /// only a path and an I/O error kind.
     pub(crate) fn place(self, address: &Path) -> PathBuf {
         match self.detail() {
             Some(detail) => format!("{} ({detail})", address.display()).into(),

@@ -23,7 +23,8 @@ use etcd_client::{Compare, CompareOp, KeyValue};
 /// The version of the layout above.
 pub(crate) const LAYOUT_VERSION: u32 = 1;
 
-/// The words of the two keys about a replaced session. Stored; keep stable.
+/// The marker in the value of the key that records a replaced session. [`LEASED`] marks the key on
+/// that session's lease. Both are stored in etcd, so they must not change.
 pub(crate) const REPLACED: &str = "replaced";
 pub(crate) const LEASED: &str = "leased";
 
@@ -31,8 +32,8 @@ pub(crate) const LEASED: &str = "leased";
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     prefix: String,
-    /// Added to each revision to get a position. So a log that was copied here continues above all
-    /// positions that it had.
+    /// The offset that is added to an etcd revision to get a log position. So a log that was copied
+    /// here continues above all positions that it had.
     base: u64,
 }
 
@@ -54,7 +55,7 @@ impl Keys {
         Position::new(self.base + u64::try_from(revision).unwrap_or(0))
     }
 
-    /// The revision for a position, a session token or an epoch.
+    /// Returns the revision for a position, a session token or an epoch.
     pub(crate) fn revision(&self, number: u64) -> i64 {
         let above = number.checked_sub(self.base).filter(|above| *above > 0);
         above.map_or(NO_REVISION, to_i64)
@@ -76,15 +77,15 @@ impl Keys {
         format!("{}{kind}/{broker}", self.prefix)
     }
 
-    /// The broker in a key that [`Keys::broker_key`] made.
+    /// Returns the broker in a key that [`Keys::broker_key`] made.
     pub(crate) fn broker(&self, kind: &str, key: &[u8]) -> Option<BrokerId> {
         let name = std::str::from_utf8(key).ok()?;
         let name = name.strip_prefix(&self.prefix)?.strip_prefix(kind)?;
         BrokerId::new(name.strip_prefix('/')?).ok()
     }
 
-    /// The name of an entry's key contains the id of the entry. So the entry is written once,
-    /// however often that is tried.
+    /// Returns the key of a log entry. The key contains the entry's id, so that retries cannot
+    /// write the entry twice.
     pub(crate) fn entry(&self, id: EntryId) -> String {
         self.log(&format!("{:016x}-{:016x}", id.session.get(), id.counter))
     }
@@ -93,30 +94,30 @@ impl Keys {
         format!("{}log/{name}", self.prefix)
     }
 
-    /// The end of the range of all keys that [`Keys::log`] makes.
+    /// Returns the end of the range of all keys that [`Keys::log`] makes.
     pub(crate) fn log_end(&self) -> String {
         // '0' follows '/'.
         format!("{}log0", self.prefix)
     }
 
-    /// The key for a part of a broker's load report.
+    /// Returns the key for a part of a broker's load report.
     pub(crate) fn load(&self, broker: &BrokerId, index: usize) -> String {
         format!("{}load/{broker}/{index:04}", self.prefix)
     }
 
-    /// The end of the range of all parts of a broker's report.
+    /// Returns the exclusive end of the key range that holds a broker's load report.
     pub(crate) fn load_end(&self, broker: &BrokerId) -> String {
         // ':' follows '9'.
         format!("{}load/{broker}/:", self.prefix)
     }
 
-    /// The broker whose load a part describes.
+    /// Returns the broker whose load a part describes.
     pub(crate) fn broker_of_load_key(&self, key: &[u8]) -> Option<BrokerId> {
         let (owner, _) = key.split_at_checked(key.len().checked_sub("/0000".len())?)?;
         self.broker("load", owner)
     }
 
-    /// A condition that holds while this epoch is the leader's.
+    /// Returns a condition that holds while this epoch is the leader's.
     pub(crate) fn leader_guard(&self, epoch: Epoch) -> Compare {
         Compare::mod_revision(
             self.key("leader"),
@@ -125,7 +126,7 @@ impl Keys {
         )
     }
 
-    /// The prefix for the blocks of one attempt at a snapshot. Lower horizons sort first.
+    /// Returns the prefix for the blocks of one attempt at a snapshot. Lower horizons sort first.
     pub(crate) fn blocks(&self, horizon: Position, attempt: u64) -> String {
         format!("{}block/{:020}/{attempt:016x}/", self.prefix, horizon.get())
     }
@@ -137,12 +138,13 @@ pub(crate) fn words(kv: &KeyValue) -> Option<Vec<&str>> {
     Some(text.split(' ').collect())
 }
 
-/// The position in the value of a key.
+/// Parses a key's value as a log position.
 pub(crate) fn position_in(kv: &KeyValue) -> Option<Position> {
     kv.value_str().ok()?.parse().ok()
 }
 
-/// The value of the key `id`.
+/// The identity of a log, stored under the key `id`: its layout version, the offset of its
+/// positions, and its random id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogHeader {
     pub(crate) version: u32,
@@ -168,13 +170,13 @@ impl LogHeader {
     }
 }
 
-/// Converts a number to etcd's type.
+/// Converts a number to etcd's signed type, saturating at `i64::MAX`.
 pub(crate) fn to_i64(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-/// The id of a log. A restored backup must be a different history, so the id combines that of the
-/// log with that of the etcd cluster.
+/// Returns the id of a log. A restored backup must be a different history, so the id combines that
+/// of the log with that of the etcd cluster.
 pub(crate) fn history_id(id: u128, cluster: u64) -> LogId {
     LogId::new(id ^ u128::from(cluster))
 }

@@ -21,7 +21,8 @@ use tonic::transport::{Channel, Endpoint};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, ServiceExt, service_fn};
 
-/// It connects with the first request, and again after the server has closed the connection.
+/// A gRPC channel to one etcd server. It connects lazily, and reconnects after the server has
+/// closed the connection.
 #[derive(Clone)]
 pub(crate) struct Link {
     /// How many links were abandoned before this one.

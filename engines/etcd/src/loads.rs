@@ -71,7 +71,7 @@ fn pack(report: &LoadReport) -> Option<Vec<u8>> {
     Some(lz4_flex::block::compress_prepend_size(&encoded))
 }
 
-/// The largest uncompressed report. A larger one is not valid.
+/// The maximum size of an uncompressed load report, in bytes. A larger one is treated as invalid.
 const REPORT_BYTES_MAX: u32 = 256 << 20;
 
 fn unpack(packed: &[u8]) -> Option<LoadReport> {
@@ -100,8 +100,8 @@ impl EtcdLoads {
     }
 }
 
-/// Assembles a report from the keys of a broker. Returns `None` if it is the known one, or if the
-/// keys belong to two different reports.
+/// Assembles a broker's report from its parts, and returns it with its id. Returns `None` if that
+/// id equals `known`, or if the parts are invalid or belong to different reports.
 fn assemble(parts: &[KeyValue], known: Option<&u64>) -> Option<(u64, LoadReport)> {
     let parts = parts.iter().map(|kv| Part::decode(kv.value()));
     let parts: Vec<_> = parts.collect::<Option<_>>()?;

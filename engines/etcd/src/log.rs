@@ -54,7 +54,7 @@ impl EtcdLog {
         }
     }
 
-    /// The conditions for accepting an entry.
+    /// Returns the etcd comparisons that enforce `guard` when `entry` is written.
     fn txn_guard(&self, entry: &Entry, guard: Guard) -> TxnGuard {
         let author = &entry.author;
         let session = |token: u64| {
@@ -115,7 +115,8 @@ impl EtcdLog {
         Ok(())
     }
 
-    /// The write is conditional, or a former leader that has stalled here could lower the floor.
+    /// Raises the key `floor`, below which records may have been trimmed, to `horizon`. The write
+    /// is conditional, or a former leader that has stalled here could lower the floor.
     async fn raise_floor(&self, horizon: Position) -> Result<(), Fault> {
         let key = self.keys.key("floor");
         loop {
@@ -156,7 +157,8 @@ impl EtcdLog {
 #[derive(Clone, Copy, Debug)]
 enum TrimFailure {
     Fault(Fault),
-    /// The snapshot only covers what lies below this position.
+    /// The trim would remove records that no snapshot covers. Holds the horizon of the newest
+    /// snapshot.
     BeyondSnapshot(Position),
     /// The user may not compact the history of etcd.
     CompactionDenied,

@@ -18,13 +18,14 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-/// The pause between two checks.
+/// The pause between two checks that the watch is up to date.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a watch may be silent during a check, or behind the revision that the check has read.
 const CATCH_UP_MAX: Duration = Duration::from_millis(1_500);
 
-/// How often a check asks for progress. A server ignores that while it replays revisions.
+/// How often a check requests a progress notification from the watch. A server ignores that while
+/// it replays revisions.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct LogWatch {
@@ -33,7 +34,8 @@ pub(crate) struct LogWatch {
     clock: Arc<dyn Clock>,
     link: Link,
     stream: WatchStream,
-    /// The revision of the last check, or else of the listing.
+    /// The revision that the last check confirmed or, before the first check, the one at which the
+    /// watch began.
     revision: i64,
     check: Check,
 }
@@ -44,9 +46,10 @@ pub(crate) enum Watched {
     CurrentAt(Tick),
 }
 
-/// The current check, including the pause before it.
+/// One check that the watch reaches the cluster's current revision in time, including the pause
+/// before it.
 struct Check {
-    /// The task that reads the target. It also runs while the reader is busy.
+    /// The task that reads the cluster's current revision. It also runs while the reader is busy.
     read: JoinSet<Result<Target, Fault>>,
     target: Option<Target>,
     /// The highest revision that the watch has reported since the last check.
@@ -56,7 +59,7 @@ struct Check {
     progress_due: Instant,
 }
 
-/// The revision of the cluster was no higher than this at `requested_at`.
+/// The revision that a watch must reach. The cluster's revision was no higher at `requested_at`.
 #[derive(Clone, Copy)]
 struct Target {
     revision: i64,
@@ -64,8 +67,8 @@ struct Target {
 }
 
 impl LogWatch {
-    /// The watch begins at this revision, not after it: newer servers do not report the progress of
-    /// a watch that begins in the future.
+    /// Opens a watch on the log. It begins at `revision` and not after it, because newer servers do
+    /// not report the progress of a watch that begins in the future.
     pub(crate) async fn open(
         connection: Arc<Connection>,
         keys: Keys,
@@ -89,7 +92,8 @@ impl LogWatch {
         })
     }
 
-    /// Returns `None` if the log must be listed again. Abandons a server that fails a check.
+    /// Waits for new records, or for proof that the watch is up to date. Returns `None` if the log
+    /// must be listed again. Abandons a server that fails a check.
     pub(crate) async fn next(&mut self) -> Result<Option<Watched>, Fault> {
         loop {
             match self.check.target {
@@ -134,7 +138,8 @@ impl Check {
         }
     }
 
-    /// Waits for a response of the watch, for the target, or until progress is due.
+    /// Waits until the watch responds, the cluster's revision has been read, or the next progress
+    /// request is due. Returns the response, if any, and fails once the check has timed out.
     async fn step(&mut self, stream: &mut WatchStream) -> Result<Option<WatchResponse>, Fault> {
         if self.time_left.is_zero() {
             return Err(Fault::NoAnswer);
@@ -187,7 +192,8 @@ async fn read_target(
     }
 }
 
-/// Except in a progress notification, the header can be ahead of the events that were sent.
+/// Returns the revision up to which `response` proves that all events were sent. The header counts
+/// only in a progress notification, because elsewhere it can be ahead of the events.
 fn reached_revision(response: &WatchResponse) -> Option<i64> {
     match response.events() {
         [] if !response.created() => response.header().map(ResponseHeader::revision),

@@ -18,7 +18,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// How long a refused password is not sent again. It costs the server as much as a correct one.
+/// How long to wait before retrying a password that was refused. It costs the server as much as a
+/// correct one.
 const REFUSAL_RETENTION: Duration = Duration::from_secs(3);
 
 /// The pause before each probe of a server with a login in flight. Most logins take less.
@@ -27,7 +28,7 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The timeout of a login, as a multiple of that of a request.
 const TIMEOUT_FACTOR: u32 = 10;
 
-/// `None` without a user, and while authentication is off.
+/// An etcd auth token. It is `None` if no user is configured, or while authentication is disabled.
 pub(crate) type Token = Option<HeaderValue>;
 
 pub(crate) struct Login {
@@ -37,9 +38,10 @@ pub(crate) struct Login {
 }
 
 struct Latest {
-    /// `None` while it is in flight. Dropping the last receiver ends the task.
+    /// The result of the login, or `None` while it is in flight. Dropping the last receiver ends
+    /// the task.
     outcome: watch::Receiver<Option<Outcome>>,
-    /// Since when attempts have timed out, and none has succeeded.
+    /// When requests with this token began to time out; `None` if none has since the last success.
     unanswered_since: Option<Tick>,
 }
 
@@ -54,7 +56,7 @@ impl Login {
         Self { servers, latest }
     }
 
-    /// Waits for the latest login, and starts one if necessary.
+    /// Returns the auth token of the latest login, starting one or waiting for it if necessary.
     pub(crate) async fn token(&self) -> Result<Token, Fault> {
         let Some(user) = &self.servers.options().user else {
             return Ok(None);
@@ -73,8 +75,9 @@ impl Login {
 
     /// Replaces a token that a server has refused, unless another request has done so.
     ///
-    /// That server has just answered, and is probably getting the logins of all brokers, which would
-    /// slow the next server as much. So it gets as long as a session can spare.
+    /// That server has just answered, and is probably getting the logins of all brokers, which
+    /// would slow the next server as much. So the login waits for it for up to half a session's TTL
+    /// before it tries another.
     pub(crate) fn renew(&self, token: &Token) {
         let options = self.servers.options();
         let patience = options.timeout.min(options.session_ttl / 2);
@@ -194,8 +197,10 @@ async fn authenticate(link: &Link, user: &(String, String)) -> Result<Token, Fau
     Ok(Some(token))
 }
 
-/// Tells a hung server from one that is busy with passwords. A linearizable read needs no token
-/// for that, because the server catches up with its leader before it refuses the read.
+/// Probes a server repeatedly, and returns once the link fails or a probe takes longer than
+/// `limit`. This tells a hung server from one that is busy checking passwords. A linearizable read
+/// needs no token for that, because the server catches up with its leader before it refuses the
+/// read.
 async fn until_unresponsive(link: &Link, limit: Duration) {
     let read = |client: Client| async move { client.kv_client().get("health", None).await };
     loop {

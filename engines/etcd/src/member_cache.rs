@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// The kinds of keys that a live session has. They are written only together with `changed`.
 pub(crate) const SESSION_KINDS: [&str; 3] = ["member", "alive", "draining"];
 
-/// The ranges that are copied. A name with a final slash is a prefix.
+/// The ranges of keys that the cache holds. A name with a final slash is a prefix.
 const RANGES: [&str; 6] = [
     "member/",
     "alive/",
@@ -23,10 +23,10 @@ const RANGES: [&str; 6] = [
     "changed",
 ];
 
-/// The keys about members, exactly as etcd had them at one revision.
+/// A cache of the membership keys, exactly as etcd had them at one revision.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberCache {
-    /// Zero before the first read.
+    /// The etcd revision of the cached keys, or zero before the first read.
     revision: i64,
     /// The id of the etcd cluster.
     cluster: u64,
@@ -38,17 +38,17 @@ impl MemberCache {
         self.revision
     }
 
-    /// The keys of one of the [`RANGES`].
+    /// Returns the keys of one of the [`RANGES`].
     pub(crate) fn range(&self, name: &str) -> impl Iterator<Item = &KeyValue> {
         self.ranges.get(name).into_iter().flat_map(BTreeMap::values)
     }
 
-    /// The revision of the newest membership record.
+    /// Returns the revision of the newest membership record.
     fn newest(&self) -> Option<i64> {
         self.range("changed").next().map(KeyValue::mod_revision)
     }
 
-    /// Brings the copy up to date, usually with one linearizable read.
+    /// Brings the cache up to date, usually with one linearizable read.
     pub(crate) async fn updated(
         mut self,
         connection: &Connection,
@@ -98,6 +98,8 @@ impl MemberCache {
         }
     }
 
+    /// Builds the transaction that reads what has changed since the cached revision.
+    ///
     /// etcd loads every key of a range to compare its revision, but counts them in its index. So
     /// without a new membership record, the keys of sessions are only counted.
     fn request(&self, keys: &Keys) -> Txn {
@@ -123,7 +125,8 @@ impl MemberCache {
             .or_else(RANGES.map(|name| get(name, false)))
     }
 
-    /// The transaction that records the end of a session also deletes its keys.
+    /// Removes the keys of sessions whose end has been recorded. The transaction that recorded the
+    /// end has also deleted them in etcd.
     fn remove_ended_sessions(&mut self, keys: &Keys) {
         let mut deleted_at = BTreeMap::new();
         for end in self.range("ended/").filter(|kv| is_recorded_end(kv)) {
@@ -138,7 +141,8 @@ impl MemberCache {
     }
 }
 
-/// The keys about a replaced session have the same prefix, and their names are valid for a broker.
+/// Whether a key under `ended/` records the end of a broker's session. The markers of a replaced
+/// session have the same prefix, and only their values tell them apart.
 fn is_recorded_end(kv: &KeyValue) -> bool {
     let is_marked = |word: &str| kv.value().ends_with(word.as_bytes());
     !is_marked(REPLACED) && !is_marked(LEASED)

@@ -9,7 +9,8 @@ use etcd_client::KeyValue;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The session ends that are recorded, with their stored words. Stored; keep stable.
+/// The ways in which a session can end that are recorded in etcd, each with its stored word. The
+/// words must not change.
 const SESSION_ENDS: [(SessionEnd, &str); 2] = [
     (SessionEnd::Expired, "expired"),
     (SessionEnd::Closed, "closed"),
@@ -18,7 +19,8 @@ const SESSION_ENDS: [(SessionEnd, &str); 2] = [
 /// How often brokers list the members while the lease of a replaced session runs out.
 const LEASE_POLL: Duration = Duration::from_millis(200);
 
-/// The keys about members, at one revision.
+/// The parsed membership keys at one revision: the sessions, how earlier ones ended, and the
+/// leader.
 #[derive(Debug, Default)]
 pub(crate) struct MemberKeys {
     /// The last session of each broker, alive or not.
@@ -33,7 +35,8 @@ pub(crate) struct MemberKeys {
     ended: Vec<(SessionToken, SessionEnd)>,
     /// The replaced sessions whose lease has not run out.
     leased: BTreeSet<SessionToken>,
-    /// The sessions that have been draining since they were created.
+    /// The sessions of guests, which own no bundles. They are recognized by having been marked as
+    /// draining from the start.
     guests: BTreeSet<SessionToken>,
 }
 
@@ -89,14 +92,14 @@ impl MemberKeys {
         Ok(found)
     }
 
-    /// Whether the last session with this name is that of a guest.
+    /// Whether the last session of `broker` is a guest's, which never owns bundles.
     pub(crate) fn is_guest(&self, broker: &BrokerId) -> bool {
         self.guests
             .iter()
             .any(|guest| self.listed.get(guest) == Some(broker))
     }
 
-    /// The sessions whose lease has expired, but whose end is not in the log yet.
+    /// Returns the sessions whose lease has expired, but whose end is not in the log yet.
     pub(crate) fn expired(&self) -> Vec<(&SessionToken, &BrokerId)> {
         let listed = self.listed.iter();
         listed
@@ -104,9 +107,9 @@ impl MemberKeys {
             .collect()
     }
 
-    /// How many sessions should try to record an expiry before this one does. The leader is first,
-    /// because takeovers wait for it. Then come the live sessions by age, and then the expired ones,
-    /// whose processes may still run after an outage.
+    /// Returns how many sessions should try to record an expiry before this one does. The leader is
+    /// first, because takeovers wait for it. Then come the live sessions by age, and then the
+    /// expired ones, whose processes may still run after an outage.
     pub(crate) fn rank(&self, own: Option<SessionToken>) -> usize {
         let Some(own) = own else {
             return self.alive.len();
@@ -137,20 +140,20 @@ impl MemberKeys {
     }
 }
 
-/// The session in the key of the leader.
+/// Parses the session token at the start of a value, such as that of the key `leader`.
 pub(crate) fn parse_session(kv: &KeyValue) -> Result<SessionToken, Fault> {
     let words = words(kv).unwrap_or_default();
     let token = words.first().and_then(|word| word.parse().ok());
     token.map(SessionToken::new).ok_or(Fault::Unreadable)
 }
 
-/// The value that records how a session ended; `None` if that kind of end is not recorded.
+/// Returns the value that records how a session ended; `None` if that kind of end is not recorded.
 pub(crate) fn encode_session_end(session: SessionToken, session_end: SessionEnd) -> Option<String> {
     let (_, word) = SESSION_ENDS.iter().find(|(end, _)| *end == session_end)?;
     Some(format!("{session} {word}"))
 }
 
-/// The session in a value that has this word after it.
+/// Parses a value of the form `<session> <word>`. Returns `None` if it has another word.
 fn session_if_marked(kv: &KeyValue, word: &str) -> Option<SessionToken> {
     (words(kv)?.get(1) == Some(&word)).then(|| parse_session(kv).ok())?
 }

@@ -11,16 +11,16 @@ use etcd_client::{Compare, CompareOp, GetOptions, Txn, TxnOp, TxnOpResponse};
 /// The outcome of writing a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WriteOutcome {
-    /// It was written now.
+    /// This attempt wrote the record, at the given position.
     Created(Position),
-    /// An earlier attempt had written it.
+    /// An earlier attempt had already written the record, at the given position.
     AlreadyExists(Position),
-    /// It is not in the log, because a condition does not hold.
+    /// The record is not in the log, because a condition does not hold.
     Refused,
 }
 
 impl WriteOutcome {
-    /// The position of the record, if it is in the log.
+    /// Returns the position of the record, if it is in the log.
     pub(crate) const fn position(self) -> Option<Position> {
         match self {
             Self::Created(position) | Self::AlreadyExists(position) => Some(position),

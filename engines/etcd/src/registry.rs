@@ -35,11 +35,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// For how many session TTLs the cause of a session's end is kept.
 const SESSION_END_TTLS: u32 = 6;
 
-/// How long some processes get to record an expiry, before twice as many try.
+/// The delay between the waves of processes that try to record an expired session. Each wave is
+/// twice as large as the one before.
 const TURN: Duration = Duration::from_millis(100);
 
-/// The longest wait for a turn. With one `RECORD_POLL`, it limits how much later a takeover starts
-/// if the processes of all earlier turns are gone.
+/// The longest time for which a process leaves it to others to record an expired session. With one
+/// `RECORD_POLL`, it limits how much later a takeover starts if the processes of all earlier turns
+/// are gone.
 const TURN_WAIT_MAX: Duration = Duration::from_millis(400);
 
 /// How often a listing that waits for its turn checks whether the expiry has been recorded.
@@ -56,9 +58,10 @@ pub(crate) struct EtcdRegistry {
     /// The task that watches for expired leases, started with the first session. Dropping the
     /// registry aborts it.
     watcher: Arc<OnceLock<JoinSet<()>>>,
-    /// Guards the keys that were read last. Never held during a request.
+    /// Guards the membership keys that were read last. Never held during a request.
     cache: Arc<Mutex<MemberCache>>,
-    /// Guards the last session that was registered here, which decides the turn.
+    /// Guards the last session that this process registered. Its rank decides how long the process
+    /// waits before recording an expiry.
     own_session: Arc<Mutex<Option<SessionToken>>>,
     /// Held while expiries are recorded, so that the watcher and the broker do not both write.
     recording: Arc<tokio::sync::Mutex<()>>,
@@ -125,7 +128,8 @@ impl EtcdRegistry {
         }
     }
 
-    /// The session, if it is alive.
+    /// Returns the broker and the `alive/` key of a live session, or fails if the session has
+    /// ended.
     async fn find_session(
         &self,
         session: SessionToken,
@@ -157,7 +161,7 @@ impl EtcdRegistry {
         Ok(self.connection.request(grant).await?.id())
     }
 
-    /// Succeeds if the lease has already ended.
+    /// Revokes an etcd lease. Succeeds if the lease has already ended.
     async fn revoke_lease(&self, lease: i64) -> Result<(), Fault> {
         let revoke = |client: Client| async move { client.lease_client().revoke(lease).await };
         match self.connection.request(revoke).await {
@@ -185,7 +189,8 @@ impl EtcdRegistry {
         }
     }
 
-    /// Runs until the watch ends.
+    /// Lists the members after each response of the watch, unless its expiries are already
+    /// recorded. Returns when the watch ends or a listing fails.
     async fn list_at_each_response(&self, mut stream: WatchStream) -> Option<()> {
         loop {
             let response = stream.message().await.ok()?.filter(|it| !it.canceled())?;
@@ -200,14 +205,16 @@ impl EtcdRegistry {
         }
     }
 
-    /// The wait for this process's turn, unless the expiries up to a revision are known to be recorded.
+    /// Returns how long this process should wait before recording expired sessions, or `None` if
+    /// all expiries up to `revision` are known to be recorded.
     fn turn_to_check(&self, revision: i64) -> Option<Duration> {
         let cache = self.cache.lock();
         let known = MemberKeys::parse(&cache, &self.keys).unwrap_or_default();
         (cache.revision() < revision || !known.expired().is_empty()).then(|| self.turn(&known))
     }
 
-    /// How long this process leaves an expiry to others.
+    /// Returns how long this process waits for others to record an expired session before it does
+    /// so itself.
     fn turn(&self, found: &MemberKeys) -> Duration {
         let rank = found.rank(*self.own_session.lock());
         TURN_WAIT_MAX.min(TURN * (rank + 1).ilog2())
@@ -242,7 +249,7 @@ impl EtcdRegistry {
             async move { client.kv_client().txn(txn).await }
         };
         match self.connection.request(write).await {
-            // It has expired meanwhile, which the next listing records.
+            // The lease has expired meanwhile, which the next listing records.
             Ok(_) | Err(Fault::NoLease) => Ok(()),
             Err(fault) => Err(fault),
         }

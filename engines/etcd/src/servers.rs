@@ -21,14 +21,15 @@ const ATTEMPTS_PER_TTL: u32 = 4;
 /// The pause after a failed attempt, in the first round through all servers.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// A longer pause would delay heartbeats after an election.
+/// The upper limit of the retry backoff. A longer pause would delay heartbeats after an election.
 const RETRY_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 /// The maximum number of doublings of an attempt's timeout.
 const DOUBLINGS_MAX: usize = 8;
 
-/// The servers of an etcd cluster, which take turns. A client that balances over all of them would
-/// keep asking a stopped server as long as the connection to it lives.
+/// The servers of an etcd cluster. All requests go to one of them until it fails, and then the next
+/// one takes its turn. A client that balances over all of them would keep asking a stopped server
+/// as long as the connection to it lives.
 ///
 /// Each turn has a new connection, because the address may be a load balancer's. That sends new
 /// connections to a healthy server, but leaves old ones where they are.
@@ -68,7 +69,7 @@ impl Servers {
         self.endpoints.len()
     }
 
-    /// The host and port of each.
+    /// Returns the host and port of each server.
     pub(crate) fn hosts(&self) -> impl Iterator<Item = &str> {
         self.endpoints.iter().map(|endpoint| {
             let host = endpoint.split_once("://");
@@ -87,19 +88,21 @@ impl Servers {
         Err(Fault::PortClosed)
     }
 
-    /// How long to wait for one server. A session must survive a server that does not respond, so
-    /// this is a small part of its TTL. A request that timed out first would never leave that server.
+    /// Returns how long to wait for one server. A session must survive a server that does not
+    /// respond, so this is a small part of its TTL. A request that timed out first would never
+    /// leave that server.
     pub(crate) fn attempt_timeout(&self, attempt: usize) -> Duration {
         let limit = self.options.attempt_timeout.min(self.options.timeout / 2);
         limit.min(self.options.session_ttl / ATTEMPTS_PER_TTL) * self.backoff(attempt)
     }
 
-    /// The pause after a failed attempt. The next one can cost a server a TLS handshake.
+    /// Returns the pause after a failed attempt. The next one can cost a server a TLS handshake.
     pub(crate) fn retry_pause(&self, attempt: usize) -> Duration {
         RETRY_PAUSE_MAX.min(RETRY_PAUSE * self.backoff(attempt))
     }
 
-    /// Doubles after each round through all servers, because all of them may be overloaded.
+    /// Returns the backoff factor for an attempt. It doubles after each round through all servers,
+    /// because all of them may be overloaded.
     fn backoff(&self, attempt: usize) -> u32 {
         1 << (attempt / self.count()).min(DOUBLINGS_MAX)
     }
@@ -111,7 +114,8 @@ impl Servers {
         let _ = turns.wait_for(|turn| turn.number != link.turn).await;
     }
 
-    /// The link to the current server. If its endpoint is invalid, the next one becomes current.
+    /// Returns the link to the current server. If its endpoint is invalid, the next one becomes
+    /// current.
     pub(crate) fn current(&self) -> Result<Link, Fault> {
         let turn = self.turn.borrow();
         let number = turn.number;
@@ -125,8 +129,8 @@ impl Servers {
         link.inspect_err(|_| self.end_turn(number))
     }
 
-    /// Makes the next server the current one, unless the link was abandoned before. Its requests
-    /// and watches continue.
+    /// Makes the next server the current one, unless the link was abandoned before. The requests
+    /// and watches on the old link continue.
     pub(crate) fn abandon(&self, link: &Link) {
         self.end_turn(link.turn);
     }

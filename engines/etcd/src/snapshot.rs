@@ -20,13 +20,13 @@ use std::sync::Arc;
 /// How many blocks to read or write at once.
 const BLOCKS_IN_FLIGHT_MAX: usize = 8;
 
-/// The value of the key `snapshot`.
+/// The value of the key `snapshot`, which identifies the newest committed snapshot and its blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotPointer {
     pub(crate) horizon: Position,
     attempt: u64,
     blocks: u64,
-    /// The revision at which it was read.
+    /// The etcd revision at which the pointer was read.
     read_revision: i64,
     mod_revision: i64,
 }
@@ -62,9 +62,10 @@ impl SnapshotPointer {
 pub(crate) struct EtcdSnapshotSource {
     connection: Arc<Connection>,
     horizon: Position,
-    /// The prefix of its block keys.
+    /// The prefix of the snapshot's block keys.
     name: String,
-    /// Reading at this revision keeps the snapshot complete even if it is replaced meanwhile.
+    /// The etcd revision at which the blocks are read. That keeps the snapshot complete even if it
+    /// is replaced meanwhile.
     revision: i64,
     next: u64,
     count: u64,
@@ -84,7 +85,7 @@ impl EtcdSnapshotSource {
         }
     }
 
-    /// Reads some more blocks.
+    /// Reads up to [`BLOCKS_IN_FLIGHT_MAX`] more blocks into the buffer.
     fn fetch(&mut self) -> Result<(), Fault> {
         let connection = Arc::clone(&self.connection);
         let from = block_key(&self.name, self.next);
@@ -149,9 +150,9 @@ pub(crate) struct Publication {
 /// Whether a snapshot may be published.
 #[derive(Debug)]
 enum PublishCheck {
-    /// It may, if these conditions still hold.
+    /// The snapshot may be published by a transaction with these conditions.
     Allowed(Vec<Compare>),
-    /// It is published already.
+    /// The snapshot has already been published.
     Published,
 }
 
@@ -229,7 +230,7 @@ impl Publication {
         ]))
     }
 
-    /// A condition that holds while the session is alive; `None` if it has ended.
+    /// Returns a condition that holds while the session is alive; `None` if it has ended.
     async fn session_guard(
         &self,
         broker: &BrokerId,

@@ -38,9 +38,10 @@ const RELIST_PAUSE: Duration = Duration::from_millis(50);
 
 struct QueuedItem {
     item: TailItem,
-    /// All records that existed at this time precede the item.
+    /// A time up to which the reader is current once it takes this item: all records that existed
+    /// then were queued before it.
     current_at: Tick,
-    /// Its space in the queue.
+    /// The item's share of the queue's byte limit, which is freed when the item is dropped.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -53,16 +54,16 @@ pub(crate) struct EtcdTail {
     /// When the reader last had all records, or else when it was opened.
     live_at: Arc<AtomicU64>,
     follower: JoinHandle<()>,
-    /// The error that ended it.
+    /// The permanent error that ended the reader, if any.
     failure: Option<ReadError>,
 }
 
 impl EtcdTail {
-    /// Reads from a position on.
+    /// Starts to read the log from the cursor's position.
     ///
     /// # Errors
     ///
-    /// Why the log cannot be read from there, or that no server answers.
+    /// Fails if the log cannot be read from that position, or if no server answers.
     pub(crate) fn open(cursor: Cursor, clock: Arc<dyn Clock>) -> Result<Self, ReadError> {
         let checked = cursor.clone();
         let checked = cursor.connection.run(async move {
@@ -107,7 +108,8 @@ impl EtcdTail {
         }
     }
 
-    /// The error that ended it, or that the threads of the connection are gone.
+    /// Returns the error that ended the reader, or [`ReadError::Closed`] if the connection's
+    /// runtime has stopped.
     fn final_error(&self) -> ReadError {
         self.failure.clone().unwrap_or(ReadError::Closed)
     }
@@ -141,14 +143,14 @@ impl Drop for EtcdTail {
     }
 }
 
-/// Fills the queue of a reader.
+/// The background task that lists and watches the log, and fills the queue of an [`EtcdTail`].
 struct Follower {
     cursor: Cursor,
     items: Sender<Queued>,
     permits: Arc<Semaphore>,
     live_at: Arc<AtomicU64>,
     clock: Arc<dyn Clock>,
-    /// All records that existed at this time were queued.
+    /// All records that existed at this time have been queued.
     current_at: Tick,
     /// Whether `CaughtUp` was the last item sent.
     reported_caught_up: bool,
@@ -197,8 +199,8 @@ impl Follower {
         self.watch(found.revision).await
     }
 
-    /// Notes that all records of this time were queued. A reader that has yet to take some of them
-    /// learns of it with a later item or confirmation.
+    /// Records that all records that existed at the time `at` have been queued. A reader that has
+    /// yet to take some of them learns of it with a later item or confirmation.
     fn confirm(&mut self, at: Tick) {
         self.current_at = at;
         if self.permits.available_permits() == QUEUE_BYTES_MAX as usize {
@@ -246,7 +248,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Reports that everything was read, unless nothing has come since the last report.
+    /// Queues [`TailItem::CaughtUp`], unless that was already the last item.
     async fn report_caught_up(&mut self) -> Result<(), StopReason> {
         if !self.reported_caught_up {
             let next = self.cursor.next;

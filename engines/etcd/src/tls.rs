@@ -116,7 +116,7 @@ impl Tls {
         self
     }
 
-    /// The PEM files with the client certificate and its private key, for mutual TLS.
+    /// Sets the PEM files with the client certificate and its private key, for mutual TLS.
     #[must_use]
     pub fn identity_files(
         mut self,
@@ -127,22 +127,24 @@ impl Tls {
         self
     }
 
-    /// Like [`authority_file`](Self::authority_file), with contents that never change.
+    /// Trusts only server certificates signed by a CA in this PEM data. Unlike an
+    /// [`authority_file`](Self::authority_file), it cannot be renewed while the broker runs.
     #[must_use]
     pub fn authority(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.authority = Some(Pem::Contents(pem.into()));
         self
     }
 
-    /// Like [`identity_files`](Self::identity_files), with contents that never change. The broker
-    /// must restart before the certificate expires.
+    /// Sets the client certificate and its private key for mutual TLS, as PEM data. Unlike
+    /// [`identity_files`](Self::identity_files), they are never reloaded, so the broker must
+    /// restart before the certificate expires.
     #[must_use]
     pub fn identity(mut self, certificate: impl Into<Vec<u8>>, key: impl Into<Vec<u8>>) -> Self {
         self.identity = Some((Pem::Contents(certificate.into()), Pem::Contents(key.into())));
         self
     }
 
-    /// The name to verify in the server's certificate. Default: the host of the endpoint.
+    /// Sets the name to verify in the server's certificate. Default: the host of the endpoint.
     #[must_use]
     pub fn server_name(mut self, name: impl Into<String>) -> Self {
         self.server_name = Some(name.into());
