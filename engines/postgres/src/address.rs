@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use tokio_postgres::Config;
 
-/// The parameters that the client takes as they are, and their defaults. The application's
-/// statements have no timeout, so without probes they would wait up to two hours for a server that
-/// has vanished.
+/// The parameters that are passed to tokio-postgres unchanged, and their defaults. The
+/// application's statements have no timeout, so without keepalive probes they would wait up to two
+/// hours for a server that has vanished.
 const PASSED: [(&str, &str); 13] = [
     ("application_name", "deedbook"),
     ("channel_binding", ""),
@@ -54,12 +54,12 @@ pub struct Address {
     pub(crate) target: Target,
     /// Whether `tcp_user_timeout` was given, and is not our default.
     pub(crate) has_user_timeout: bool,
-    /// A quoted identifier.
+    /// The name of the cluster's schema, as a quoted SQL identifier.
     pub(crate) schema: String,
     redacted: String,
 }
 
-/// The kind of server to accept.
+/// The kind of server to accept, from the parameter `target_session_attrs`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Any,
@@ -173,7 +173,8 @@ fn hosts(parameters: &Parameters, tls: &Tls) -> Result<Vec<Config>, Error> {
     (0..count).map(host).collect()
 }
 
-/// Where builds of libpq look for the server's socket.
+/// Returns the host for an address that names none: libpq's usual socket directory on Unix, and
+/// `localhost` elsewhere.
 fn default_host() -> &'static str {
     match "/var/run/postgresql" {
         _ if cfg!(not(unix)) => "localhost",
@@ -182,7 +183,7 @@ fn default_host() -> &'static str {
     }
 }
 
-/// The settings that all hosts share.
+/// Returns the settings that all hosts share.
 fn common(parameters: &Parameters) -> Result<Config, Error> {
     let mut list = String::new();
     for (name, default) in PASSED {
@@ -203,7 +204,8 @@ fn common(parameters: &Parameters) -> Result<Config, Error> {
     })
 }
 
-/// The name is spliced into function bodies, so only plain identifiers are allowed.
+/// Quotes a schema name for SQL. The name is spliced into function bodies, so only plain
+/// identifiers are allowed.
 fn quote(schema: &[u8]) -> Result<String, Error> {
     let is_plain = |byte: &u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_');
     if (1..=63).contains(&schema.len()) && schema.iter().all(is_plain) {
@@ -239,7 +241,7 @@ mod tests {
         Address::parse(text, &variable)
     }
 
-    /// User, password, hosts with their ports, and database.
+    /// Formats an address's user, password, hosts with their ports, and database.
     fn summary(address: &Address) -> String {
         let server = |config: &Config| match &config.get_hosts()[0] {
             Host::Tcp(name) => format!("{name}:{}", config.get_ports()[0]),

@@ -11,16 +11,20 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 /// In a cancel request, the process ID follows this number.
 const CANCEL_REQUEST_CODE: [u8; 4] = 80_877_102_u32.to_be_bytes();
 
-/// The start of the backend in a row of `pg_stat_activity`, in microseconds.
+/// An SQL expression for the start time of the backend in a row of `pg_stat_activity`, in
+/// microseconds since the Unix epoch.
 pub(crate) const STARTED: &str = "(extract(epoch from backend_start) * 1e6)::bigint";
 
 /// How to find the server process that runs the statements of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Backend {
-    /// It serves only this connection. Process IDs are reused, so its start is needed too.
+    /// A server process that serves only this connection. Process IDs are reused, so its start time
+    /// is needed too.
     Dedicated { pid: i32, started: u64 },
-    /// A pooler may choose another one for each transaction. So each takes an advisory lock with
-    /// these random keys. Locks with two keys never conflict with the gates, which have one.
+    /// The connection leads to a pooler, which may choose another server process for each
+    /// transaction. Each transaction therefore identifies itself by taking an advisory lock with
+    /// these random keys. Locks with two keys never conflict with the advisory locks for fencing,
+    /// which have one.
     Pooled { keys: [u64; 2] },
 }
 
@@ -30,7 +34,8 @@ impl Backend {
         Self::Pooled { keys }
     }
 
-    /// What a transaction must run before it takes any lock.
+    /// Returns the SQL that lets other connections find a pooled transaction, which must run it
+    /// before taking any lock. It is empty for a dedicated backend.
     pub(crate) fn mark(self) -> String {
         match self {
             Self::Dedicated { .. } => String::new(),
@@ -44,7 +49,7 @@ impl Backend {
         matches!(self, Self::Pooled { .. })
     }
 
-    /// Its name in the result of [`names_query`].
+    /// Returns the backend's name in the result of [`names_query`].
     pub(crate) fn name(self) -> String {
         match self {
             Self::Dedicated { pid, started } => format!("{pid}@{started}"),
@@ -53,7 +58,8 @@ impl Backend {
     }
 }
 
-/// A query for the `pid` and the `name` of all backends. Pooled ones cost a scan of all locks.
+/// Returns a query for the `pid` and the `name` of all backends. Including pooled ones costs a scan
+/// of all locks.
 pub(crate) fn names_query(includes_pooled: bool) -> String {
     let mut query =
         format!("select pid, concat(pid, '@', {STARTED}) as name from pg_stat_get_activity(null)");
@@ -64,8 +70,8 @@ pub(crate) fn names_query(includes_pooled: bool) -> String {
     query
 }
 
-/// The process ID that was announced at the login. A pooler makes one up, because it has to route
-/// cancel requests itself.
+/// Returns the process ID that was announced at the login. A pooler makes one up, because it has to
+/// route cancel requests itself.
 ///
 /// tokio-postgres reveals it only in a cancel request, so this writes one to memory.
 pub(crate) async fn announced_pid(token: &CancelToken) -> Option<i32> {

@@ -12,13 +12,15 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// The first and the longest pause between the attempts of a flush.
+/// The initial backoff between a flush's attempts to get a connection. It doubles up to
+/// [`BACKOFF_MAX`].
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
-/// One call of `begin` or `connection`.
+/// One call of `FencedStore::begin` or `FencedStore::connection` that needs a pooled connection.
 pub(crate) struct Caller<'a, T> {
-    /// `None` for a connection without a guard.
+    /// The bundle whose fence guards the transaction; `None` for a call of
+    /// `FencedStore::connection`.
     served: Option<&'a Served<T>>,
     pub(crate) kind: CallerKind,
 }
@@ -46,7 +48,8 @@ impl<'a, T> Caller<'a, T> {
             .map(|served| (served.fence(), served.bundle().clone()))
     }
 
-    /// Whether `release` has begun since this call did. It could now overwrite the last flush.
+    /// Whether the bundle's `release` hook has begun since this call did. The call could then
+    /// overwrite what that hook flushes.
     fn is_overtaken(&self) -> bool {
         self.kind != CallerKind::Release
             && self
@@ -54,7 +57,8 @@ impl<'a, T> Caller<'a, T> {
                 .is_some_and(|served| Ownership(served).is_released())
     }
 
-    /// Waits in the queue, and moves up if the ownership ends. Returns whether it was admitted.
+    /// Waits for admission to the pool, with a higher priority once the bundle's ownership ends.
+    /// Returns `false` if the bundle's `release` has removed the call from the queue.
     pub(crate) async fn wait(&self, ticket: &Ticket, mut admission: Admission) -> bool {
         let mut promotion = pin!(async {
             if let Some(served) = self.served {
@@ -70,8 +74,9 @@ impl<'a, T> Caller<'a, T> {
         .await
     }
 
-    /// Repeats an attempt that writes nothing. A flush does so while the server is absent. Other
-    /// callers do so once if their connection was broken, as after a proxy's idle timeout.
+    /// Runs and retries `attempt`, which must write nothing. A flush retries transient errors with
+    /// backoff until its timeout. Other callers retry once if their connection was broken, as after
+    /// a proxy's idle timeout.
     ///
     /// `returned_at` tells when a connection was last returned to the pool.
     pub(crate) async fn retry<R, F: Future<Output = Result<R, Error>>>(

@@ -13,11 +13,11 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) enum CallerKind {
     /// A `release` hook, or `begin` for the bundle that it releases.
     Release,
-    /// `begin` for an ownership that has ended, such as a job's last checkpoint. `release` waits
-    /// for it.
+    /// A call of `begin` for an ownership that has ended, such as a job's last checkpoint.
+    /// `release` waits for it.
     EndedOwnership,
     OtherHook,
-    /// `begin` for a partition of a job.
+    /// A call of `begin` for a partition of a job.
     Job,
     /// A request, or any other work.
     Request,
@@ -32,19 +32,20 @@ impl CallerKind {
         }
     }
 
-    /// Whether it is refused under overload. The tasks of a job do not pile up as requests do, and a
-    /// refusal would count against their worker.
+    /// Whether this kind of caller is refused while the pool is overloaded. The tasks of a job do
+    /// not pile up as requests do, and a refusal would count against their worker.
     pub(crate) const fn may_be_refused(self) -> bool {
         matches!(self, Self::Request)
     }
 
-    /// Whether this may be the last chance to save cached writes. If so, it retries while the server
-    /// is absent.
+    /// Whether the call may be the last chance to save cached writes. Such a call retries while the
+    /// server is unreachable.
     pub(crate) const fn is_flush(self) -> bool {
         matches!(self, Self::Release | Self::EndedOwnership)
     }
 
-    /// How long it waits without any progress.
+    /// Returns how long this kind of caller waits for a connection while the pool makes no
+    /// progress.
     pub(crate) fn timeout(self, pool_timeout: Duration) -> Duration {
         if self.is_flush() {
             pool_timeout.max(FLUSH_TIMEOUT)

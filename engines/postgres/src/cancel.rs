@@ -19,7 +19,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// How long to try one of the addresses of a host.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a request may hold a permit. It is longer than a pooler's TCP timeout should be.
+/// The timeout of a cancel request that runs in the background. It is longer than a pooler's TCP
+/// timeout should be.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Cancels the statement that runs on one connection.
@@ -28,12 +29,13 @@ pub(crate) struct Canceller {
     pub(crate) token: CancelToken,
     pub(crate) host: Config,
     pub(crate) tls: MakeRustlsConnect,
-    /// Limits how many requests of a connector can outlive their connections.
+    /// Limits how many cancel requests of a connector can outlive their connections.
     pub(crate) permits: Arc<Semaphore>,
 }
 
 impl Canceller {
-    /// The server does not report whether it has cancelled anything.
+    /// Asks the server to cancel the connection's running statement. The server does not report
+    /// whether it has cancelled anything.
     ///
     /// If there is a permit, the request continues when this future is dropped. PgBouncer 1.18 to
     /// 1.20 can crash if a client disconnects while its request is being forwarded.

@@ -1,4 +1,5 @@
-//! Commits concurrent claims together.
+//! Commits concurrent claims together. A *claim* stores a new owner's fencing token, which makes
+//! the database reject earlier owners.
 //!
 //! A claim holds the lock of its namespace until its commit is durable. One at a time, the claims
 //! of a takeover would each wait for the disk.
@@ -34,10 +35,11 @@ const BATCH_MAX: usize = 128;
 /// The most batches in flight: other namespaces proceed while one waits for a paused owner.
 const IN_FLIGHT_MAX: usize = 2;
 
-/// The most connections for claims and for settling commits.
+/// The most connections for claims and for resolving commits whose outcome is unknown.
 const CONNECTIONS_MAX: usize = 4;
 
-/// The queue of a store's claims.
+/// Queues a store's claims, which record the fencing tokens of new owners, and commits them in
+/// batches.
 #[derive(Debug)]
 pub(crate) struct Claims {
     pub(crate) pool: Arc<Pool>,
@@ -45,7 +47,8 @@ pub(crate) struct Claims {
     /// Guards the claims that are in no batch yet.
     queue: Mutex<VecDeque<Queued>>,
     turns: Semaphore,
-    /// Set when a call gets no answer in time, as a claim does that starts a long recovery.
+    /// Whether a call has ended with an unknown outcome. It may have timed out while starting a
+    /// long recovery from a database crash, so the next call first starts that separately.
     may_need_recovery: AtomicBool,
 }
 
@@ -58,12 +61,14 @@ struct Claim {
 #[derive(Debug)]
 struct Queued {
     claim: Claim,
-    /// Dropping it makes the caller send the claim alone.
+    /// Receives the result of the batch. If it is dropped instead, the caller retries its claim
+    /// alone.
     reply: oneshot::Sender<Result<(), Error>>,
 }
 
 impl Claims {
-    /// Opens the first connection, before any key waits for it. Also returns the ID of the log.
+    /// Starts the thread for claims and opens its first connection, so that the first claim need
+    /// not wait for one. Also returns the ID of the log.
     pub(crate) async fn connect(
         address: Address,
         options: Options,
@@ -91,12 +96,13 @@ impl Claims {
         &self.pool.address().schema
     }
 
-    /// The start time of the server that was reached last.
+    /// Returns the start time of the server that was reached last.
     pub(crate) fn server(&self) -> u64 {
         *self.pool.connector.primary.identity.borrow()
     }
 
-    /// How long to wait for open transactions, as SQL. The call must not time out before.
+    /// Returns how long a claim waits for open transactions before it terminates them, as an SQL
+    /// interval. It is at most half of the call's timeout.
     pub(crate) fn patience(&self) -> String {
         let patience = Duration::from_secs(1).min(self.pool.connector.timeout / 2);
         format!("interval '{} ms'", patience.as_millis())
@@ -130,8 +136,10 @@ impl Claims {
         self.thread.call(call).await
     }
 
-    /// Beside a cluster on another engine, the first claim after a crash starts the recovery. If
-    /// that is too slow for a claim's timeout, it has to be started by a call of its own.
+    /// Takes a connection from the pool, and first starts a recovery if one may be needed.
+    ///
+    /// If the cluster runs on another engine, the first claim after a database crash starts the
+    /// recovery. If that is too slow for a claim's timeout, a separate call has to start it.
     async fn connection(&self) -> Result<Connection, Error> {
         let mut connection = self.pool.acquire().await?;
         if self.may_need_recovery.load(Ordering::Relaxed) {
@@ -190,7 +198,8 @@ impl Claims {
         wanted.take(BATCH_MAX).collect()
     }
 
-    /// One statement, so that the claims share one timeout and one wait for paused owners.
+    /// Builds a single SQL statement for all `claims`, so that they share one timeout and one wait
+    /// for paused owners.
     fn statement(&self, mut claims: Vec<&Claim>) -> String {
         // All brokers lock namespaces in the same order, or their batches could deadlock.
         claims.sort_by_key(|claim| claim.bundle.namespace().as_str());

@@ -67,7 +67,7 @@ impl PostgresCluster {
         }))
     }
 
-    /// Opens the connection that otherwise opens when a broker registers.
+    /// Opens the connection for heartbeats now, rather than when a broker registers.
     pub(crate) async fn connect_heartbeats(&self, options: Options) -> Result<(), Error> {
         let link = &self.log.link;
         let database = Arc::clone(&link.database);
@@ -75,19 +75,19 @@ impl PostgresCluster {
         link.thread.run(connect).result().await
     }
 
-    /// The log. Its calls block the thread, except `append`.
+    /// Returns the cluster's ownership log. All its methods except `append` block the thread.
     #[must_use]
     pub fn log(&self) -> Arc<dyn EventLog> {
         self.log.clone()
     }
 
-    /// The registry. Its calls block the thread.
+    /// Returns the registry of the cluster's live brokers and leader. Its methods block the thread.
     #[must_use]
     pub fn registry(&self) -> Arc<dyn Registry> {
         self.registry.clone()
     }
 
-    /// The store of the load reports. `collect` blocks the thread.
+    /// Returns the store of the brokers' load reports. Its `collect` method blocks the thread.
     #[must_use]
     pub fn loads(&self) -> Arc<dyn LoadStore> {
         self.loads.clone()

@@ -27,8 +27,9 @@ const CANCEL_WAITS: u32 = 4;
 /// How long a rollback may take if its backend cannot be terminated.
 const ROLLBACK_MAX: Duration = Duration::from_secs(30);
 
-/// ROLLBACK alone would log a warning each time that no transaction is open. In a failed
-/// transaction BEGIN fails, and a plain ROLLBACK follows.
+/// The SQL that rolls back a transaction if one is open. ROLLBACK alone would log a warning each
+/// time that no transaction is open. In a failed transaction BEGIN fails, and a plain ROLLBACK
+/// follows.
 pub(crate) const ROLL_BACK_IF_OPEN: &str = "begin; rollback";
 
 /// A pooled connection. It dereferences to a [`tokio_postgres::Client`], and returns to the pool
@@ -38,23 +39,27 @@ pub struct Connection {
     pub(crate) open: Arc<Open>,
     pool: Arc<Pool>,
     state: State,
-    /// Whether the reaper can find its statements. Behind a pooler it finds only marked transactions.
+    /// Whether another connection can identify this one's server process, in order to terminate it.
+    /// Behind a pooler, that works only for transactions that have taken the identifying advisory
+    /// lock.
     pub(crate) is_findable: bool,
-    /// Where and how to roll back, if a transaction may be open.
+    /// The runtime and the SQL with which to roll back on drop; `None` if no transaction can be
+    /// open.
     pub(crate) cleanup: Option<(Handle, &'static str)>,
     ticket: Arc<Ticket>,
 }
 
-/// What the last call has shown of a connection.
+/// The state of a connection after its last call, which decides what happens when it is dropped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Reusable,
-    /// It has ended, but the server refuses writes, or the reaper has been given the backend.
+    /// The last call has ended, but the server refuses writes, or the connection's server process
+    /// is being terminated.
     Unusable,
-    /// It is in flight, was dropped, or its connection broke.
+    /// The last call has no answer: it is in flight, was dropped, or lost its connection.
     Unanswered,
     TimedOut,
-    /// It is a rollback that has not succeeded.
+    /// A rollback is needed, and has not succeeded yet.
     RollingBack,
 }
 
@@ -70,12 +75,14 @@ impl Connection {
         }
     }
 
-    /// See [`Pool::run`].
+    /// Runs statements as one transaction, and returns the rows of the last query. See
+    /// [`Pool::run`].
     pub(crate) async fn run(&mut self, statements: &str) -> Result<Vec<Row>, Error> {
         self.send(&self.call_message(statements)).await
     }
 
-    /// As [`Pool::run`], but the call times out only once the pool has a replacement.
+    /// Runs statements like [`Pool::run`], but keeps waiting after the timeout until the pool has
+    /// opened a connection to replace this one.
     pub(crate) async fn run_until_replaceable(
         &mut self,
         statements: &str,
@@ -95,8 +102,9 @@ impl Connection {
         format!("{settings}{mark} {statements}")
     }
 
-    /// As [`Pool::run`], but a call that times out or is dropped is also cancelled, and holds its
-    /// place in the pool until it ends. The server's timeout does not cover the commit.
+    /// Runs statements like [`Pool::run`], but a call that times out or is dropped is also
+    /// cancelled, and holds its place in the pool until it ends. The server's timeout does not
+    /// cover the commit.
     pub(crate) async fn run_or_cancel(mut self, statements: &str) -> Result<(), Error> {
         self.cleanup = Some((Handle::current(), ROLL_BACK_IF_OPEN));
         let answer = self.run(statements).await;
@@ -193,8 +201,11 @@ impl Connection {
         };
     }
 
-    /// Cancels the statement ahead if necessary. The row says whether the server is read-only,
-    /// because the pool does not see the errors of the application. `None` if it fails.
+    /// Sends a rollback, and cancels the statement ahead of it if there is no answer within
+    /// `patience`. Returns `None` if the rollback fails.
+    ///
+    /// The returned row says whether the server is read-only. The pool has to ask, because it does
+    /// not see the errors of the application's statements.
     async fn send_rollback(&self, rollback: &str, mut patience: Duration) -> Option<Row> {
         let message = format!("{rollback}; show transaction_read_only");
         let mut call = pin!(self.open.client.simple_query(&message));
@@ -210,7 +221,7 @@ impl Connection {
     }
 }
 
-/// The result of `work`, unless `deadline` completes first.
+/// Returns the result of `work`, or `None` if `deadline` completes first.
 async fn before<T>(deadline: impl Future<Output = ()>, work: impl Future<Output = T>) -> Option<T> {
     let (mut deadline, mut work) = (pin!(deadline), pin!(work));
     poll_fn(|context| match work.as_mut().poll(context) {

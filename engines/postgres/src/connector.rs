@@ -43,14 +43,15 @@ pub(crate) struct Connector {
     only_reads: bool,
     /// Whether the server gets the `tcp_user_timeout` of the address.
     sets_user_timeout: bool,
-    /// The host that was reached last, which is tried first.
+    /// The index of the host that was reached last, which is tried first.
     preferred: Arc<AtomicUsize>,
-    /// How many connections it has opened.
+    /// How many connections this connector has opened.
     logins: Arc<AtomicU64>,
     /// Held by the caller of `next_login` that makes the attempts.
     login_turn: Arc<tokio::sync::Mutex<()>>,
     cancel_permits: Arc<Semaphore>,
-    /// Receives the notifications, if the connections listen.
+    /// The receiver of `NOTIFY` messages about the log; `None` if these connections do not
+    /// `LISTEN`.
     hints: Option<Arc<Hints>>,
 }
 
@@ -59,17 +60,21 @@ pub(crate) struct Open {
     pub(crate) client: Client,
     pub(crate) backend: Backend,
     reaper: Arc<Reaper>,
-    /// The generation of the primary in which it may be reused.
+    /// The connection is trusted for reuse while this equals [`Primary::generation`], which changes
+    /// at every sign of a switchover.
     pub(crate) generation: AtomicU64,
-    /// Dropping them closes the socket, even if the server does not answer.
+    /// The tasks that drive the connection. Dropping them closes the socket, even if the server
+    /// does not answer.
     _tasks: JoinSet<()>,
     pub(crate) canceller: Canceller,
-    /// Guards whether the guard is prepared on it. None before its first guarded transaction.
+    /// Guards whether the fencing check is a prepared statement on this connection. `None` before
+    /// its first fenced transaction.
     pub(crate) has_guard: Mutex<Option<bool>>,
 }
 
 impl Open {
-    /// From now on it is reused only if the server refuses a replacement.
+    /// Marks the connection as unreliable, so that it is reused only if no replacement can be
+    /// opened.
     pub(crate) fn mark_suspect(&self) {
         self.generation.store(u64::MAX, Ordering::Release);
     }
@@ -103,8 +108,9 @@ impl Connector {
         })
     }
 
-    /// The application may pause while it reads a large result, and `tcp_user_timeout` on the server
-    /// would disconnect it for that. So it has to ask for that setting.
+    /// Returns a connector for the application's own statements, which sets `tcp_user_timeout` on
+    /// the server only if the address asks for it. The application may pause while it reads a large
+    /// result, and that timeout would disconnect it.
     pub(crate) fn for_application(&self) -> Arc<Self> {
         Arc::new(Self {
             sets_user_timeout: self.address.has_user_timeout,
@@ -217,7 +223,8 @@ impl Connector {
         Err(failures.swap_remove(failures.len() - 1))
     }
 
-    /// The hosts in the order in which to try them, each with its index and its current password.
+    /// Returns the hosts in the order in which to try them, each with its index and its current
+    /// password.
     async fn hosts(&self) -> Result<VecDeque<(usize, Config)>, Error> {
         let password = match &self.password {
             Some(source) => Some(source.fetch().await.map_err(|error| {

@@ -61,13 +61,14 @@ const IGNORED: &[&str] = &[
     "supa",
 ];
 
-/// Variables that demand a check that this client cannot make.
+/// libpq's environment variables that demand a check that this client cannot make.
 const UNSUPPORTED_VARIABLES: [&str; 3] = ["PGREQUIREAUTH", "PGREQUIREPEER", "PGSSLCRLDIR"];
 
-/// More than `export NAME="jdbc:..."` or `psql -d '...'` have.
+/// The limit on the layers of quotes and prefixes around a pasted connection string.
+/// `export NAME="jdbc:..."` and `psql -d '...'` have fewer.
 const WRAPPERS_MAX: usize = 8;
 
-/// What is escaped in a value of a URL.
+/// The characters that are percent-encoded in the value of a URL parameter.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'_')
@@ -82,7 +83,8 @@ pub(crate) type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 pub(crate) struct Parameters(BTreeMap<&'static str, Vec<u8>>);
 
 impl Parameters {
-    /// Also returns the string as a URL without its password.
+    /// Parses a connection string. Returns its parameters, and the string as a URL without its
+    /// password.
     pub(crate) fn parse(text: &str) -> Result<(Self, String), Error> {
         let unwrapped = successors(Some(text), |text| unwrap(text)).take(WRAPPERS_MAX);
         // What follows it is a password, which must not be unwrapped and read as parameters.
@@ -150,7 +152,8 @@ impl Parameters {
         Ok((parameters, redacted))
     }
 
-    /// Returns the parameters that may be shown.
+    /// Sets the parameters in a URL's query. Returns its `name=value` pairs except the password,
+    /// for display.
     fn set_query<'a>(&mut self, query: &'a str) -> Result<Vec<&'a str>, Error> {
         let mut given = Self::default();
         let mut shown = Vec::new();
@@ -196,7 +199,8 @@ impl Parameters {
         Ok(())
     }
 
-    /// Fills in what the string leaves open: first from its service, then from the variables.
+    /// Fills in the parameters that the connection string omits: first from the service file, then
+    /// from the environment variables.
     pub(crate) fn complete(&mut self, environment: Environment<'_>) -> Result<(), Error> {
         if let Some(name) = UNSUPPORTED_VARIABLES
             .iter()
@@ -259,7 +263,7 @@ impl Parameters {
         self.0.get(name).map(Vec::as_slice)
     }
 
-    /// None if it is absent or empty.
+    /// Returns the value of a parameter, or `None` if it is absent or empty.
     pub(crate) fn get(&self, name: &str) -> Option<Cow<'_, str>> {
         let value = self.bytes(name).filter(|value| !value.is_empty());
         value.map(String::from_utf8_lossy)

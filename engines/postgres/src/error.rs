@@ -9,7 +9,7 @@ use tokio_postgres::error::{Severity, SqlState};
 
 /// The SQLSTATE codes that the engine handles. Those of class DB come from its own functions.
 pub(crate) mod code {
-    /// PgBouncer uses it for all its own errors.
+    /// The SQLSTATE `protocol_violation`, which PgBouncer uses for all its own errors.
     pub(crate) const PROTOCOL_VIOLATION: &str = "08P01";
     pub(crate) const READ_ONLY: &str = "25006";
     pub(crate) const NO_STATEMENT: &str = "26000";
@@ -23,7 +23,7 @@ pub(crate) mod code {
     pub(crate) const RECOVERING: &str = "DB004";
 }
 
-/// What to do about a server that has no connection left.
+/// The advice that is appended to the error when the server has no connection left.
 const FULL_SERVER_ADVICE: &str = "a broker needs 2 connections, or 4 with a FencedStore: raise \
     max_connections or the CONNECTION LIMIT of the role or database, or lower \
     Options::connections on the running brokers";
@@ -36,7 +36,7 @@ pub enum Error {
     #[error("invalid PostgreSQL address: {reason}")]
     #[non_exhaustive]
     Address {
-        /// What is wrong with it.
+        /// What is wrong with the address.
         reason: String,
     },
     /// No connection could be made, or the server rejected the call. Nothing was committed.
@@ -58,20 +58,21 @@ pub enum Error {
     Unknown {
         /// The address, without its password.
         address: String,
-        /// What happened.
+        /// How the connection broke, or that the call timed out.
         message: String,
     },
-    /// A later owner has claimed keys of the bundle, the server may have lost commits since this
-    /// owner claimed it, or this owner never claimed it. The message names a recovery that has
-    /// revoked the claim.
+    /// The database has rejected the owner's fencing token. A later owner has claimed keys of the
+    /// bundle, the server may have lost commits since this owner claimed it, or this owner never
+    /// claimed it. If a recovery has revoked the claim, the message says so.
     #[error("fence {fence} of {bundle} is stale or was never claimed{hint}")]
     #[non_exhaustive]
     Fenced {
-        /// The bundle.
+        /// The bundle whose claim or transaction was rejected.
         bundle: BundleId,
-        /// The rejected fence.
+        /// The fencing token that was rejected.
         fence: Fence,
-        /// The end of the message.
+        /// Advice that is appended to the message if a recovery may have revoked the claim;
+        /// otherwise empty.
         #[doc(hidden)]
         hint: &'static str,
     },
@@ -90,7 +91,7 @@ pub enum Error {
     NewerFormat {
         /// The address, without its password.
         address: String,
-        /// The version found.
+        /// The schema version that was found in the database.
         version: u64,
     },
     /// The engine's thread could not be started, or has stopped.
@@ -133,7 +134,7 @@ impl Error {
         }
     }
 
-    /// A failure before anything was sent.
+    /// Converts a client error from before any statement was sent into [`Error::Refused`].
     pub(crate) fn of_connect(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
         let cause = std::error::Error::source(error);
         let io = cause.and_then(|cause| cause.downcast_ref::<io::Error>());
@@ -170,8 +171,10 @@ impl Error {
         }
     }
 
-    /// A failure of a call. Errors of the connection (class 08), of a shutdown (57) and of the
-    /// server itself (58, XX) can follow a commit, and so can all fatal ones.
+    /// Converts the client error of a call into [`Error::Refused`] if the call was certainly rolled
+    /// back, and otherwise into [`Error::Unknown`]. Errors of the connection (class 08), of a
+    /// shutdown (57) and of the server itself (58, XX) can follow a commit, and so can all fatal
+    /// ones.
     pub(crate) fn of_call(address: &impl ToString, error: &tokio_postgres::Error) -> Self {
         let was_rolled_back = error.as_db_error().is_some_and(|error| {
             error.parsed_severity() == Some(Severity::Error)
@@ -207,8 +210,8 @@ impl Error {
             || self.has_code(code::PROTOCOL_VIOLATION)
     }
 
-    /// Whether it is typical of a server that is down, starting, full, or being replaced, so that a
-    /// later attempt may succeed. After [`Error::Unknown`], repeat only an idempotent call.
+    /// Whether the error is typical of a server that is down, starting, full, or being replaced, so
+    /// that a later attempt may succeed. After [`Error::Unknown`], repeat only an idempotent call.
     ///
     /// PgBouncer has one code for all its own errors, so they all count, even a wrong password.
     pub fn is_transient(&self) -> bool {
@@ -231,8 +234,8 @@ impl Error {
         }
     }
 
-    /// The place and the kind, which is all that errors of the library can hold. The server's own
-    /// text is added to the place.
+    /// Returns the error as a path and an I/O error kind, which is all that deedbook's error types
+    /// can hold. The path is the address followed by the server's message.
     pub(crate) fn parts(&self) -> (PathBuf, ErrorKind) {
         let place = |address: &str, message: &str| format!("{address} ({message})").into();
         match self {

@@ -10,10 +10,10 @@ use std::mem::take;
 use std::ops::Range;
 use std::time::Duration;
 
-/// An observer's clock may run this much faster than that of the lease holder.
+/// The factor by which an observer's clock may run faster than that of the lease holder.
 const DRIFT: f64 = 1.01;
 
-/// A lease as the server shows it.
+/// A session's lease as the server lists it: its token, its heartbeat count and its TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Lease {
     pub(crate) token: u64,
@@ -29,7 +29,8 @@ pub(crate) struct Lease {
 #[derive(Debug)]
 pub(crate) struct Observer {
     step: Duration,
-    /// The observer's own time. It never advances faster than the clock.
+    /// The time that counts towards expiry, which leaves out most of an outage. It never advances
+    /// faster than the clock.
     elapsed: Duration,
     /// When the last answer arrived.
     answered_at: Tick,
@@ -52,13 +53,14 @@ impl Observer {
         self.has_failed = true;
     }
 
-    /// Measures all leases from the next answer on.
+    /// Forgets how long the leases have gone without a heartbeat, so that each gets a full TTL from
+    /// the next listing.
     pub(crate) fn restart(&mut self) {
         self.first_seen.clear();
     }
 
-    /// Takes all leases of a call that lasted from its start to its answer. Returns the time that
-    /// each has left.
+    /// Records the leases that a query has listed, and returns the time that each has left. `call`
+    /// runs from sending the query to receiving its answer.
     pub(crate) fn observe(
         &mut self,
         call: Range<Tick>,
@@ -90,7 +92,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// The time left of a lease of 10 s, after a call from one second to another.
+    /// Returns the time left of a lease of 10 s, after a call from one second to another.
     fn left(observer: &mut Observer, seconds: Range<u32>, beats: u64) -> Duration {
         let token = 1;
         let ttl = SECOND * 10;

@@ -2,7 +2,7 @@
 
 use crate::{Address, Error, passfile};
 
-/// Parses an address.
+/// Parses a connection string, ignoring the environment variables.
 pub fn parse_address(text: &str) -> Result<Address, Error> {
     Address::parse(text, &|_| None)
 }

@@ -12,16 +12,18 @@ const SERVER: &str = "(extract(epoch from pg_postmaster_start_time()) * 1e6)::bi
 /// The most keepalive probes that Linux accepts.
 const PROBES_MAX: u128 = 127;
 
-/// What a new connection leads to.
+/// What the first query of a connection has found out about its server and its server process.
 pub(crate) struct Greeting {
-    /// The start time of the server.
+    /// The start time of the server in microseconds since the Unix epoch, which identifies it.
     pub(crate) server: Option<u64>,
     pub(crate) is_read_only: bool,
     pub(crate) backend: Backend,
 }
 
 impl Greeting {
-    /// `sets_user_timeout` is whether the server gets the `tcp_user_timeout` of `host` too.
+    /// Sends the first query of a connection, which identifies the server and sets its TCP
+    /// keepalives. `sets_user_timeout` is whether the server gets the `tcp_user_timeout` of `host`
+    /// too.
     pub(crate) async fn exchange(
         client: &Client,
         host: &Config,
@@ -72,7 +74,8 @@ impl Greeting {
     }
 }
 
-/// The settings of the client's socket, with the server's names and units.
+/// Returns the client's TCP timeout and keepalive settings, with the names and units of the
+/// matching server settings.
 fn socket_settings(host: &Config, sets_user_timeout: bool) -> Vec<(&'static str, u128)> {
     let user_timeout = host.get_tcp_user_timeout();
     let mut settings = Vec::new();

@@ -1,4 +1,4 @@
-//! Begins guarded transactions.
+//! Begins *guarded* transactions, whose first statement checks the owner's fencing token.
 //!
 //! On a direct connection the guard is a prepared statement, which saves the server a quarter of
 //! its cost. Everywhere else it is a call of the function `guard`.
@@ -8,7 +8,8 @@ use crate::error::{Error, code};
 use crate::sql;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-/// Begins a transaction and guards it, in one round trip once the connection has been used.
+/// Begins a transaction and checks the owner's fencing token, in one round trip once the connection
+/// has been used.
 pub(crate) async fn begin(
     connection: &mut Connection,
     schema: &str,
@@ -35,7 +36,9 @@ pub(crate) async fn begin(
     connection.send(&call).await.map(drop)
 }
 
-/// Tries to prepare the statement when a connection is first used. A standby could not plan it.
+/// Returns whether the fencing check is a prepared statement on this connection, and tries to
+/// prepare it on first use. It is not prepared behind a pooler, or on a standby, which could not
+/// plan it.
 async fn is_prepared(connection: &mut Connection, schema: &str, name: &str) -> Result<bool, Error> {
     if let Some(has_guard) = *connection.open.has_guard.lock() {
         return Ok(has_guard);

@@ -28,22 +28,26 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{sleep, timeout};
 
-/// A write waits for the lock of the log for this fraction of a session's TTL.
+/// A write on the heartbeat connection waits for the log's lock for at most the session TTL divided
+/// by this number.
 const LOCK_WAITS_PER_TTL: u32 = 10;
 
-/// A call that has given way queues again after this fraction of a session's TTL.
+/// A call that has yielded the connection to heartbeats retries after the session TTL divided by
+/// this number.
 const RETRIES_PER_TTL: u32 = 100;
 
 /// The part of a TTL that calls may fill. The rest allows for clock drift and jitter.
 const USABLE_TTL: f64 = 0.95;
 
-/// The round trips for which the lease must have time: the call's own, and the next heartbeat.
+/// How many round trips must fit into the rest of the lease before the log may use the heartbeat
+/// connection: the call's own, and the next heartbeat.
 const ROUND_TRIPS_FOR_LOG: u32 = 2;
 
-/// A notification saves only the wait for a poll, so it leaves a wide margin.
+/// How many round trips must fit into the rest of the lease before a notification is sent. A
+/// notification saves only the wait for a poll, so it leaves a wide margin.
 const ROUND_TRIPS_FOR_NOTIFICATION: u32 = 5;
 
-/// What the last heartbeats have shown of the lease.
+/// The timing of recent heartbeats, which predicts whether another call fits into the lease.
 #[derive(Debug, Default)]
 struct Timing {
     /// When the last successful heartbeat was requested.
@@ -63,12 +67,14 @@ impl Timing {
 #[derive(Debug)]
 pub(crate) struct Heartbeats {
     pub(crate) pool: Arc<Pool>,
-    /// One permit, so that at most one other call is ahead of a heartbeat.
+    /// Admits one call of the log or notification at a time, so that at most one other call is
+    /// ahead of a heartbeat.
     other_turn: Arc<Semaphore>,
     ttl: Duration,
-    /// Guards the timing. Never held during a call.
+    /// Guards the timing of recent heartbeats. Never held during a call.
     timing: Mutex<Timing>,
-    /// Whether a call of the log has timed out while it gave way, since the last renewal.
+    /// Whether, since the last renewal, a call of the log has timed out waiting for the heartbeats
+    /// to leave time for it.
     is_log_starved: AtomicBool,
     /// Guards when each session was last renewed. Never held during a call.
     renewed_at: Mutex<BTreeMap<i64, Tick>>,
@@ -91,7 +97,8 @@ impl Heartbeats {
         self.renewed_at.lock().insert(session, BootClock.now());
     }
 
-    /// Writes must not keep a session alive that nobody renews.
+    /// Forgets the sessions that were not renewed within a TTL. Writes on this connection count as
+    /// heartbeats, and must not keep those sessions alive.
     fn forget_old_renewals(&self) {
         let now = BootClock.now();
         self.renewed_at
@@ -99,14 +106,15 @@ impl Heartbeats {
             .retain(|_, time| now.since(*time) < self.ttl);
     }
 
-    /// The sessions that this process renews, as an SQL array of text.
+    /// Returns the sessions that this process renews, as an SQL array of text.
     fn sessions(&self) -> String {
         self.forget_old_renewals();
         sql::array(self.renewed_at.lock().keys().map(i64::to_string))
     }
 
-    /// A statement for the next renewal that ends this process's leadership, or else an empty string.
-    /// A heartbeat must not wait for the lock of the log, so a later one may have to repeat it.
+    /// Returns SQL for the next heartbeat that resigns this process's leadership, if the log could
+    /// not get a turn on the connection. Otherwise returns an empty string. A heartbeat must not
+    /// wait for the lock of the log, so a later one may have to repeat it.
     pub(crate) fn resignation_if_starved(&self) -> String {
         if !self.is_log_starved.swap(false, Ordering::Relaxed) {
             return String::new();
@@ -134,7 +142,8 @@ impl Heartbeats {
         answer
     }
 
-    /// Sends a notification, which always uses this connection, or leaves it out.
+    /// Sends a `NOTIFY` on the heartbeat connection, or skips it if the lease has too little time
+    /// left.
     pub(crate) async fn notify(&self, statements: &str) -> Result<(), Error> {
         let _turn = self.take_turn().await?;
         let mut connection = self.acquire().await?;
@@ -144,7 +153,8 @@ impl Heartbeats {
         Ok(())
     }
 
-    /// Runs a call of the log. It continues after its caller has timed out or was dropped.
+    /// Runs a call of the log on the heartbeat connection. The call continues after its caller has
+    /// timed out or was dropped.
     pub(crate) async fn run_for_log(&self, statements: String) -> Result<Vec<Row>, Error> {
         let turn = self.take_turn().await?;
         let Ok(connection) = self.wait_in_queue(self.acquire_for_log()).await else {
@@ -163,7 +173,8 @@ impl Heartbeats {
         answer.map_err(|_| Abandoned)?
     }
 
-    /// Runs a write of the log, so that a stalled disk does not end the session.
+    /// Runs a write of the log on the heartbeat connection, in such a way that a stalled disk does
+    /// not end the session.
     ///
     /// A stalled commit holds the lock of `head`, so later writes fail there and let the heartbeats
     /// pass. If this is the commit that stalls, it also holds the lock that an expiry needs. No expiry
@@ -184,7 +195,8 @@ impl Heartbeats {
         .await
     }
 
-    /// Ask this while holding the connection, because the heartbeat ahead may be the first slow one.
+    /// Whether this many round trips fit into the rest of the lease. Ask this while holding the
+    /// connection, because the heartbeat ahead may be the first slow one.
     fn has_time_for(&self, round_trips: u32) -> bool {
         let timing = self.timing.lock();
         timing.has_time_for(round_trips, BootClock.now(), self.ttl)
@@ -195,7 +207,8 @@ impl Heartbeats {
         Ok(self.wait_in_queue(turn).await?.map_err(|_| Abandoned)?)
     }
 
-    /// The queue is fair, so a call that gives way is asked again right after the next heartbeat.
+    /// Takes the connection once the lease has time for a call of the log. The queue is fair, so a
+    /// call that yields checks again right after the next heartbeat.
     async fn acquire_for_log(&self) -> Result<Connection, Error> {
         loop {
             let connection = self.pool.acquire().await?;
@@ -211,7 +224,8 @@ impl Heartbeats {
         self.wait_in_queue(self.pool.acquire()).await?
     }
 
-    /// Allows one timeout for the call ahead, and one for connecting.
+    /// Awaits `wait` for at most twice the timeout: once for the call ahead, and once for
+    /// connecting.
     async fn wait_in_queue<T>(&self, wait: impl Future<Output = T>) -> Result<T, Error> {
         let connector = &self.pool.connector;
         let message = "timed out while waiting for the connection for heartbeats";

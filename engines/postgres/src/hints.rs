@@ -13,14 +13,15 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio_postgres::{Client, Config};
 
-/// A log whose records are this far apart is quiet. Readers of a busier one poll often enough.
+/// The gap between records from which a log counts as quiet, so that writers notify its readers.
+/// Readers of a busier one poll often enough.
 const QUIET: Duration = Duration::from_millis(40);
 
 /// How many notifications all brokers together send after a quiet period: enough for a few
 /// handovers. Each makes every broker poll.
 const BURST_MAX: u32 = 16;
 
-/// What makes a reader poll at once when it changes.
+/// Counters that show new writes to the log. A reader polls at once when either changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Activity {
     /// The highest position that this process has written.
@@ -29,12 +30,13 @@ pub(crate) struct Activity {
     pub(crate) notifications: u64,
 }
 
-/// The notifications of one log.
+/// Tracks the `NOTIFY` messages that tell the readers of one log to poll, and limits their rate.
 #[derive(Debug)]
 pub(crate) struct Hints {
     pub(crate) activity: watch::Sender<Activity>,
     channel: String,
-    /// The payload, by which this process recognises its own notifications.
+    /// The random payload of this process's messages, by which this process recognises its own
+    /// notifications.
     sender: String,
     /// Guards the count of notifications. None until this process registers a session.
     burst: Mutex<Option<Burst>>,
@@ -43,7 +45,7 @@ pub(crate) struct Hints {
     newest_member: AtomicU64,
 }
 
-/// The notifications since the log was last quiet.
+/// The number of notifications since the log was last quiet.
 #[derive(Debug, Default)]
 struct Burst {
     changed_at: Tick,
@@ -51,9 +53,13 @@ struct Burst {
 }
 
 impl Burst {
-    /// The time since the last change is shared by all new records. Otherwise a slow poll would make a
-    /// busy log seem quiet, and its notifications would slow the server down further. The jump of
-    /// positions after a restart counts as records too, which can cost one handover its hints.
+    /// Records that the log has grown, and resets the count of notifications if it was quiet
+    /// before.
+    ///
+    /// The time since the last change is shared by all new records. Otherwise a slow poll would
+    /// make a busy log seem quiet, and its notifications would slow the server down further. The
+    /// jump of positions after a restart counts as records too, which can cost one handover its
+    /// hints.
     fn note_change(&mut self, now: Tick, records: u64) {
         if now.since(self.changed_at).div_duration_f64(QUIET) >= records as f64 {
             self.notifications = 0;
@@ -82,7 +88,7 @@ impl Hints {
         })
     }
 
-    /// Makes a new connection listen, unless it leads to a pooler.
+    /// Runs `LISTEN` on a new connection, unless it leads to a pooler.
     pub(crate) async fn listen(
         &self,
         client: &Client,
@@ -102,7 +108,7 @@ impl Hints {
         *self.burst.lock() = Some(Burst::default());
     }
 
-    /// A read or write has shown that the log has grown by this many records.
+    /// Records that a read or write has found the log longer by this many records.
     pub(crate) fn note_change(&self, records: u64) {
         if let Some(burst) = &mut *self.burst.lock() {
             burst.note_change(BootClock.now(), records);
@@ -157,7 +163,8 @@ impl Hints {
 mod tests {
     use super::*;
 
-    /// How many of 100 writes, this far apart, send a notification. The log grows by `records` with each.
+    /// Returns how many of 100 writes, this far apart, send a notification. The log grows by
+    /// `records` with each.
     fn announced(gap: Duration, records: u64) -> usize {
         let mut burst = Burst::default();
         let write = |number: &u32| {

@@ -32,14 +32,17 @@ const WRITES_MAX: usize = 4;
 
 const CONNECT: &str = "open a connection for the log, which now shares that of the heartbeats";
 
-/// What a call may wait for. No lane can keep another one from opening a connection.
+/// The class of a database call, by what it may have to wait for. Each lane has its own concurrency
+/// limit, so none can keep another from opening a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// On a connection of its own, unless the other lanes have none.
+    /// A heartbeat. It has a dedicated connection, which the other lanes share only while they
+    /// cannot open one.
     Heartbeat,
-    /// Waits for no lock and no disk. These take turns, so an idle broker needs one connection.
+    /// A call that waits for no lock and no disk. These run one at a time, so an idle broker needs
+    /// only one connection for them.
     Quick,
-    /// May wait for the lock of the log, and for the disk.
+    /// A call that may wait for the lock of the log, and for the disk.
     Write,
 }
 
@@ -57,7 +60,8 @@ impl fmt::Debug for Batch {
     }
 }
 
-/// The schema of one log. Tasks hold this and not the [`Link`], so that they end with the link.
+/// The connections to the schema of one log, and the state that their calls share. Tasks hold this
+/// and not the [`Link`], so that they end with the link.
 #[derive(Debug)]
 pub(crate) struct Database {
     pool: Arc<Pool>,
@@ -156,7 +160,8 @@ impl Database {
         }
     }
 
-    /// Whether only the heartbeats have a connection. If so, it reports that and tries to open another.
+    /// Whether the log must share the heartbeat connection, because it cannot open its own. If so,
+    /// this reports the failure and retries connecting in the background.
     fn must_share(&self) -> bool {
         let cause = self.pool.supply.why_cut_off();
         let Some(cause) = cause.filter(|_| self.heartbeats.pool.supply.has_open()) else {
@@ -174,7 +179,7 @@ impl Database {
         self.run(lane, &query).await
     }
 
-    /// Takes a written position, or the last one of a page.
+    /// Records that the log has reached `position`, which was just written or read.
     pub(crate) fn note_read(&self, position: Position) {
         let position = sql::number(position.get()).unsigned_abs();
         let before = self.seen.fetch_max(position, Ordering::AcqRel);
@@ -188,7 +193,7 @@ impl Database {
         self.hints.note_written(position);
     }
 
-    /// The error for an answer that the functions of the schema do not give.
+    /// Returns the error for an answer that the functions of the schema do not give.
     pub(crate) fn unexpected(&self) -> Error {
         let message = "unexpected response; was the schema modified?";
         Error::refused(self.address(), ErrorKind::InvalidData, message)
@@ -233,7 +238,8 @@ impl Thread {
         pending
     }
 
-    /// Like [`run`](Self::run), but the work is cancelled if this future is dropped.
+    /// Runs `work` on the engine's thread. Unlike with [`run`](Self::run), the work is cancelled if
+    /// this future is dropped.
     pub(crate) async fn call<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T, Error>> + Send + 'static,
@@ -253,7 +259,8 @@ impl Drop for Thread {
     }
 }
 
-/// The database for callers that block. Cheap to clone; the connections close with the last clone.
+/// A blocking handle to the [`Database`], which runs its calls on the engine's thread. Cheap to
+/// clone; the connections close with the last clone.
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub(crate) database: Arc<Database>,
@@ -261,7 +268,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// As [`Database::run`].
+    /// Runs statements in one transaction with [`Database::run`], and blocks until they return.
     pub(crate) fn run(&self, lane: Lane, statements: String) -> Result<Vec<Row>, Error> {
         let (sender, answer) = mpsc::channel();
         let database = Arc::clone(&self.database);
@@ -270,7 +277,7 @@ impl Link {
         answer.recv().map_err(|_| Abandoned)?
     }
 
-    /// Blocks the calling thread.
+    /// Blocks the calling thread for `time`.
     pub(crate) fn pause(&self, time: Duration) {
         let _ = self
             .thread

@@ -10,16 +10,16 @@ use deedbook::log::{Leader, MemberInfo, Members, SessionEnd};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The view `members`, read once.
+/// The cluster's members and their leases, from one read of the SQL view `members`.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Listing {
     pub(crate) members: Members,
-    /// The leases of sessions, by token.
+    /// The leases of sessions, sorted by token.
     pub(crate) leases: Vec<Lease>,
     /// The leases that have run out.
     pub(crate) expired: Vec<Lease>,
-    /// After a failover or restore: a lease that represents all lost ones. Its token is the
-    /// position at which the log continues.
+    /// A lease that stands in for all sessions that a failover or restore may have lost; `None`
+    /// outside a recovery. Its token is the position at which the log continues.
     pub(crate) recovery: Option<Lease>,
     /// The longest TTL of the sessions that look dead by the server's clock.
     pub(crate) overdue: Option<Duration>,
@@ -28,8 +28,9 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// The query for the list, whose columns are the hash of a row and those of the view. To update
-    /// a `known` list, it has one row instead: the digest, the last digits of the counts, and their sum.
+    /// Returns the query for the member list, whose columns are the hash of a row and those of the
+    /// view. To update a `known` list, it has one row instead: the digest, the last digits of the
+    /// counts, and their sum.
     ///
     /// A single query that chose between the two would cost the server more than either.
     pub(crate) fn query(schema: &str, only_reads: bool, known: Option<&Self>) -> String {
@@ -52,8 +53,8 @@ impl Listing {
         format!("select {columns} from {schema}.members {filter}")
     }
 
-    /// Reads the answer to [`query`](Self::query). `None` if it is malformed, or if `known` is too
-    /// old to complete it.
+    /// Parses the answer to [`query`](Self::query). Returns `None` if it is malformed, or if
+    /// `known` is too old to complete it.
     pub(crate) fn read(rows: &[Row], known: Option<&Self>, own_ttl: Duration) -> Option<Self> {
         let Some(known) = known else {
             return Self::parse(rows, own_ttl);

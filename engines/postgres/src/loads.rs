@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A report as MessagePack with field names. Stored; keep stable.
+/// A load report as it is stored: in MessagePack, with field names. The format must stay readable
+/// by all releases.
 #[derive(Serialize, Deserialize)]
 struct Stored<Load = BrokerLoad> {
     load: Load,
@@ -22,7 +23,8 @@ struct Stored<Load = BrokerLoad> {
 /// Field names are most of a report, and earlier releases could not read a compressed one.
 struct Sparse<'a, T>(&'a T);
 
-/// Takes all fields of a struct: those to write as they are, and then those that are sparse too.
+/// Implements `Serialize` for [`Sparse`] of a struct. List all its fields: first those to write as
+/// they are, and after the semicolon those whose own default fields are omitted too.
 macro_rules! serialize_sparse {
     ($name:ident: $($field:ident),*; $($nested:ident),*) => {
         impl Serialize for Sparse<'_, $name> {

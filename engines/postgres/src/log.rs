@@ -23,7 +23,7 @@ const PENDING_MAX: usize = 10_000;
 /// client could keep the log locked.
 const BATCH_MAX: usize = 128;
 
-/// A batch is complete once its message has this size.
+/// A batch of appends takes no more entries once its SQL has this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
 
 type Queued = (Append, Completer<AppendResult>);
@@ -44,7 +44,8 @@ impl PostgresLog {
     }
 }
 
-/// Keeps one batch in flight. What arrives meanwhile forms the next one.
+/// Writes queued appends to the log, one batch at a time. The appends that arrive meanwhile form
+/// the next batch.
 async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queued>) {
     while let Some(first) = queued.recv().await {
         let mut values = Vec::new();
@@ -93,7 +94,7 @@ async fn write_batches(database: Arc<Database>, mut queued: mpsc::Receiver<Queue
     }
 }
 
-/// An append as a value of the SQL type `entry`.
+/// Encodes an append as a value of the SQL type `entry`.
 fn value_of(append: &Append) -> Result<String, AppendRefused> {
     let payload = Payload::Entry(Arc::clone(&append.entry));
     let body = sealed::seal(&payload).map_err(AppendRefused::not_encoded)?;

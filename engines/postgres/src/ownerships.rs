@@ -15,10 +15,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tokio::sync::{OnceCell, watch};
 
-/// Set once the commits that were in doubt at its creation are settled.
+/// A marker for commits whose outcome is unknown. The cell is set once all those from before its
+/// creation have definitely committed or rolled back.
 type Doubt = Arc<OnceCell<()>>;
 
-/// Guards the newest ownership of each bundle. Its claim has settled the older ones.
+/// Guards the state of this process's newest ownership of each bundle. Older ones need no state,
+/// because the newest claim has ended their transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Ownerships(Mutex<BTreeMap<BundleId, ClaimState>>);
 
@@ -27,24 +29,28 @@ struct ClaimState {
     fence: Fence,
     /// The start time of the server that acknowledged the claim.
     claimed_on: Option<u64>,
-    /// Whether it has had a [`Hold`]. Otherwise its end cannot be noticed.
+    /// Whether a [`Hold`] has been created for this ownership. Without one, its end cannot be
+    /// noticed.
     is_tracked: bool,
-    /// The holds on it and on the older ownerships of its bundle.
+    /// The number of live [`Hold`]s on this ownership and on older ones of the same bundle.
     holds: usize,
-    /// Alive while the `acquire` hook runs for which the broker has claimed.
+    /// A handle that is alive while the `acquire` hook runs, if the broker has claimed the bundle
+    /// for that hook.
     acquiring: Weak<()>,
     doubt: Option<Doubt>,
-    /// Whether each commit that continues in the background has ended.
+    /// One receiver for each commit that continues after its caller was dropped. It turns `true`
+    /// when the commit has ended.
     detached: Vec<watch::Receiver<bool>>,
 }
 
-/// Keeps a bundle from being forgotten. It is attached to the bundle's `Served`.
+/// Keeps a bundle's entry in [`Ownerships`] alive. It is attached to the bundle's `Served`.
 pub(crate) struct Hold {
     ownerships: Arc<Ownerships>,
     bundle: BundleId,
 }
 
-/// What keeps a transaction from beginning.
+/// An earlier commit that a new transaction must wait for: one that still runs in the background,
+/// or one whose outcome is unknown.
 enum Obstacle {
     Detached(watch::Receiver<bool>),
     Doubt(Doubt),
@@ -68,14 +74,16 @@ impl Ownerships {
         self.update(bundle, fence, |own| own.claimed_on = Some(server));
     }
 
-    /// Whether the ownership is known, but was claimed where no hold could be attached to it.
+    /// Whether the ownership is known but has no [`Hold`] yet, as after a claim outside the
+    /// `acquire` hook.
     pub(crate) fn is_untracked(&self, bundle: &BundleId, fence: Fence) -> bool {
         let all = self.0.lock();
         all.get(bundle)
             .is_some_and(|known| known.fence == fence && !known.is_tracked)
     }
 
-    /// `None` if nothing is known of the bundle.
+    /// Returns a [`Hold`] that keeps the bundle's entry alive, or `None` if the bundle has no
+    /// entry.
     pub(crate) fn hold(self: &Arc<Self>, bundle: &BundleId, fence: Fence) -> Option<Hold> {
         let mut all = self.0.lock();
         let known = all.get_mut(bundle)?;
@@ -104,15 +112,17 @@ impl Ownerships {
         self.update(bundle, fence, |own| own.doubt = Some(Doubt::default()));
     }
 
-    /// Holds back new transactions until `true` is sent. If the sender is dropped before, as when
-    /// its runtime shuts down, the commit is in doubt.
+    /// Registers a commit that continues in the background. New transactions of the ownership wait
+    /// until `true` is sent on the returned channel. If the sender is dropped before, as when its
+    /// runtime shuts down, the commit is in doubt.
     pub(crate) fn note_detached(&self, bundle: &BundleId, fence: Fence) -> watch::Sender<bool> {
         let (sender, has_ended) = watch::channel(false);
         self.update(bundle, fence, |own| own.detached.push(has_ended));
         sender
     }
 
-    /// Returns when the ownership has no commit in doubt. Concurrent callers share one `settle`.
+    /// Waits until every earlier commit of the ownership has a final outcome. Calls `settle` if one
+    /// got no answer; concurrent callers share that call.
     pub(crate) async fn resolve<F: Future<Output = Result<(), Error>>>(
         &self,
         bundle: &BundleId,

@@ -3,7 +3,7 @@
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
-/// The password in the first line that matches the host, port, database and user.
+/// Returns the password in the first line that matches the host, port, database and user.
 pub(crate) fn find(file: &str, config: &Config) -> Option<String> {
     let hosts = match config.get_hosts().first()? {
         Host::Tcp(name) => vec![name.as_str()],

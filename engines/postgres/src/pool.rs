@@ -55,7 +55,7 @@ impl Pool {
         &self.connector.address
     }
 
-    /// See [`Caller::retry`].
+    /// Runs `attempt` with the retries that this kind of caller gets. See [`Caller::retry`].
     pub(crate) async fn retry<T, F: Future<Output = Result<Connection, Error>>>(
         &self,
         caller: &Caller<'_, T>,
@@ -67,8 +67,11 @@ impl Pool {
             .await
     }
 
-    /// A connection for the application, which may keep the others for any time. A queue that moves
-    /// is no failure, so a burst is worked off. But one that is too old accepts no more requests.
+    /// Waits for a connection for the application, which may keep connections for any time.
+    ///
+    /// The wait times out only if no connection is returned to the pool, so that a burst can be
+    /// worked off. New requests are refused while the oldest one has waited for longer than the
+    /// timeout.
     pub(crate) async fn lend<T>(
         self: &Arc<Self>,
         caller: &Caller<'_, T>,
@@ -131,7 +134,8 @@ impl Pool {
         self.acquire().await?.run(statements).await
     }
 
-    /// A connection for one call. Each call ahead has a timeout, so a long queue is no failure.
+    /// Waits for a connection for one of the engine's own calls. The wait in the queue has no
+    /// timeout, because each call ahead has one.
     pub(crate) async fn acquire(self: &Arc<Self>) -> Result<Connection, Error> {
         let (ticket, admission) = self.queue.join(Priority::Request, None);
         self.connector

@@ -17,20 +17,21 @@ use tokio::sync::{Semaphore, watch};
 /// After this long without any answer, the server may have vanished.
 pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 
-/// Guards the primaries in use, by hosts and database.
+/// Guards the process-wide map of [`Primary`] states, keyed by hosts and database.
 static PRIMARIES: Mutex<BTreeMap<String, Weak<Primary>>> = Mutex::new(BTreeMap::new());
 
 #[derive(Debug)]
 pub(crate) struct Primary {
     /// The start time of the writable server that was reached last.
     pub(crate) identity: watch::Sender<u64>,
-    /// A connection is reused only in the generation in which it was opened.
+    /// A counter that grows at each sign of a switchover. A connection is reused only in the
+    /// generation in which it was opened.
     generation: AtomicU64,
-    /// The time of the last answer, in nanoseconds.
+    /// When the server last answered a call, in nanoseconds of the [`BootClock`].
     answered_at: AtomicU64,
-    /// Whether an answer has arrived in this generation.
+    /// Whether the server has answered since the last sign of a switchover.
     has_answered: AtomicBool,
-    /// One permit, for the task that looks for a new primary.
+    /// A single permit, so that only one task at a time looks for a new primary.
     pub(crate) search: Arc<Semaphore>,
     /// Guards the ownerships of each schema, which all its stores share.
     ownerships: Mutex<BTreeMap<LogId, Arc<Ownerships>>>,
@@ -83,7 +84,7 @@ impl Primary {
         self.answered_at.fetch_max(now, Ordering::AcqRel);
     }
 
-    /// Keeps all existing connections from being reused.
+    /// Records a sign of a switchover, after which pools replace their existing connections.
     pub(crate) fn suspect(&self) {
         self.has_answered.store(false, Ordering::Release);
         self.generation.fetch_add(1, Ordering::AcqRel);

@@ -40,14 +40,16 @@ use tokio::time::timeout;
 /// Who waits for a connection, the most urgent first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
-    /// A `release` hook.
+    /// A call from a `release` hook, which flushes cached writes.
     Release,
-    /// Another hook, or a transaction of an ownership that has ended, for which `release` waits.
+    /// A call from a hook other than `release`, or a transaction of an ownership that has ended,
+    /// for which `release` waits.
     Handover,
     Request,
 }
 
-/// Admits a limited number of callers at a time.
+/// Admits a limited number of callers at a time to a connection pool. A caller is *guarded* if it
+/// begins a fenced transaction for a bundle.
 ///
 /// A free place goes to the priority that holds the fewest, so a backlog of hooks cannot starve
 /// requests, nor the reverse. Within a priority, guarded and unguarded callers take turns, so that a
@@ -68,7 +70,7 @@ struct State {
     next_number: u64,
     /// How many callers have ever been admitted.
     turns: u64,
-    /// By the number of their tickets, so the oldest is first.
+    /// The waiting callers, by ticket number, so the oldest is first.
     waiters: BTreeMap<u64, Waiter>,
     shares: BTreeMap<Priority, Share>,
     /// The ownerships that requests can hold, and whose `release` has not joined the queue yet.
@@ -77,14 +79,14 @@ struct State {
     last_flush: Option<u64>,
 }
 
-/// The ticket numbers of one priority.
+/// The admitted and waiting callers of one priority, as ticket numbers.
 #[derive(Default)]
 struct Share {
     admitted: BTreeSet<u64>,
-    /// The waiters with and without a guard.
+    /// The waiters that will begin a fenced transaction. All others are in `unguarded`.
     guarded: BTreeSet<u64>,
     unguarded: BTreeSet<u64>,
-    /// The value of `State::turns` after its last admission.
+    /// The value of `State::turns` when a caller of this priority was last admitted.
     last_turn: u64,
     /// Whether the caller that was admitted last was guarded. `None` if it left nobody waiting.
     was_guarded: Option<bool>,
@@ -92,11 +94,13 @@ struct Share {
 
 struct Waiter {
     priority: Priority,
-    /// The ownership that guards its transaction.
+    /// The fencing token and bundle of the caller's transaction; `None` if it only wants a
+    /// connection.
     guard: Option<(Fence, BundleId)>,
     since: Tick,
     admit: oneshot::Sender<()>,
-    /// Dropped when it leaves the queue.
+    /// Senders that are dropped when the waiter leaves the queue, which wakes the flushes that wait
+    /// for it.
     watchers: Vec<oneshot::Sender<()>>,
 }
 
@@ -106,8 +110,9 @@ pub(crate) struct Ticket {
     number: u64,
 }
 
-/// Lives until an ownership has ended and no request holds it. Its flush may come much later, as
-/// under `hooks_max`, or have no guard.
+/// Makes the queue count a bundle as served. It is dropped once the ownership has ended and no
+/// request holds it, because the flush in `release` may come much later, as under `hooks_max`, or
+/// have no guard.
 pub(crate) struct ExpectedFlush {
     queue: Arc<Queue>,
     guard: (Fence, BundleId),
@@ -261,6 +266,9 @@ impl State {
         }
     }
 
+    /// Reorders or refuses the queued transactions of an ownership whose `release` is about to
+    /// flush.
+    ///
     /// An earlier transaction of the same ownership must not begin after the last flush, which it
     /// could overwrite. The oldest stays ahead, because it may be a periodic flush that has taken
     /// its data out of the cache. Any backlog behind it is refused.
@@ -278,7 +286,8 @@ impl State {
         }
     }
 
-    /// Equal shares take turns. If the most urgent always won, requests would starve in a pool with
+    /// Returns the next ticket to admit, from the priority that holds the fewest connections. Ties
+    /// take turns: if the most urgent priority always won, requests would starve in a pool with
     /// fewer places than there are priorities.
     fn next_to_admit(&self) -> Option<u64> {
         let (_, share) = self
@@ -336,7 +345,7 @@ impl Waiter {
 }
 
 impl Ticket {
-    /// Raises its priority, if it still waits.
+    /// Raises the ticket's priority, if it is still waiting.
     pub(crate) fn promote(&self, priority: Priority) {
         self.queue.state.lock().promote(self.number, priority);
     }

@@ -53,7 +53,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
-/// The first and the longest pause between two rounds.
+/// The initial backoff between attempts to terminate abandoned server processes. It doubles up to
+/// [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
@@ -64,16 +65,18 @@ const CLOSED_MAX: usize = 256;
 /// Only clients count: a replication stream is active for as long as it exists.
 const SLOW: &str = "slow";
 
-/// A backend whose connection has been given up.
+/// A server process (backend) whose connection has been given up, and which may still hold locks.
 pub(crate) struct Orphan {
     pub(crate) backend: Backend,
-    /// Whether it may be terminated while it works. Otherwise it must be waiting for its client: a
-    /// recovery has to finish, and a commit of the log must not be visible before a standby has it.
+    /// Whether the backend may be terminated while it works. Otherwise it must be waiting for its
+    /// client: a recovery has to finish, and a commit of the log must not be visible before a
+    /// standby has it.
     pub(crate) may_interrupt: bool,
-    /// Whether any slow statement of this role may be its own, so that it is gone only once none runs.
+    /// Whether the backend may be running a statement that cannot be identified, as behind a
+    /// pooler. It then counts as gone only once this role has no slow statement running.
     pub(crate) may_be_unmarked: bool,
     pub(crate) place: Option<Place>,
-    /// Is told when the server no longer lists the backend.
+    /// Notified when the server no longer lists the backend.
     pub(crate) on_gone: Option<oneshot::Sender<()>>,
 }
 
@@ -90,10 +93,12 @@ impl Drop for Place {
     }
 }
 
-/// Where the connections of one connector leave their orphans.
+/// Terminates the server processes of abandoned connections in the background, so that their locks
+/// are released.
 #[derive(Default)]
 pub(crate) struct Reaper {
-    /// The queue of the task. Each orphan has cost a login, so it cannot grow during an outage.
+    /// The queue of the backends that the background task should terminate. Each orphan has cost a
+    /// login, so the queue cannot grow during an outage.
     queue: OnceLock<UnboundedSender<Orphan>>,
     /// Guards the backends of the connections that were closed last. No close is ever confirmed, and
     /// a TCP proxy answers the server's probes. So each sweep also ends those that are still idle.
@@ -101,7 +106,8 @@ pub(crate) struct Reaper {
 }
 
 impl Reaper {
-    /// Starts the task. If that cannot connect, as on a full server, it uses the pool `fallback`.
+    /// Starts the background task that terminates abandoned backends. If that cannot connect, as on
+    /// a full server, it uses the pool `fallback`.
     pub(crate) fn start(connector: &Arc<Connector>, fallback: &Arc<Pool>, runtime: &Handle) {
         let (sender, mut queue) = unbounded_channel();
         let _ = connector.reaper.queue.set(sender);
@@ -155,11 +161,12 @@ impl Reaper {
     }
 }
 
-/// The work from the first orphan until none is left.
+/// One run of the reaper, which retries terminating abandoned backends until none is left.
 struct Sweep {
     connector: Arc<Connector>,
     fallback: Weak<Pool>,
-    /// A new connection, because the idle ones have often died together with the orphan's.
+    /// The connection on which backends are terminated. It is newly opened, because the idle ones
+    /// have often died together with the orphan's.
     open: Option<Open>,
     orphans: Vec<Orphan>,
 }
@@ -206,7 +213,8 @@ impl Sweep {
         }
     }
 
-    /// Returns the names of the backends that still existed.
+    /// Makes one attempt to terminate the abandoned backends. Returns the names of those that still
+    /// existed.
     async fn terminate(&mut self) -> Result<Vec<Row>, Error> {
         let open = match self.open.take() {
             Some(open) => Ok(open),
@@ -246,7 +254,8 @@ impl Sweep {
         answer.unwrap_or_else(|_| Err(Error::timed_out(address)))
     }
 
-    /// While the server cannot be asked, callers should get its error, and not wait for a full pool.
+    /// Stops counting the abandoned backends towards the size of their pools. While the server
+    /// cannot be asked, callers should get its error, and not wait for a full pool.
     fn free_places(&mut self) {
         for orphan in &mut self.orphans {
             orphan.place = None;

@@ -13,7 +13,8 @@ const POSSIBLY_REVOKED: &str = ": the database has restarted or failed over sinc
     recovery may have revoked it. If your crashes and failovers lose no commit, call the SQL \
     function `declare_lossless` to keep cached writes through them (docs/postgres.md)";
 
-/// The statements for a call that may start a recovery.
+/// Returns SQL that calls a function of the schema with the server's timeouts disabled, because the
+/// function may start a recovery.
 ///
 /// A recovery revokes every claim that was ever made, which can take any time. The client still
 /// gives up after its timeout, but the server finishes and commits. Such calls do not pile up,
@@ -26,7 +27,8 @@ pub(crate) fn without_server_timeouts(schema: &str, function: &str) -> String {
     )
 }
 
-/// The hint for a rejected fence, if the server's message names a recovery.
+/// Returns the advice to add to the error for a rejected fence, if the server's message says that a
+/// recovery revoked it.
 ///
 /// `claim` and `guard` in sql/fences.sql raise this wording, and existing databases store it.
 pub(crate) fn hint_from(rejection: &Error) -> Option<&'static str> {
@@ -35,7 +37,8 @@ pub(crate) fn hint_from(rejection: &Error) -> Option<&'static str> {
     is_named.then_some(REVOKED)
 }
 
-/// Looks for signs of a recovery, on the connection whose guard has just failed.
+/// Returns the advice to add to the error for a rejected fence, if the database shows signs of a
+/// recovery. Uses the connection on which the fence was just rejected.
 ///
 /// A revoked claim is stored as the complement of its fence, until a later owner replaces it. After
 /// that, the only sign is that the claim was made on another server, or before a restart.

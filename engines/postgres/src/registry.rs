@@ -16,7 +16,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often brokers look at the heartbeats within one TTL. A takeover is later by one such step.
+/// How many times per TTL a broker reads the heartbeat counts of the others. A takeover can be late
+/// by one such interval.
 const LOOKS_PER_TTL: u32 = 10;
 
 const EXPIRE: &str = "end the sessions of dead brokers";
@@ -27,9 +28,10 @@ const RECOVER: &str = "recover from a failover or restore of the database";
 pub(crate) struct PostgresRegistry {
     log: Arc<PostgresLog>,
     ttl: Duration,
-    /// Guards what was seen of the leases. Never held during a call.
+    /// Guards the record of how long each lease has gone without a heartbeat. Never held during a
+    /// call.
     observer: Mutex<Observer>,
-    /// Guards the last list that was read. Never held during a call.
+    /// Guards the last member list that was read. Never held during a call.
     known: Mutex<Option<Arc<Listing>>>,
 }
 
@@ -48,7 +50,7 @@ impl PostgresRegistry {
         &self.log.link
     }
 
-    /// Lists the members. It writes nothing.
+    /// Lists the members and finds the expired leases, without ending any session.
     pub(crate) fn list(&self) -> Result<Listing, Error> {
         let sent_at = BootClock.now();
         let listing = self.fetch();
@@ -68,9 +70,12 @@ impl PostgresRegistry {
         Ok(listing)
     }
 
-    /// A read-only server refuses all heartbeats, but still lists the members. If that time counted,
-    /// the first broker to write again would end the others' sessions, and fence their cached writes.
-    /// In return, a broker that dies meanwhile keeps its session for a TTL after writes resume.
+    /// Restarts the expiry timers of all leases if `result` shows that the server is read-only.
+    ///
+    /// A read-only server refuses all heartbeats, but still lists the members. If that time
+    /// counted, the first broker to write again would end the others' sessions, and fence their
+    /// cached writes. In return, a broker that dies meanwhile keeps its session for a TTL after
+    /// writes resume.
     fn note_if_read_only<T>(&self, result: &Result<T, Error>) {
         if matches!(result, Err(error) if error.has_code(code::READ_ONLY)) {
             self.observer.lock().restart();
@@ -132,7 +137,8 @@ impl PostgresRegistry {
         self.list()
     }
 
-    /// Calls a function that appends a membership record. None if it had nothing to change.
+    /// Calls an SQL function that appends a membership record. Returns the record's position, or
+    /// `None` if there was nothing to change.
     fn change(&self, function: &str) -> Result<Option<Position>, Error> {
         let row = self.link().call(function);
         self.note_if_read_only(&row);
@@ -183,7 +189,8 @@ impl PostgresRegistry {
         self.change(&format!("resign({})", sql::number(epoch.get())))
     }
 
-    /// `how` is SQL: `null`, `'closed'` or `'expired'`.
+    /// Ends a session, and returns the position of the record, if one was written. `how` is the
+    /// cause as an SQL literal: `null`, `'closed'` or `'expired'`.
     pub(crate) fn end(&self, session: SessionToken, how: &str) -> Result<Option<Position>, Error> {
         let session = sql::number(session.get());
         self.change(&format!("leave({session}, {how}, null)"))
@@ -255,7 +262,8 @@ impl Registry for PostgresRegistry {
         let token = sql::number(session.get());
         let heartbeats = &self.link().database.heartbeats;
         heartbeats.note_renewal(token);
-        // It follows `renew`, which would turn off the durable commit that a record needs.
+        // The resignation follows `renew`, which would turn off the durable commit that a record
+        // needs.
         let resignation = heartbeats.resignation_if_starved();
         // Two renewals must fit into a lease, so this is one round trip whatever other members do.
         let renew = format!(

@@ -13,13 +13,15 @@ use std::time::Duration;
 /// earlier ones.
 const VERSION: (u64, u64) = (4, 1);
 
-/// The highest `head.version` of these schemas. A higher one is meant to lock this release out.
+/// The highest `head.version` that this release accepts. A higher one is meant to lock this release
+/// out.
 const REQUIRED_VERSION_MAX: u64 = 3;
 
 /// How often to try an upgrade that does not get its locks in time.
 const UPGRADE_ATTEMPTS: usize = 3;
 
-/// Tables and functions, written for the default schema.
+/// The SQL that creates and upgrades the tables and functions, written for the default schema
+/// `deedbook`.
 const OBJECTS: &str = concat!(
     include_str!("../sql/tables.sql"),
     include_str!("../sql/log.sql"),
@@ -28,8 +30,8 @@ const OBJECTS: &str = concat!(
 );
 
 impl Address {
-    /// The SQL that creates or upgrades the schema of this address, for a migration tool. Run it in
-    /// one transaction. Without it, the first broker does so.
+    /// Returns the SQL that creates or upgrades the schema of this address, for a migration tool.
+    /// Run it in one transaction. If you do not, the first broker to connect runs it.
     #[must_use]
     pub fn schema_sql(&self) -> String {
         let schema = &self.schema;
@@ -89,7 +91,7 @@ async fn try_open(pool: &Arc<Pool>, options: &Options) -> Result<LogId, Error> {
     }
 }
 
-/// Runs the script. Brokers that start together take turns.
+/// Runs the SQL that creates or upgrades the schema. Brokers that start together take turns.
 async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
     let schema = &pool.address().schema;
     let sql = pool.address().schema_sql();
@@ -97,7 +99,8 @@ async fn apply(pool: &Arc<Pool>) -> Result<(), Error> {
     pool.run(&script).await.map(drop)
 }
 
-/// The id of the log, and whether the schema is outdated and belongs to this role.
+/// Returns the id of the log, and whether the schema is outdated and this role may upgrade it.
+/// Returns `None` if the schema holds no log.
 async fn find(pool: &Arc<Pool>) -> Result<Option<(LogId, bool)>, Error> {
     let schema = &pool.address().schema;
     // `version` is what a broker must know. Older schemas have no column `revision`.

@@ -88,7 +88,7 @@ pub(crate) struct Sink {
     epoch: i64,
     attempt: u64,
     blocks: u64,
-    /// Whether its blocks must stay, because it was or may have been published.
+    /// Whether the snapshot's blocks must stay, because it was or may have been published.
     may_count: bool,
 }
 

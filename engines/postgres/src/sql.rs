@@ -9,7 +9,8 @@ use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 use tokio_postgres::{Config, SimpleQueryMessage, SimpleQueryRow};
 
-/// A `bigint` for a position, token, epoch or fence. Larger numbers are never issued.
+/// Converts a position, token, epoch or fence to a `bigint`, saturating. Larger numbers are never
+/// issued.
 pub(crate) fn number(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
@@ -22,7 +23,7 @@ pub(crate) fn bytes(value: &[u8]) -> String {
     format!("decode('{}', 'hex')", HEXLOWER.encode(value))
 }
 
-/// A string constant in which all but ASCII letters and digits is escaped.
+/// Returns an SQL string literal in which everything but ASCII letters and digits is escaped.
 pub(crate) fn text(value: &str) -> String {
     let mut escaped = String::new();
     for letter in value.chars() {
@@ -34,7 +35,8 @@ pub(crate) fn text(value: &str) -> String {
     format!("E'{escaped}'")
 }
 
-/// An array as a single constant, so that `pg_stat_statements` has one entry for all lengths.
+/// Formats an SQL array as a single literal, so that `pg_stat_statements` has one entry for all
+/// lengths.
 pub(crate) fn array(elements: impl Iterator<Item = impl ToString>) -> String {
     let quoted = elements.map(|element| {
         let escaped = element
@@ -46,9 +48,9 @@ pub(crate) fn array(elements: impl Iterator<Item = impl ToString>) -> String {
     text(&format!("{{{}}}", Vec::from_iter(quoted).join(",")))
 }
 
-/// The end of a query that has one row on a direct connection to `host`, and none through a pooler,
-/// whose other clients would inherit session state. Only a direct connection passes its name in the
-/// startup message.
+/// Returns the `from` and `where` clauses of a query that has one row on a direct connection to
+/// `host`, and none through a pooler, whose other clients would inherit session state. Only a
+/// direct connection passes its `application_name` in the startup message.
 pub(crate) fn if_direct(host: &Config) -> String {
     let name = text(host.get_application_name().unwrap_or_default());
     format!(
@@ -57,7 +59,8 @@ pub(crate) fn if_direct(host: &Config) -> String {
     )
 }
 
-/// The start of each call. The server ends a statement just before the client gives up.
+/// Returns the SQL settings that begin each of the engine's calls. The statement timeout is 90 % of
+/// `timeout`, so that the server ends a statement just before the client gives up.
 pub(crate) fn call_settings(timeout: Duration) -> String {
     let limit = (timeout.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
     format!(
@@ -66,18 +69,18 @@ pub(crate) fn call_settings(timeout: Duration) -> String {
     )
 }
 
-/// An expression that tries to take the lock without which no transaction expires sessions. Brokers
-/// of all releases must use the same key.
+/// Returns an expression that tries to take the lock without which no transaction expires sessions.
+/// Brokers of all releases must use the same key.
 pub(crate) fn try_lock_expiry(schema: &str) -> String {
     format!("pg_try_advisory_xact_lock(hashtextextended('{schema}', 1))")
 }
 
-/// A non-negative `bigint` that no other process picks.
+/// Returns a random number that fits a non-negative `bigint`, for use as a unique id.
 pub(crate) fn unique() -> u64 {
     RandomState::new().hash_one(()) >> 1
 }
 
-/// The rows of the last query in an answer.
+/// Returns the rows of the last query in an answer.
 pub(crate) fn rows(answer: Vec<SimpleQueryMessage>) -> Vec<Row> {
     let mut rows = Vec::new();
     for message in answer {
@@ -90,7 +93,7 @@ pub(crate) fn rows(answer: Vec<SimpleQueryMessage>) -> Vec<Row> {
     rows
 }
 
-/// A row of an answer. A column that is null or absent reads as `None`.
+/// A row of a query's result. A column that is null or absent reads as `None`.
 #[derive(Debug)]
 pub(crate) struct Row(pub(crate) SimpleQueryRow);
 

@@ -47,13 +47,14 @@ use tokio::runtime::Handle;
 #[derive(Clone, Debug)]
 pub struct FencedStore {
     pool: Arc<Pool>,
-    /// Apart from `pool`, so that claims and transactions never wait for each other's connections.
+    /// Sends the claims, on connections that are separate from `pool`, so that claims and
+    /// transactions never wait for each other's connections.
     claims: Arc<Claims>,
     ownerships: Arc<Ownerships>,
     options: Options,
 }
 
-/// Hooks that give each bundle an empty value.
+/// Hooks that give each bundle the value `T::default()`.
 struct DefaultValues<T>(PhantomData<T>);
 
 impl<T: Default + Send + Sync + 'static> AsyncHandler for DefaultValues<T> {
@@ -129,13 +130,13 @@ impl FencedStore {
         ))
     }
 
-    /// Like [`broker`](Self::broker), with a handler that keeps a `T::default()` with each bundle,
-    /// such as an empty cache. Nothing flushes that value, so store each write before you answer. A
-    /// slow request is not [reported as a loss](AsyncHandler::CACHES_WRITES).
+    /// Returns a builder like [`broker`](Self::broker), with a handler that keeps a `T::default()`
+    /// with each bundle, such as an empty cache. Nothing flushes that value, so store each write
+    /// before you answer. A slow request is not [reported as a loss](AsyncHandler::CACHES_WRITES).
     ///
     /// # Errors
     ///
-    /// As [`broker`](Self::broker).
+    /// Fails for the same reasons as [`broker`](Self::broker).
     pub async fn join<T>(&self, broker: BrokerId) -> Result<Builder<T>, Error>
     where
         T: Default + Send + Sync + 'static,
@@ -186,11 +187,12 @@ impl FencedStore {
     }
 
     /// Begins a transaction, at the database's default isolation level, that a later owner's claim
-    /// cannot overtake. Write only keys of this bundle in it. The guard costs no extra round trip.
+    /// cannot overtake. Write only keys of this bundle in it. The check of the fencing token costs
+    /// no extra round trip.
     ///
-    /// It first waits for the answers to this ownership's dropped commits. If a commit got no
-    /// answer, it waits up to 1 second for the ownership's open transactions, and then terminates
-    /// them.
+    /// The call first waits for any earlier commit of this ownership whose future was dropped. If a
+    /// commit got no answer, it waits up to 1 second for the ownership's open transactions, and
+    /// then terminates them.
     ///
     /// If the pool is busy, releases, other hooks and requests get equal shares of it while any
     /// bundle is served. A request is refused while the oldest one in its queue has waited for longer
@@ -276,8 +278,9 @@ impl FencedStore {
         }
     }
 
-    /// A connection without a guard, for migrations and for reading. It waits for the pool, and in
-    /// `release` for the server, as [`begin`](Self::begin) does.
+    /// Returns a pooled connection that checks no fencing token, for migrations and for reading.
+    /// The call waits for the pool, and in `release` for the server, as [`begin`](Self::begin)
+    /// does.
     ///
     /// # Errors
     ///
@@ -301,7 +304,8 @@ fn spawn_on(runtime: Handle) -> impl Spawn {
     move |hook| drop(runtime.spawn(hook))
 }
 
-/// The arguments of `guard` and `settle`. Quoted numbers need no cast to `bigint`.
+/// Formats the arguments of the SQL functions `guard` and `settle`. Quoted numbers need no cast to
+/// `bigint`.
 fn arguments(bundle: &BundleId, fence: Fence) -> String {
     let namespace = sql::text(bundle.namespace().as_str());
     let range = bundle.range();

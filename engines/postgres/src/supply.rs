@@ -17,21 +17,25 @@ use tokio::sync::Notify;
 /// How long an unused connection stays open, unless it is the last of its pool.
 pub(crate) const IDLE_MAX: Duration = Duration::from_secs(9);
 
-/// How long a pool makes do with its open connections after it has failed to open another.
+/// How long a pool that has open connections waits before it retries a failed attempt to open
+/// another.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// How often a waiting caller checks for a new primary, or for the end of `RETRY_AFTER`.
 const RECHECK: Duration = Duration::from_millis(250);
 
-/// What a pool is for.
+/// What a pool is used for, which decides when it opens and replaces connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Its connection is replaced only after a failure of its own, or for a new primary.
+    /// The pool for heartbeats. Its connection is replaced only after a failure of its own, or for
+    /// a new primary.
     Heartbeats,
-    /// Its calls usually take one round trip. So it opens another connection only for a caller
-    /// that has already waited for as long as connecting takes.
+    /// The pool for the log and the registry. Its calls usually take one round trip. So it opens
+    /// another connection only for a caller that has already waited for as long as connecting
+    /// takes.
     Log,
-    /// Claims or the application's statements. It grows as soon as all connections are busy.
+    /// A pool for claims or for the application's statements. It grows as soon as all connections
+    /// are busy.
     Store,
 }
 
@@ -51,21 +55,23 @@ struct State {
     /// The unused connections with the time of their last use, the most recent last.
     idle: Vec<(Arc<Open>, Tick)>,
     in_use: usize,
-    /// The generation in which each unfinished attempt to connect began.
+    /// For each attempt to connect that is in progress, the primary's generation (its count of
+    /// suspected switchovers) when the attempt began.
     attempts: Vec<u64>,
-    /// The error and the end of the last attempt, if it failed.
+    /// The error and the end time of the last attempt to connect, if it failed.
     failure: Option<(Error, Tick)>,
-    /// How long the last successful attempt took.
+    /// How long the last successful attempt to connect took.
     connect_time: Duration,
     returned_at: Tick,
 }
 
 /// The answer to a caller that wants a connection.
 pub(crate) enum Checkout {
-    /// The caller must [give it back](Supply::give_back).
+    /// A connection is available. The caller must [give it back](Supply::give_back).
     Ready(Arc<Open>),
     Failed(Error),
-    /// Ask again after a change, or after this time.
+    /// No connection is available yet. The caller should retry when [`Supply::changed`] is
+    /// notified, or after this time.
     Wait(Duration),
 }
 
@@ -166,7 +172,8 @@ impl Supply {
         }
     }
 
-    /// Ends the use of a connection. `None` if it cannot be reused.
+    /// Returns a checked-out connection to the pool. Pass `None` to free the place of one that
+    /// cannot be reused.
     pub(crate) fn give_back(&self, reusable: Option<Arc<Open>>) {
         let now = BootClock.now();
         let mut state = self.state.lock();
@@ -177,7 +184,7 @@ impl Supply {
         self.changed.notify_one();
     }
 
-    /// When a connection was last given back.
+    /// Returns when a connection was last given back.
     pub(crate) fn returned_at(&self) -> Tick {
         self.state.lock().returned_at
     }
@@ -195,24 +202,28 @@ impl Supply {
         state.in_use > 0 || state.idle.iter().any(|(open, _)| !open.client.is_closed())
     }
 
-    /// Why the last attempt to connect has failed, if no connection is open.
+    /// Returns why the last attempt to connect has failed, if no connection is open.
     pub(crate) fn why_cut_off(&self) -> Option<Error> {
         self.failure_since(Tick::ZERO).filter(|_| !self.has_open())
     }
 
-    /// Why no further connection could be opened, if an attempt has failed since `time`.
+    /// Returns why no further connection could be opened, if an attempt has failed since `time`.
     pub(crate) fn failure_since(&self, time: Tick) -> Option<Error> {
         let (error, failed_at) = self.state.lock().failure.clone()?;
         (failed_at > time).then_some(error)
     }
 
-    /// A connection is suspect after a sign of a switchover, or a cancellation on it.
+    /// Whether a connection may be reused. Except for heartbeats, it may not after a sign of a
+    /// switchover, or after a statement on it was cancelled.
     fn trusts(&self, open: &Open) -> bool {
         self.purpose == Purpose::Heartbeats || open.is_current(&self.connector.primary)
     }
 
-    /// After a failure to connect, a suspect connection is the only way to reach the server. Behind a
-    /// firewall that admits no new connection, only the answers to heartbeats show that it is up.
+    /// Makes all idle connections reusable again if connecting has failed although the server is
+    /// up.
+    ///
+    /// After a failure to connect, a suspect connection is the only way to reach the server. Behind
+    /// a firewall that admits no new connection, only the answers to heartbeats show that it is up.
     fn trust_idle_if_server_is_up(&self, state: &State, failure: &Error) {
         let primary = &self.connector.primary;
         let generation = primary.generation();
@@ -257,7 +268,8 @@ impl Supply {
     }
 }
 
-/// An entry of `State::attempts`. It is removed even if its runtime shuts down.
+/// An attempt to connect in the background. Dropping it removes its entry from `State::attempts`,
+/// even if its runtime shuts down.
 struct Attempt {
     supply: Arc<Supply>,
     generation: u64,

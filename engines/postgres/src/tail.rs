@@ -25,7 +25,8 @@ const IDLE_INTERVAL: Duration = Duration::from_millis(140);
 const PAUSE_PER_CHANGE: Duration = Duration::from_micros(10);
 const PAUSE_MAX: Duration = Duration::from_millis(8);
 
-/// A shorter pause is skipped, because the timer would round it up.
+/// The shortest pause between polls. A shorter pause is skipped, because the timer would round it
+/// up.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 
 /// A reader of the log.
@@ -41,18 +42,19 @@ pub(crate) struct PostgresTail {
     end: Option<Position>,
     /// Whether `CaughtUp` was queued after the last record.
     has_reported: bool,
-    /// The writes and notifications that a poll has covered.
+    /// The writes and notifications that were known when the last poll was sent.
     covered: Activity,
-    /// The pause for the changes of the last page.
+    /// The delay before the next poll, which gives the broker time to apply the last page of
+    /// records.
     pause: Duration,
     wrote_at: Option<Tick>,
     changed_at: Tick,
     live_at: Tick,
-    /// The error after which it cannot continue.
+    /// The permanent error that ended the reader, if any.
     failure: Option<ReadError>,
 }
 
-/// The answer to one poll.
+/// The result of one poll of the log.
 #[derive(Debug)]
 struct Page {
     asked_at: Tick,
@@ -63,12 +65,13 @@ struct Page {
 #[derive(Debug)]
 enum Records {
     Rows(Vec<Row>),
-    /// A batch of this process that directly follows the last page, so it needed no query.
+    /// A batch that this process has appended. It directly follows the last page, so it needed no
+    /// query.
     Own(Batch),
 }
 
 impl PostgresTail {
-    /// Fetches the first page.
+    /// Opens a reader at the position `from`, and fetches its first page of records.
     pub(crate) fn open(link: Link, from: Position) -> Result<Self, ReadError> {
         let now = BootClock.now();
         let mut tail = Self {
@@ -92,7 +95,7 @@ impl PostgresTail {
         }
     }
 
-    /// The time until the next poll.
+    /// Returns the time until the next poll.
     fn interval(&self) -> Duration {
         if self.end.is_none() {
             return Duration::ZERO;
@@ -174,7 +177,8 @@ impl PostgresTail {
         self.next = position.next();
     }
 
-    /// The batch was the end of the log when it was committed.
+    /// Queues a batch that this process has appended, followed by `CaughtUp`, because the batch was
+    /// the end of the log when it was committed.
     fn take_own(&mut self, batch: Batch) {
         for (position, entry) in batch.entries {
             self.push(position, Payload::Entry(entry));
@@ -218,8 +222,10 @@ impl PostgresTail {
     }
 }
 
-/// A process that has just written expects the next step of a handover, so it polls fastest, but
-/// that step needs an `append` too. Both rates decay.
+/// Returns the time until the next poll, which grows with the time since the log last changed.
+///
+/// A process that has just written expects the next step of a handover, so it polls fastest. That
+/// step takes another broker about as long as the last `append` took, which limits the speedup.
 fn poll_interval(
     since_change: Duration,
     since_write: Option<Duration>,
@@ -231,8 +237,9 @@ fn poll_interval(
     interval.clamp(Duration::from_millis(2), IDLE_INTERVAL)
 }
 
-/// Reads a page after `interval`, or as soon as there is activity beyond `known`. `end` is that of
-/// the last page: it lies beyond `from` if the server has lost the batch there.
+/// Reads a page after `interval`, or as soon as there is activity beyond `known`. `end` is the end
+/// of the log according to the last page. It lies beyond `from` if the server has lost the batch
+/// there.
 async fn poll(
     database: Arc<Database>,
     (from, end): (Position, Option<Position>),
@@ -259,7 +266,8 @@ async fn poll(
     }
 }
 
-/// The last batch of this process, if it has exactly these positions.
+/// Returns the last batch that this process has appended, if it runs exactly from `first` to
+/// `last`.
 fn own_batch(database: &Database, first: Position, last: Position) -> Option<Batch> {
     let batch = database.last_batch.lock();
     let range = (batch.entries.first()?.0, batch.entries.last()?.0);
@@ -283,7 +291,8 @@ async fn read(database: &Database, from: Position) -> Result<Vec<Row>, Error> {
     database.run(Lane::Quick, &query).await
 }
 
-/// The kinds are stored; keep them stable.
+/// Parses a membership record from a row of the log. The names of the kinds are stored, so they
+/// must not change.
 fn member_of(row: &Row) -> Option<Member> {
     let session = row.number(2).map(SessionToken::new);
     Some(match row.text(1)? {

@@ -11,8 +11,8 @@ use deedbook::registry::{self, Registration, Registry};
 use std::sync::Arc;
 
 impl PostgresCluster {
-    /// An unused log for a process that writes the membership records itself, with positions
-    /// above `after`. None if the log has been used.
+    /// Returns the log for a process that writes the membership records itself, and makes its
+    /// positions start above `after`. Returns `None` if the log has already been used.
     #[doc(hidden)]
     pub fn embedded_log(&self, after: Position) -> Result<Option<Arc<dyn MemberLog>>, Error> {
         let function = format!("begin_after({})", sql::number(after.get()));
@@ -48,8 +48,8 @@ impl PostgresCluster {
     }
 }
 
-/// The other schemas of the database that hold a cluster, in order. The catalog shows them to any
-/// role.
+/// Returns the other schemas of the database that hold a cluster, in order. The catalog shows them
+/// to any role.
 pub fn other_schemas(cluster: &PostgresCluster) -> Result<Vec<String>, Error> {
     let link = &cluster.log.link;
     let own = sql::text(link.database.schema());
@@ -66,15 +66,15 @@ pub fn other_schemas(cluster: &PostgresCluster) -> Result<Vec<String>, Error> {
 /// Why a server refuses the writes of brokers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReadOnly {
-    /// It is a standby that does not stream from a primary.
+    /// The server is a standby that does not stream from a primary.
     Standby,
-    /// Its commits wait for a synchronous standby, and none is connected.
+    /// The server's commits wait for a synchronous standby, and none is connected.
     NoSynchronousStandby,
     /// `default_transaction_read_only` is on for the server or the database.
     Setting,
 }
 
-/// Whether brokers cannot write, as far as the catalog shows it to this role.
+/// Returns why brokers cannot write, or `None` if the catalog shows this role no reason.
 ///
 /// A reader may use a standby of a healthy primary, or have a role that is itself read-only. Neither
 /// counts. Nor does a default that some role overrides, because that role may be the brokers'.

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use tokio_postgres::Client;
 
-/// A guarded transaction. It dereferences to a [`tokio_postgres::Client`], and rolls back if it is
-/// dropped before [`commit`](Self::commit).
+/// A transaction that has passed the check of its owner's fencing token. It dereferences to a
+/// [`tokio_postgres::Client`], and rolls back if it is dropped before [`commit`](Self::commit).
 ///
 /// Behind PgBouncer in transaction mode, use `query_typed` and `execute_typed`, which prepare no
 /// named statement.
@@ -27,17 +27,17 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    /// Commits. Acknowledge a write only after this has succeeded.
+    /// Commits the transaction. Acknowledge a write only after this has succeeded.
     ///
     /// If this future is dropped after its first poll, the commit continues in the background.
     /// Treat your cache as after [`Error::Unknown`].
     ///
     /// # Errors
     ///
-    /// [`Error::Refused`] if it was rolled back, also because an earlier statement failed, or if a
-    /// statement of yours has already ended it.
-    /// [`Error::Unknown`] if it may have committed: drop what you have cached of its keys, and
-    /// read them again in a new transaction. That one begins only when the outcome is final.
+    /// [`Error::Refused`] if the transaction was rolled back, also because an earlier statement
+    /// failed, or if a statement of yours has already ended it. [`Error::Unknown`] if it may have
+    /// committed: drop what you have cached of its keys, and read them again in a new transaction.
+    /// That one begins only when the outcome is final.
     pub async fn commit(self) -> Result<(), Error> {
         let mut in_flight = CommitInFlight {
             runtime: Handle::current(),
@@ -74,7 +74,8 @@ impl Deref for Transaction {
 type Call = Pin<Box<dyn Future<Output = Result<(), Error>> + Send + Sync>>;
 
 /// Moves an unfinished commit to a task when it is dropped. Without the server's answer the commit
-/// would have to be settled, which terminates the other transactions of the ownership.
+/// would have an unknown outcome, and resolving that can terminate the other transactions of the
+/// ownership.
 struct CommitInFlight {
     runtime: Handle,
     ownerships: Arc<Ownerships>,

@@ -33,7 +33,8 @@ impl Certificate {
         &self.parsed.tbs_certificate
     }
 
-    /// Fails if the extension is malformed or repeated.
+    /// Returns the certificate's extension of type `T`, if it has one. Fails if the extension is
+    /// malformed or repeated.
     pub(super) fn extension<'a, T: Decode<'a> + AssociatedOid>(&'a self) -> der::Result<Option<T>> {
         Ok(self.content().get()?.map(|(_, extension)| extension))
     }
@@ -42,7 +43,7 @@ impl Certificate {
         Ok(self.extension::<SubjectAltName>()?.unwrap_or_default().0)
     }
 
-    /// The values of one attribute of the subject.
+    /// Returns the values of one attribute of the certificate's subject.
     pub(super) fn subject(&self, attribute: ObjectIdentifier) -> impl Iterator<Item = &[u8]> {
         let all = self
             .content()
@@ -54,7 +55,8 @@ impl Certificate {
             .map(|found| found.value.value())
     }
 
-    /// As in libpq, the common name counts only if there is no alternative name of the host's kind.
+    /// Whether the certificate's common name matches `host`. As in libpq, the common name counts
+    /// only if there is no alternative name of the host's kind.
     pub(super) fn has_common_name(&self, host: &str) -> Result<bool, Refusal> {
         let is_dns = host.parse::<IpAddr>().is_err();
         let is_of_its_kind = |name: &GeneralName| match name {
@@ -76,7 +78,8 @@ impl Certificate {
         }))
     }
 
-    /// Whether its issuer name and authority key identifier fit `issuer`. This checks no signature.
+    /// Whether this certificate's issuer name and authority key identifier fit `issuer`. This
+    /// checks no signature.
     pub(super) fn names_issuer(&self, issuer: &Self) -> bool {
         if self.content().issuer != issuer.content().subject {
             return false;
@@ -94,7 +97,8 @@ impl Certificate {
             && serial.is_none_or(|serial| serial == issuer.content().serial_number)
     }
 
-    /// OpenSSL ends a path at the first such certificate, and at no other.
+    /// Whether the certificate names itself as its issuer. OpenSSL ends a path at the first such
+    /// certificate, and at no other.
     pub(super) fn is_root(&self) -> bool {
         self.names_issuer(self)
     }
@@ -126,7 +130,8 @@ impl Certificate {
             && algorithm.verify_signature(key, message, signature).is_ok()
     }
 
-    /// Refuses it unless a condition holds. `fault` completes a sentence about the certificate.
+    /// Rejects the certificate unless `holds` is true. `fault` completes a sentence about the
+    /// certificate.
     pub(super) fn require(&self, holds: bool, fault: &str) -> Result<(), Refusal> {
         if holds {
             return Ok(());
@@ -136,7 +141,8 @@ impl Certificate {
     }
 }
 
-/// A wildcard stands for the first label of a DNS name.
+/// Whether a name from a certificate matches `host`, ignoring case. A wildcard stands for the first
+/// label of a DNS name.
 fn matches_host(name: &[u8], host: &str) -> bool {
     match (name.strip_prefix(b"*."), host.split_once('.')) {
         (Some(domain), Some((_, own))) => {
@@ -147,7 +153,8 @@ fn matches_host(name: &[u8], host: &str) -> bool {
     }
 }
 
-/// The identifiers of rustls lack the tag and the length.
+/// Whether a parsed algorithm identifier equals one from rustls, which lacks the DER tag and
+/// length.
 fn is_same_algorithm(parsed: &AlgorithmIdentifierOwned, of_rustls: &[u8]) -> bool {
     parsed
         .to_der()

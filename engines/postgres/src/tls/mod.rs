@@ -54,7 +54,8 @@ pub(crate) struct Tls {
     certificate: Option<PathBuf>,
     key: Option<PathBuf>,
     crls: Option<PathBuf>,
-    /// Used whenever it exists, so that the first revocation needs no restart.
+    /// The path of `root.crl`, the default certificate revocation list. It is used whenever it
+    /// exists, so that the first revocation needs no restart.
     default_crls: Option<PathBuf>,
     versions: Vec<&'static SupportedProtocolVersion>,
     sends_name: bool,
@@ -113,7 +114,8 @@ impl Tls {
         })
     }
 
-    /// The mode of the first attempt, and of a second one if the server does not accept the first.
+    /// Returns the TLS mode of the first attempt to connect, and of a second one if the server does
+    /// not accept the first.
     pub(crate) const fn modes(&self) -> (SslMode, Option<SslMode>) {
         match self.level {
             Level::Disable => (SslMode::Disable, None),
@@ -128,7 +130,7 @@ impl Tls {
         self.level == Level::VerifyFull
     }
 
-    /// Reads the certificate files.
+    /// Builds a TLS connector from the current contents of the certificate files.
     pub(crate) fn connector(&self) -> Result<MakeRustlsConnect, Error> {
         let provider = provider();
         let verifier = Verifier {
@@ -158,7 +160,8 @@ impl Tls {
         Ok(MakeRustlsConnect::new(config))
     }
 
-    /// None if the server's certificate is not verified.
+    /// Loads the trusted certificates and the revocation lists. Returns `None` if the server's
+    /// certificate is not to be verified.
     fn trust(&self) -> Result<Option<Trust>, Error> {
         let trust = match &self.roots {
             Some(path) => Trust::private(&read_pem(path)?),
@@ -189,8 +192,8 @@ impl Tls {
     }
 }
 
-/// The provider that the application has installed, or else ring. It installs none, because the
-/// application may still want to.
+/// Returns the cryptography provider that the application has installed, or else ring. It installs
+/// none, because the application may still want to.
 #[cfg(not(deedbook_no_ring))]
 #[allow(deprecated, reason = "ring builds quickly, and is only the fallback")]
 fn provider() -> Arc<CryptoProvider> {
@@ -198,7 +201,8 @@ fn provider() -> Arc<CryptoProvider> {
     installed.unwrap_or_else(|| Arc::new(rustls::crypto::ring::default_provider()))
 }
 
-/// The provider that the application has installed, or has chosen with a feature of rustls.
+/// Returns the cryptography provider that the application has installed, or has chosen with a
+/// feature of rustls.
 #[cfg(deedbook_no_ring)]
 #[allow(deprecated, reason = "only this call applies those features")]
 fn provider() -> Arc<CryptoProvider> {

@@ -34,7 +34,8 @@ const KNOWN_EXTENSIONS: [ObjectIdentifier; 11] = [
     NETSCAPE_TYPE,
 ];
 
-/// `issuers` ends with the root, and is empty if the server's certificate is the root.
+/// Applies the checks that OpenSSL makes and webpki does not to a certification path. `issuers`
+/// ends with the root, and is empty if the server's certificate is the root.
 pub(super) fn check(
     server: &Certificate,
     issuers: &[&Certificate],
@@ -59,7 +60,8 @@ pub(super) fn check(
     Ok(())
 }
 
-/// The checks that do not depend on the position in the path.
+/// Checks what every certificate of a path must satisfy: its validity period, its critical
+/// extensions and its extended key usage.
 pub(super) fn check_any(certificate: &Certificate, now: UnixTime) -> Result<(), Refusal> {
     let content = certificate.content();
     let start = content.validity.not_before.to_unix_duration().as_secs();
@@ -107,7 +109,8 @@ fn check_issuer(issuer: &Certificate, authorities_below: usize) -> Result<(), Re
     issuer.require(is_within_limit, "allows fewer intermediates")
 }
 
-/// webpki consults only the first CRL of each issuer, and none for the root.
+/// Checks that no revocation list (CRL) revokes the certificate, and that the lists that it has
+/// issued are usable. webpki consults only the first CRL of each issuer, and none for the root.
 fn check_revocation(
     certificate: &Certificate,
     crls: &[CertificateList],
@@ -177,7 +180,8 @@ fn domains(subtrees: &[GeneralSubtree]) -> Vec<String> {
     subtrees.iter().filter_map(domain).collect()
 }
 
-/// An empty domain covers every name, and one with a leading dot only the names below it.
+/// Whether `name` lies within the `domain` of a name constraint. An empty domain covers every name,
+/// and one with a leading dot only the names below it.
 fn is_in_domain(name: &str, domain: &str) -> bool {
     name.strip_suffix(domain).is_some_and(|labels| {
         labels.is_empty() || labels.ends_with('.') || domain.is_empty() || domain.starts_with('.')

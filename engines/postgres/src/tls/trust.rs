@@ -18,14 +18,16 @@ use x509_cert::ext::pkix::NameConstraints;
 #[derive(Clone, Debug)]
 pub(super) struct Trust {
     certificates: Arc<[Certificate]>,
-    /// True for `sslrootcert`, false for the system's authorities.
+    /// Whether the certificates come from an `sslrootcert` file, rather than from the system's
+    /// trust store.
     pub(super) is_private: bool,
-    /// None if revocation is not checked.
+    /// The certificate revocation lists; `None` if revocation is not checked.
     pub(super) crls: Option<Vec<CertificateRevocationListDer<'static>>>,
 }
 
 impl Trust {
-    /// None if no certificate is usable.
+    /// Creates a trust store from the certificates in `sslrootcert`. Returns `None` if none can be
+    /// parsed.
     pub(super) fn private(certificates: &[CertificateDer<'_>]) -> Option<Self> {
         let certificates: Arc<[_]> = certificates.iter().flat_map(Certificate::parse).collect();
         (!certificates.is_empty()).then_some(Self {
@@ -35,7 +37,8 @@ impl Trust {
         })
     }
 
-    /// Loaded once, because that takes longer than a connection.
+    /// Returns the system's trust store, or `None` if it is empty. It is loaded only once, because
+    /// that takes longer than connecting.
     pub(super) fn system() -> Option<Self> {
         static SYSTEM: OnceLock<Option<Trust>> = OnceLock::new();
         let load = || {
@@ -46,7 +49,8 @@ impl Trust {
         SYSTEM.get_or_init(load).clone()
     }
 
-    /// Verifies all but the host name. `sent` is the rest of the server's chain.
+    /// Verifies the server's certificate, except for the host name. `sent` is the rest of the
+    /// server's chain.
     pub(super) fn verify(
         &self,
         server: &Certificate,
@@ -160,9 +164,9 @@ impl Trust {
         restrictions::check(server, &issuers, crls, now)
     }
 
-    /// The issuers of a certificate that webpki does not take from a server, but that the recipes
-    /// in PostgreSQL's manual produce: one of version 1, or a CA that is itself in `sslrootcert`.
-    /// They all come from `sslrootcert`, never from the server or the system.
+    /// Returns the issuers of a certificate that webpki does not take from a server, but that the
+    /// recipes in PostgreSQL's manual produce: one of version 1, or a CA that is itself in
+    /// `sslrootcert`. They all come from `sslrootcert`, never from the server or the system.
     fn exceptional_path(
         &self,
         server: &Certificate,
