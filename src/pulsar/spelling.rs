@@ -2,15 +2,18 @@
 
 use crate::ids::{self, BundleId, KeyRange, NAME_BYTES_MAX, Namespace};
 
-/// The longest text that is read: a namespace, and a range with room for odd spellings.
+/// The maximum length of a bundle name in bytes: a namespace, and a range with room for unusual
+/// spellings.
 const BUNDLE_BYTES_MAX: usize = NAME_BYTES_MAX + 45;
 
 /// How a bundle or a range was spelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Spelling {
-    /// As this library writes it.
+    /// The spelling that this library writes, with eight lower-case hexadecimal digits in each
+    /// bound.
     Canonical,
-    /// With upper-case digits, fewer or more than eight of them, or white space around it.
+    /// A spelling with upper-case digits, fewer or more than eight of them, or white space around
+    /// it.
     Other,
 }
 

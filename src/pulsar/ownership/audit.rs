@@ -53,15 +53,15 @@ impl Audit {
         }
     }
 
-    /// Sets whether the conditions on brokers are checked. Default: checked. The native rules
-    /// always check them.
+    /// Sets whether a transition must also name the right source and destination brokers. Default:
+    /// checked. The native rules always check them.
     #[must_use]
     pub fn with_brokers(mut self, brokers: BrokerTerms) -> Self {
         self.brokers = brokers;
         self
     }
 
-    /// The rules.
+    /// Returns the rule set by which this audit accepts or drops events.
     #[must_use]
     pub fn rules(&self) -> RuleSet {
         self.rules
@@ -118,7 +118,7 @@ impl Audit {
         self.row_count -= usize::from(before.is_some());
     }
 
-    /// How many bundles there are.
+    /// Returns the number of bundles that have a row, in all namespaces.
     #[must_use]
     pub fn row_count(&self) -> usize {
         self.row_count
@@ -130,7 +130,7 @@ impl Audit {
         self.rows.get(bundle.namespace())?.get(&bundle.range())
     }
 
-    /// All bundles, by namespace and range.
+    /// Returns all bundles with their rows, sorted by namespace and range.
     pub fn rows(&self) -> impl Iterator<Item = (BundleId, &AuditRow)> {
         self.rows.iter().flat_map(|(namespace, rows)| {
             let named = |range: &KeyRange| BundleId::new(namespace.clone(), *range);
@@ -138,18 +138,18 @@ impl Audit {
         })
     }
 
-    /// The namespaces, in order.
+    /// Returns the namespaces that have bundles, sorted by name.
     pub fn namespaces(&self) -> impl Iterator<Item = &Namespace> {
         self.rows.keys()
     }
 
-    /// How many bundles a namespace has.
+    /// Returns the number of bundles in a namespace.
     #[must_use]
     pub fn bundle_count(&self, namespace: &Namespace) -> usize {
         self.rows.get(namespace).map_or(0, BTreeMap::len)
     }
 
-    /// The bundles of one namespace, by range.
+    /// Returns the rows of one namespace, sorted by range.
     pub(super) fn rows_of(
         &self,
         namespace: &Namespace,
@@ -158,14 +158,15 @@ impl Audit {
         rows.map(|(range, row)| (*range, row))
     }
 
-    /// How the bundles of a namespace cover its key space.
+    /// Returns the gaps and overlaps among the bundles of a namespace.
     #[must_use]
     pub fn coverage(&self, namespace: &Namespace) -> Coverage {
         cover(self.rows_of(namespace))
     }
 
-    /// The bundles that differ in another audit: by state, by broker, or because one audit lacks
-    /// them. Versions are not compared.
+    /// Returns the bundles that differ in another audit: by state, by broker, or because one audit
+    /// lacks them. Each item has the bundle, its row here and its row in `other`. Versions are not
+    /// compared.
     pub fn differences<'a>(
         &'a self,
         other: &'a Self,

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 /// parent and children do not overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// Keys that two bundles hold.
+    /// The pairs of bundles whose key ranges overlap.
     pub overlaps: Vec<Overlap>,
     /// Keys that no bundle holds. Apache Pulsar writes the first record of a bundle when a client
     /// first looks it up, so a gap does not imply data loss.
@@ -25,7 +25,7 @@ pub struct Coverage {
 pub struct Overlap {
     /// The bundle that begins first; the narrower one if both begin at the same key.
     pub first: KeyRange,
-    /// The other bundle.
+    /// The bundle that begins later; the wider one if both begin at the same key.
     pub second: KeyRange,
 }
 

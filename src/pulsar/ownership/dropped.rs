@@ -7,27 +7,27 @@ use crate::state::{Rejection, State};
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Dropped {
-    /// It breaks the rules of Apache Pulsar; or its version is wrong, under any rules.
+    /// The event breaks the rules of Apache Pulsar, or has a wrong version under any rule set.
     #[error(transparent)]
     Refused(#[from] Violation),
-    /// The native rules reject it.
+    /// deedbook's own rules reject the event.
     #[error(transparent)]
     Rejected(#[from] Rejection),
-    /// The record has no equivalent under the native rules.
+    /// The record has no equivalent under deedbook's own rules.
     #[error(transparent)]
     NotNative(#[from] NotNative),
 }
 
-/// Why a record has no equivalent under the native rules.
+/// Why a Pulsar record has no equivalent under deedbook's own rules.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotNative {
     /// The state needs a broker, and the record names none or one with an invalid name.
     #[error("{state} needs {role}")]
     NobodyNamed {
-        /// The state.
+        /// The state of the record that lacks a broker.
         state: State,
-        /// Which broker is missing.
+        /// The role of the missing broker, as text for the error message.
         role: &'static str,
     },
     /// A split does not name its children.
@@ -39,7 +39,7 @@ pub enum NotNative {
 }
 
 impl Dropped {
-    /// A stable short name, for counters and reports.
+    /// Returns a stable short name for the reason, for counters and reports.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {

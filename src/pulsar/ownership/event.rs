@@ -9,7 +9,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// Where the metadata store has the records; the rest of the path is the bundle.
+/// The path prefix of ownership records in Pulsar's metadata store; the rest of the path is the
+/// bundle.
 const STORE_PATH: &str = "/service_unit_state/";
 
 /// An ownership event: a bundle and its new record.
@@ -17,21 +18,22 @@ const STORE_PATH: &str = "/service_unit_state/";
 /// It serializes to the form that [`read`] accepts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// The bundle.
+    /// The bundle whose record the event replaces or removes.
     pub bundle: BundleId,
     /// The new record; `None` removes the bundle.
     pub observed: Option<Observed>,
 }
 
-/// The content of an event.
+/// The content of an ownership event: the bundle's new record, the children of a split, and the
+/// time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Observed {
-    /// What the rules check.
+    /// The bundle's state, brokers and version, which the rules check.
     pub record: PulsarRecord,
     /// The children that a split names, by range, each with its future broker if it has one.
     pub children: BTreeMap<KeyRange, Option<Box<str>>>,
-    /// When the broker wrote it, by its own clock, in milliseconds since the Unix epoch; 0 if
-    /// unknown.
+    /// When the broker wrote the event, by its own clock, in milliseconds since the Unix epoch; 0
+    /// if unknown.
     pub timestamp_ms: i64,
 }
 
@@ -49,7 +51,7 @@ pub enum Note {
 }
 
 impl Note {
-    /// All notes.
+    /// All kinds of deviation that an event can have.
     pub const ALL: [Self; 4] = [
         Self::Respelt,
         Self::OldStateName,
@@ -57,7 +59,7 @@ impl Note {
         Self::NoVersion,
     ];
 
-    /// A stable short name.
+    /// Returns a stable short name for the deviation, such as `no_version`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -90,16 +92,16 @@ pub enum EventError {
     /// The value is missing; a removal has the value `null`.
     #[error("there is no `value`; a removal has the value null")]
     NoValue,
-    /// The state exists in no draft or release.
+    /// The record's state has a name that no draft or release of Apache Pulsar uses.
     #[error("there is no state {name:?}")]
     UnknownState {
-        /// Its name.
+        /// The unknown state name.
         name: String,
     },
     /// A record that is not free names no broker. Brokers never write that.
     #[error("a record in state {state} must name a broker")]
     NobodyNamed {
-        /// Its state.
+        /// The state of the record that names no broker.
         state: State,
     },
     /// A child of a split is not a key range.
@@ -147,7 +149,7 @@ struct WireRecord {
     version_id: Option<i64>,
 }
 
-/// Distinguishes a null value from a missing one.
+/// Deserializes a field that is present as `Some`, so that a null value differs from a missing one.
 fn present<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<WireRecord>>, D::Error> {
     Option::deserialize(from).map(Some)
 }

@@ -30,7 +30,8 @@ impl Exporter {
         Self::default()
     }
 
-    /// The events of an entry, or of a jump to a snapshot, in order.
+    /// Converts the row changes of one log entry, or of a jump to a snapshot, into Pulsar events,
+    /// in the order in which to publish them.
     pub fn events<'a>(&'a mut self, changes: &'a [RowChange]) -> impl Iterator<Item = Event> + 'a {
         let order = |change: &&RowChange| match [&change.before, &change.after]
             .map(|row| Row::state_of(row.as_ref()))
@@ -77,7 +78,7 @@ impl Exporter {
     }
 }
 
-/// The record that follows the last one written.
+/// Converts a deedbook record into the Pulsar record that follows `previous`.
 fn next_record(previous: Option<&PulsarRecord>, next: &Record) -> PulsarRecord {
     let own = |name: &str| Some(name.into());
     let holder = next.holder().and_then(|holder| own(holder.broker.as_str()));
@@ -103,7 +104,8 @@ fn next_record(previous: Option<&PulsarRecord>, next: &Record) -> PulsarRecord {
     complete(state, brokers, previous)
 }
 
-/// Adds the version, a broker if the record needs one, and force if the rules demand it.
+/// Builds the Pulsar record that follows `previous`. Sets its version, adds a placeholder broker if
+/// it needs one, and marks it as forced if the rules demand that.
 fn complete(
     state: State,
     (destination, source): (Option<Box<str>>, Option<Box<str>>),

@@ -28,31 +28,31 @@ pub enum ImportError {
     /// Two bundles hold the same keys, which a log does not allow.
     #[error("{namespace}/{} and {namespace}/{} hold the same keys", overlap.first, overlap.second)]
     Overlaps {
-        /// Their namespace.
+        /// The namespace of the overlapping bundles.
         namespace: Namespace,
-        /// The two bundles.
+        /// The key ranges of the two overlapping bundles.
         overlap: Overlap,
     },
-    /// A record lacks what its state needs.
+    /// A bundle's record cannot be converted, for example because it names no broker.
     #[error("{bundle}: {reason}")]
     NotNative {
-        /// The bundle.
+        /// The bundle whose record cannot be converted.
         bundle: BundleId,
-        /// What is missing.
+        /// Why the record has no equivalent in deedbook.
         reason: NotNative,
     },
     /// A namespace has more bundles than can be created at once.
     #[error("{namespace} has {count} bundles; a namespace is created with at most {PARTS_MAX}")]
     TooManyParts {
-        /// The namespace.
+        /// The namespace that has too many bundles.
         namespace: Namespace,
-        /// How many it has.
+        /// The number of bundles in the namespace.
         count: usize,
     },
 }
 
 impl Import {
-    /// Prepares the entries.
+    /// Prepares the import of the namespaces and owners that `audit` has found.
     ///
     /// # Errors
     ///
@@ -99,25 +99,25 @@ impl Import {
         Ok(import)
     }
 
-    /// How many namespaces the log will have.
+    /// Returns how many namespaces the log will have.
     #[must_use]
     pub fn namespace_count(&self) -> usize {
         self.namespaces.len()
     }
 
-    /// How many bundles the log will have.
+    /// Returns how many bundles the log will have.
     #[must_use]
     pub fn bundle_count(&self) -> usize {
         self.namespaces.values().map(BTreeMap::len).sum()
     }
 
-    /// The free bundles that fill gaps.
+    /// Returns the free bundles that the import adds for key ranges that no audited bundle covers.
     #[must_use]
     pub fn filled(&self) -> &[BundleId] {
         &self.filled
     }
 
-    /// The brokers that hold bundles. Each needs a session in the new log.
+    /// Returns the brokers that hold bundles. Each needs a session in the new log.
     #[must_use]
     pub fn holders(&self) -> BTreeSet<BrokerId> {
         let records = self.namespaces.values().flat_map(BTreeMap::values);
@@ -125,9 +125,9 @@ impl Import {
         holders.map(|holder| holder.broker.clone()).collect()
     }
 
-    /// The next entries to append, each with the broker whose session must write it, or `None` if
-    /// any session may. Append them, apply them to `table`, and call this again until it returns no
-    /// entries.
+    /// Returns the next entries to append, each with the broker whose session must write it, or
+    /// `None` if any session may. Append them, apply them to `table`, and call this again until it
+    /// returns no entries.
     ///
     /// `sessions` are those of [`Self::holders`]. A bundle whose holder has none stays assigned.
     pub fn entries(
@@ -158,14 +158,15 @@ impl Import {
     }
 }
 
-/// The bundles of a namespace by their lower bound, the widest first: parents before children.
+/// Returns the bundles of a namespace by their lower bound, the widest first: parents before
+/// children.
 fn by_width<'a>(audit: &'a Audit, namespace: &Namespace) -> Vec<(KeyRange, &'a AuditRow)> {
     let mut rows = without_stale_free_bundles(audit.rows_of(namespace));
     rows.sort_by_key(|(range, _)| (range.lower(), std::cmp::Reverse(range.upper())));
     rows
 }
 
-/// The record that a bundle should get; `None` if the new log should not have it.
+/// Returns the record that a bundle should get; `None` if the new log should not have it.
 fn target_of(
     namespace: &Namespace,
     range: KeyRange,
@@ -197,7 +198,8 @@ fn create(namespace: &Namespace, target: &BTreeMap<KeyRange, Record>, table: &Ta
     }
 }
 
-/// The next change toward the target, and its required author; `None` if any broker may write it.
+/// Returns the next change that brings a bundle closer to `target`, or `None` if none is needed or
+/// possible. It comes with the broker that must write it, which is `None` if any may.
 fn next_change_toward(
     bundle: BundleId,
     target: &Record,
@@ -224,7 +226,8 @@ fn next_change_toward(
     Some((author, change))
 }
 
-/// A target that follows Owned, with the session of the owner.
+/// Returns `target` with `owner` as its source if it is `Releasing` or `Splitting`, and otherwise
+/// `None`.
 fn after_owned(owner: &Holder, target: &Record) -> Option<Record> {
     match target {
         Record::Releasing { destination, .. } => Some(Record::Releasing {

@@ -13,13 +13,15 @@ use crate::state::rules::{By, FORCED, ORDINARY, find};
 use crate::state::{Change, Context, Phase, Record, Rejection, Row, State, resolve_change};
 use std::collections::BTreeMap;
 
-/// The session that wrote the current record.
+/// The placeholder for the session that wrote the current record. Pulsar's records have no
+/// sessions.
 pub(super) const BEFORE: SessionToken = SessionToken::new(1);
 
-/// The session of a broker that takes over.
+/// The placeholder for the newer session of a broker that takes a bundle over.
 const AFTER: SessionToken = SessionToken::new(2);
 
-/// Judges an event against the current record. `around` holds all bundles of its namespace.
+/// Checks an event against the bundle's current row, `kept`, by deedbook's own rules. `around`
+/// holds all bundles of its namespace.
 pub(super) fn judge(
     kept: Option<&AuditRow>,
     event: &Event,
@@ -91,8 +93,8 @@ pub(super) fn judge(
     Ok(())
 }
 
-/// Whether it is a transition that Apache Pulsar lacks, and an export forces: a split that is given
-/// up, a part of a merge, or a bundle that a merge or a split brings back.
+/// Whether `kept` to `next` is a transition that Apache Pulsar lacks, and an export forces: a split
+/// that is given up, a part of a merge, or a bundle that a merge or a split brings back.
 fn needs_version_2(kept: &PulsarRecord, next: &PulsarRecord, has_room: impl Fn() -> bool) -> bool {
     match (kept.state, next.state) {
         (State::Splitting, State::Owned) => kept.holder() == next.holder(),
@@ -102,7 +104,8 @@ fn needs_version_2(kept: &PulsarRecord, next: &PulsarRecord, has_room: impl Fn()
     }
 }
 
-/// A bundle is removed after its split, or free, with its namespace.
+/// Checks the removal of a bundle. Only one that was split, or a free one whose namespace is
+/// deleted, may be removed.
 fn removal(kept: Option<&AuditRow>, bundle: &BundleId) -> Result<(), Dropped> {
     let from = kept.map_or(State::Init, |kept| kept.observed.record.state);
     match from {
@@ -140,7 +143,8 @@ fn creation(event: &Event, around: &BTreeMap<KeyRange, AuditRow>) -> Result<(), 
     }
 }
 
-/// A native record names the version that it follows. Logs without versions leave all of them at 0.
+/// Checks that the version of `next` directly follows that of `kept`. Both may also be 0, as in
+/// logs without versions.
 fn check_version(kept: &PulsarRecord, next: &PulsarRecord) -> Result<(), Violation> {
     let kept = kept.version;
     let version = next.version;
@@ -153,7 +157,8 @@ fn check_version(kept: &PulsarRecord, next: &PulsarRecord) -> Result<(), Violati
     }
 }
 
-/// The broker that the transition needs as author; if any is allowed, one that the records name.
+/// Returns the broker that the transition needs as author; if any is allowed, one that the records
+/// name.
 fn author(by: By, before: &Record, after: &Record) -> Option<Holder> {
     let holder = || before.holder().cloned();
     let destination = |record: &Record| {
@@ -170,7 +175,7 @@ fn author(by: By, before: &Record, after: &Record) -> Option<Holder> {
     }
 }
 
-/// The record as a native one, if it has what its state needs.
+/// Converts a Pulsar record into a deedbook record. Fails if it lacks what its state needs.
 pub(super) fn native(
     observed: &Observed,
     range: KeyRange,
@@ -205,7 +210,7 @@ pub(super) fn native(
     })
 }
 
-/// The keys at which a split cuts, if the children partition the bundle.
+/// Returns the keys at which a split cuts, if the children partition the bundle.
 pub(super) fn cuts(observed: &Observed, range: KeyRange) -> Option<Cuts> {
     let mut next = range.lower();
     let mut cuts = Vec::new();

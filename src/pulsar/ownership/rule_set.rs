@@ -16,11 +16,11 @@ pub enum RuleSet {
     PulsarSystemTopic,
     /// The current rules of Apache Pulsar for the metadata store.
     PulsarMetadataStore,
-    /// The first rules that were released.
+    /// The first rules that Apache Pulsar released, from its design proposal PIP-192.
     Pip192,
-    /// The second draft of PIP-192.
+    /// The rules in the second draft of Apache Pulsar's design proposal PIP-192.
     Pip192SecondDraft,
-    /// The first draft of PIP-192.
+    /// The rules in the first draft of Apache Pulsar's design proposal PIP-192.
     Pip192FirstDraft,
 }
 
@@ -28,7 +28,7 @@ pub enum RuleSet {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no rule set {name:?}; the rule sets are {known}", known = RuleSet::names())]
 pub struct UnknownRuleSet {
-    /// The name.
+    /// The name that matches no rule set.
     pub name: String,
 }
 
@@ -43,7 +43,7 @@ impl RuleSet {
         Self::Pip192FirstDraft,
     ];
 
-    /// A stable short name.
+    /// Returns the rule set's stable short name, such as `pip-192`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -56,7 +56,7 @@ impl RuleSet {
         }
     }
 
-    /// The rules as data, or `None` for the native rules, which are in
+    /// Returns the rules as data, or `None` for the native rules, which are in
     /// [`state::rules`](crate::state::rules).
     #[must_use]
     pub const fn rules(self) -> Option<&'static Rules> {

@@ -74,7 +74,7 @@ fn newest_first(a: &Reading, b: &Reading) -> Ordering {
         .then_with(|| texts(&a.notes).cmp(texts(&b.notes)))
 }
 
-/// Everything that a note holds; its text for people may omit something.
+/// Returns the `Debug` text of each note, as a sort key. The `Display` text may omit details.
 fn texts(notes: &[Note]) -> impl Iterator<Item = String> {
     notes.iter().map(|note| format!("{note:?}"))
 }

@@ -6,48 +6,49 @@ use crate::ids;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It has none of the fields of a load report.
+    /// The input has none of the fields of a load report.
     #[error(
         "it has none of the fields of a load report (cpu, msgRateIn, lastStats, \
          systemResourceUsage, bundleStats, ...)"
     )]
     NoReport,
-    /// It has no bundles: the load data of Apache Pulsar's extensible load manager.
+    /// The input lists no bundles, because it is load data of Apache Pulsar's extensible load
+    /// manager.
     #[error(
         "it has no bundles, like all load data of Apache Pulsar's extensible load manager, which \
          publishes bundle load in a separate topic"
     )]
     NoBundles,
-    /// It does not name its broker.
+    /// The report does not name its broker.
     #[error("it does not name its broker: `webServiceUrl` and `name` are missing or empty")]
     NoBroker,
-    /// The name of its broker is invalid.
+    /// The broker name in the report is invalid.
     #[error("the name of its broker is invalid: {0}")]
     BadBroker(#[source] ids::Error),
-    /// More bundles than [`REPORT_BUNDLES_MAX`](super::REPORT_BUNDLES_MAX).
+    /// The report has more bundles than [`REPORT_BUNDLES_MAX`](super::REPORT_BUNDLES_MAX).
     #[error("it has {count} bundles; one report may have at most {max}")]
     TooManyBundles {
-        /// How many it has.
+        /// The number of bundles in the report.
         count: usize,
-        /// The limit.
+        /// The maximum number of bundles in one report.
         max: usize,
     },
-    /// More brokers than [`BROKERS_MAX`](super::BROKERS_MAX).
+    /// The cluster has more brokers than [`BROKERS_MAX`](super::BROKERS_MAX).
     #[error("there are more than {max} reports; a cluster may have at most {max} brokers")]
     TooManyBrokers {
-        /// The limit.
+        /// The maximum number of brokers in a cluster.
         max: usize,
     },
     /// The reports together have too many values that were ignored or repaired.
     #[error("the reports have more than {max} missing or invalid values")]
     TooManyNotes {
-        /// The limit.
+        /// The maximum number of ignored or repaired values in all reports.
         max: usize,
     },
     /// The brokers together report too many bundles.
     #[error("the brokers report more than {max} bundles together")]
     TooManyBundlesInCluster {
-        /// The limit.
+        /// The maximum number of bundles in all reports together.
         max: usize,
     },
 }

@@ -13,15 +13,15 @@ use std::collections::BTreeMap;
 /// [`read`](super::read) turns that into the same report.
 #[derive(Clone, Debug, PartialEq, PartialOrd)]
 pub struct LoadReport {
-    /// The broker.
+    /// The broker that made the report.
     pub broker: BrokerId,
     /// When the report was created, in milliseconds since the Unix epoch; 0 if unknown.
     pub updated_ms: u64,
-    /// Its resource usage.
+    /// The broker's resource usage.
     pub resources: Resources,
-    /// The messages and bytes of all its bundles together.
+    /// The messages and bytes per second of all the broker's bundles together.
     pub traffic: Traffic,
-    /// The bundles that it owns, each with its load, or `None` if the load is unknown.
+    /// The bundles that the broker owns, each with its load, or `None` if the load is unknown.
     pub bundles: BTreeMap<BundleId, Option<BundleStats>>,
 }
 
@@ -31,7 +31,7 @@ pub struct LoadReport {
 /// container.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd)]
 pub struct Resources {
-    /// Percent of one core: 800 are eight cores.
+    /// CPU usage in percent of one core: 800 means eight cores.
     pub cpu: Option<Usage>,
     /// Heap memory in MiB.
     pub memory: Option<Usage>,
@@ -70,19 +70,19 @@ impl Usage {
         (sound && made.percent().is_finite()).then_some(made)
     }
 
-    /// How much is used.
+    /// Returns the amount of the resource that is in use.
     #[must_use]
     pub const fn usage(self) -> f64 {
         self.usage
     }
 
-    /// The capacity.
+    /// Returns the capacity of the resource, in the same unit as the usage.
     #[must_use]
     pub const fn limit(self) -> f64 {
         self.limit
     }
 
-    /// The usage in percent of the limit; it can exceed 100.
+    /// Returns the usage in percent of the limit; it can exceed 100.
     #[must_use]
     pub fn percent(self) -> f64 {
         self.usage * 100.0 / self.limit
@@ -92,13 +92,13 @@ impl Usage {
 /// The load of one bundle.
 #[derive(Clone, Copy, Debug, Default, PartialEq, PartialOrd)]
 pub struct BundleStats {
-    /// Its messages and bytes.
+    /// The bundle's messages and bytes per second.
     pub traffic: Traffic,
-    /// How many topics it has.
+    /// The number of topics in the bundle.
     pub topics: u64,
-    /// How many producers are connected to them.
+    /// The number of producers connected to the bundle's topics.
     pub producers: u64,
-    /// How many consumers are connected to them.
+    /// The number of consumers connected to the bundle's topics.
     pub consumers: u64,
 }
 

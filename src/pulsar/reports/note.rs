@@ -8,18 +8,18 @@ use std::time::Duration;
 /// A value of a report that was ignored or repaired.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Note {
-    /// The broker whose report it is.
+    /// The broker whose report had the problem.
     pub broker: BrokerId,
-    /// What was wrong.
+    /// What was wrong in the report.
     pub what: Issue,
 }
 
 /// A numeric field of a report, and the bundle that it belongs to, if any.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// The name in the report; `cpu.limit` is the limit within `cpu`.
+    /// The field's name in the report; `cpu.limit` is the limit within `cpu`.
     pub name: &'static str,
-    /// The bundle that it belongs to; `None` for a field of the whole broker.
+    /// The bundle that the field belongs to; `None` for a field of the whole broker.
     pub bundle: Option<BundleId>,
 }
 
@@ -32,19 +32,19 @@ pub enum Issue {
     /// A number is missing.
     #[error("{field} is missing")]
     Missing {
-        /// Which one.
+        /// The field that is missing.
         field: Field,
     },
     /// A number is written as text; it is used anyway.
     #[error("{field} is a number written as text")]
     NumberAsText {
-        /// Which one.
+        /// The field whose number is written as text.
         field: Field,
     },
     /// A value is not a number, or is impossibly large; it counts as unknown.
     #[error("{field} is {found}, {}; ignored", invalid_number_reason(found))]
     NotANumber {
-        /// Which one.
+        /// The field with the unusable value.
         field: Field,
         /// The value in the report.
         found: String,
@@ -52,7 +52,7 @@ pub enum Issue {
     /// A number is negative; it counts as unknown.
     #[error("{field} is {found}, less than 0; ignored")]
     Negative {
-        /// Which one.
+        /// The field with the negative value.
         field: Field,
         /// The value in the report.
         found: f64,
@@ -60,13 +60,13 @@ pub enum Issue {
     /// A total of the broker is unknown; the sum over its bundles is used.
     #[error("{field} is unknown; the sum over the bundles counts")]
     Summed {
-        /// Which one.
+        /// The field whose total is unknown.
         field: Field,
     },
     /// A total of the broker is less than the sum over its bundles; the sum is used.
     #[error("{field} is {found}, less than the sum over the bundles, which counts")]
     BelowSum {
-        /// Which one.
+        /// The field whose total is too small.
         field: Field,
         /// The value in the report.
         found: f64,
@@ -74,7 +74,7 @@ pub enum Issue {
     /// A resource has no known limit; it does not count.
     #[error("the limit of {resource} is unknown; {resource} does not count")]
     UnknownLimit {
-        /// Its name in the report.
+        /// The resource's name in the report.
         resource: &'static str,
     },
     /// The report has no time; it counts as the oldest.
@@ -83,13 +83,13 @@ pub enum Issue {
     /// A field is unknown; it was ignored.
     #[error("the field {name:?} is unknown; ignored")]
     UnknownField {
-        /// Its name.
+        /// The name of the unknown field.
         name: String,
     },
-    /// More unknown fields, beyond those with a note of their own.
+    /// The report has more unknown fields than are listed individually.
     #[error("{count} more fields are unknown; ignored")]
     MoreUnknownFields {
-        /// How many.
+        /// The number of unknown fields that are not listed individually.
         count: usize,
     },
     /// The list of owned bundles is missing; bundles with load count as owned.
@@ -98,37 +98,37 @@ pub enum Issue {
     /// A bundle's name is not in the canonical spelling.
     #[error("{found:?} was read as {bundle}")]
     Respelled {
-        /// The text in the report.
+        /// The bundle name as the report spells it.
         found: String,
-        /// The bundle that it names.
+        /// The bundle that the name was read as.
         bundle: BundleId,
     },
     /// A bundle name is invalid; it was ignored.
     #[error("{found:?} ignored: {reason}")]
     BadBundle {
-        /// The text in the report.
+        /// The invalid bundle name in the report.
         found: String,
-        /// What is wrong with it.
+        /// Why the name is invalid.
         reason: ids::Error,
     },
-    /// A bundle has load twice; this load was ignored.
+    /// The report gives a bundle's load twice, and this entry was ignored.
     #[error("{bundle} has load twice; the load of {found:?} is ignored")]
     RepeatedBundle {
-        /// The text in the report.
+        /// The bundle name as the ignored entry spells it.
         found: String,
-        /// The bundle that it names.
+        /// The bundle whose load is given twice.
         bundle: BundleId,
     },
     /// A bundle has load, but the broker does not own it; it was ignored.
     #[error("{bundle} has load, but the broker no longer owns it; ignored")]
     NotOwned {
-        /// Which one.
+        /// The bundle that the broker reports load for, but does not own.
         bundle: BundleId,
     },
     /// The broker owns a bundle whose load is unknown.
     #[error("the load of {bundle} is unknown; it cannot be moved")]
     NoData {
-        /// Which one.
+        /// The bundle whose load is unknown.
         bundle: BundleId,
     },
     /// The broker has published the load of only its busiest bundles.
@@ -137,21 +137,21 @@ pub enum Issue {
          others stay where they are"
     )]
     BusiestOnly {
-        /// How many bundles it has published.
+        /// The number of bundles whose load the broker has published.
         published: usize,
-        /// How many it has.
+        /// The number of bundles that the broker owns.
         count: u64,
     },
     /// The broker has bundles, but has not published their load.
     #[error("the load of its {count} bundles is unknown; they stay where they are")]
     BundlesUnknown {
-        /// How many it has.
+        /// The number of bundles that the broker owns.
         count: u64,
     },
     /// A report with higher priority has the same bundle; it was ignored in this one.
     #[error("{bundle} is also in the report of {broker}, which counts; ignored here")]
     ClaimedBy {
-        /// Which one.
+        /// The bundle that both reports list.
         bundle: BundleId,
         /// The broker whose report counts.
         broker: BrokerId,
@@ -162,7 +162,7 @@ pub enum Issue {
         age.as_secs_f64()
     )]
     Superseded {
-        /// How much older it is than the one that counts.
+        /// How much older the ignored report is than the one that is used.
         age: Duration,
     },
     /// The report is too old; it was ignored with all its bundles.
@@ -172,15 +172,15 @@ pub enum Issue {
         max.as_secs_f64()
     )]
     Stale {
-        /// How much older it is than the newest of the cluster.
+        /// How much older the report is than the newest of the cluster.
         age: Duration,
-        /// The limit that the caller gave.
+        /// The maximum age that the caller allowed.
         max: Duration,
     },
 }
 
 impl Issue {
-    /// A stable short name, such as `not_owned`.
+    /// Returns a stable short name for the kind of issue, such as `not_owned`.
     #[must_use]
     pub const fn kind(&self) -> &'static str {
         match self {
@@ -208,7 +208,7 @@ impl Issue {
         }
     }
 
-    /// The bundle that it concerns, if any.
+    /// Returns the bundle that the issue concerns, if any.
     #[must_use]
     pub const fn bundle(&self) -> Option<&BundleId> {
         match self {
@@ -237,7 +237,8 @@ impl fmt::Display for Field {
     }
 }
 
-/// As an object with the broker, the kind, the bundle or null, and the text for people.
+/// Serializes a note as an object with the keys `broker`, `kind`, `bundle` (which may be null) and
+/// `text`.
 impl Serialize for Note {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut note = serializer.serialize_struct("Note", 4)?;
@@ -249,7 +250,7 @@ impl Serialize for Note {
     }
 }
 
-/// Why a value is unusable: if it parses as a number, it is implausibly large.
+/// Returns why a value is unusable: if it parses as a number, it is implausibly large.
 fn invalid_number_reason(found: &str) -> &'static str {
     if found.parse().is_ok_and(f64::is_finite) {
         "too large"
@@ -264,7 +265,8 @@ impl fmt::Display for Note {
     }
 }
 
-/// The text, cut after 100 characters, with a mark.
+/// Truncates a text to 100 characters. A truncated text ends with an ellipsis and its original
+/// length.
 pub(super) fn shorten(text: &str) -> String {
     const CHARACTERS_MAX: usize = 100;
     match text.char_indices().nth(CHARACTERS_MAX) {

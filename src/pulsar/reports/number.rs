@@ -7,19 +7,19 @@ use std::fmt;
 /// The raw value of a numeric field.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) enum Number {
-    /// Nothing, or null.
+    /// The field is absent or null.
     #[default]
     Missing,
     /// A finite number.
     Plain(f64),
     /// A finite number, written as text.
     Text(f64),
-    /// Anything else, such as the text `NaN`.
+    /// A value that is not a finite number, such as the text `NaN`.
     Other(String),
 }
 
 impl Number {
-    /// The number, in whichever form.
+    /// Returns the number, whether it was written as a number or as text.
     pub(super) const fn value(&self) -> Option<f64> {
         match self {
             Self::Plain(value) | Self::Text(value) => Some(*value),

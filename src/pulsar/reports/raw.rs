@@ -46,10 +46,10 @@ const UNUSED: [&str; 24] = [
 /// Prefixes of the estimates that the older form has in addition to the measured load.
 const UNUSED_PREFIXES: [&str; 2] = ["allocated", "preAllocated"];
 
-/// The fields of a report.
+/// The fields of a load report as they were written, before validation.
 #[derive(Debug, Default)]
 pub(super) struct RawReport {
-    /// How many known fields about load it has.
+    /// The number of recognized load fields in the input. With none, it is not a load report.
     pub(super) load_fields: usize,
     pub(super) name: Option<String>,
     pub(super) url: Option<String>,
@@ -74,17 +74,17 @@ pub(super) struct RawReport {
 pub(super) struct RawPublished {
     /// How many bundles the broker has.
     pub(super) bundle_count: Number,
-    /// Its smoothed usage, as a ratio.
+    /// The broker's smoothed usage; 1.0 is a fully used resource.
     pub(super) usage: Number,
-    /// Its smoothed bytes per second.
+    /// The broker's smoothed bytes per second.
     pub(super) throughput: Number,
-    /// Whether it is a message about a broker.
+    /// Whether the message has the load of a whole broker.
     pub(super) has_broker_load: bool,
-    /// Whether it is a message about bundles.
+    /// Whether the message has the load of a broker's busiest bundles.
     pub(super) has_bundle_load: bool,
 }
 
-/// A bundle in a message about bundles.
+/// One entry of `topBundlesLoadData`: a bundle's name and its load.
 #[derive(Debug, Deserialize)]
 #[serde(
     rename_all = "camelCase",
@@ -96,7 +96,8 @@ struct RawBundle {
     stats: Option<RawStats>,
 }
 
-/// The resources. One form has them at the top, the other in an object of their own.
+/// A report's resource usage, before validation. The newer format has these fields at the top
+/// level, and the older one in `systemResourceUsage`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(
     default,
@@ -112,7 +113,7 @@ pub(super) struct RawResources {
 }
 
 impl RawResources {
-    /// Takes the resources that are still missing.
+    /// Fills in the resources that are still missing from `other`.
     fn fill(&mut self, other: Self) {
         self.cpu = self.cpu.take().or(other.cpu);
         self.memory = self.memory.take().or(other.memory);
@@ -213,7 +214,8 @@ impl<'de, V: Deserialize<'de>> Deserialize<'de> for Capped<(String, V)> {
     }
 }
 
-/// What it expects, in words.
+/// Deserializes a list into a [`Capped`]. The string describes the expected input, for error
+/// messages.
 struct ListVisitor<T>(&'static str, PhantomData<T>);
 
 impl<'de, T: Deserialize<'de>> Visitor<'de> for ListVisitor<T> {

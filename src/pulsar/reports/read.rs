@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const NUMBER_MAX: f64 = 1e18;
 
 /// The share of the sum over the bundles that a total must reach. Rounding may make it smaller than
-/// the sum; a `LoadReport` has messages where its bytes belong.
+/// the sum; a total far below it is wrong, as in Pulsar's older `LoadReport`, whose throughput
+/// fields hold message rates.
 const SUM_SHARE_MIN: f64 = 0.99;
 
 /// The names of a resource, its usage and its limit.
@@ -30,7 +31,7 @@ macro_rules! fields {
 pub struct Reading {
     /// The load that the broker reports.
     pub report: LoadReport,
-    /// What was ignored or repaired.
+    /// What was ignored or repaired in the report.
     pub notes: Vec<Note>,
 }
 
@@ -67,7 +68,7 @@ pub fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Reading, ReadE
     Ok(check(raw)?)
 }
 
-/// Turns the fields of a report into a reading.
+/// Validates and repairs the raw fields of a report, with a note for each problem.
 pub(super) fn check(raw: RawReport) -> Result<Reading, Error> {
     if raw.load_fields == 0 {
         return Err(Error::NoReport);
@@ -127,7 +128,7 @@ fn is_health_check(name: &str) -> bool {
     rest.is_some_and(|rest| rest.split('/').count() == 3)
 }
 
-/// The broker's name: as given, or the host and port of one of its addresses.
+/// Returns the broker's name: as given, or the host and port of one of its addresses.
 fn broker_of(raw: &RawReport) -> Result<BrokerId, Error> {
     let given = [&raw.name, &raw.url, &raw.tls_url];
     let mut given = given.into_iter().flatten().map(|text| text.trim());
@@ -135,7 +136,7 @@ fn broker_of(raw: &RawReport) -> Result<BrokerId, Error> {
     broker_named(text)
 }
 
-/// The broker of a name or an address.
+/// Parses a broker's name, or takes it from the host and port of a URL.
 pub(super) fn broker_named(text: &str) -> Result<BrokerId, Error> {
     let address = text.split_once("://").map(|(_, rest)| rest);
     let name = address.map_or(text, |rest| rest.split('/').next().unwrap_or(rest));
@@ -146,12 +147,13 @@ pub(super) fn broker_named(text: &str) -> Result<BrokerId, Error> {
 #[derive(Default)]
 struct Checker {
     issues: Vec<Issue>,
-    /// Texts whose spelling is already in the list.
+    /// The misspelled or invalid bundle names that already have an entry in `issues`.
     spellings: BTreeSet<String>,
 }
 
 impl Checker {
-    /// The number, or none with a note.
+    /// Validates a numeric field. Returns `None`, and records an issue, if it is missing or
+    /// invalid.
     fn number(
         &mut self,
         name: &'static str,
@@ -184,12 +186,13 @@ impl Checker {
         value
     }
 
-    /// A number of the whole broker that may be missing without a note.
+    /// Validates a numeric field of the whole broker, without recording an issue if it is missing.
     fn optional(&mut self, name: &'static str, number: &Number) -> Option<f64> {
         (*number != Number::Missing).then(|| self.number(name, None, number))?
     }
 
-    /// The total of the broker, or the sum over its bundles with a note.
+    /// Returns a traffic total of the broker. If it is unknown or clearly below `sum`, the sum over
+    /// the bundles, this records an issue and returns `sum`.
     fn total(&mut self, name: &'static str, number: &Number, sum: f64) -> f64 {
         let known = self.optional(name, number);
         let field = Field { name, bundle: None };
@@ -211,7 +214,8 @@ impl Checker {
         since_1970.unwrap_or(0.0) as u64
     }
 
-    /// A resource, by its name and the names of its usage and limit.
+    /// Validates the usage and limit of a resource. `names` has the field names of the resource,
+    /// its usage and its limit, for the notes.
     fn usage(&mut self, names: [&'static str; 3], raw: Option<RawUsage>) -> Option<Usage> {
         let [resource, usage_name, limit_name] = names;
         let raw = raw.unwrap_or_default();
@@ -235,7 +239,7 @@ impl Checker {
         made
     }
 
-    /// The bundles that the broker owns, each with its load.
+    /// Returns the bundles that the broker owns, each with its load.
     fn bundles(
         &mut self,
         owned: Option<Vec<String>>,
@@ -269,8 +273,8 @@ impl Checker {
             .collect()
     }
 
-    /// The load by bundle. If a bundle comes twice, the canonical spelling counts, or else the text
-    /// that sorts first.
+    /// Validates the load of each bundle. If a bundle comes twice, the canonical spelling counts,
+    /// or else the text that sorts first.
     fn stats(&mut self, stats: Vec<(String, RawStats)>) -> BTreeMap<BundleId, Option<BundleStats>> {
         let read = |(text, raw): (String, RawStats)| {
             let (bundle, spelling) = self.bundle(&text)?;
@@ -315,7 +319,7 @@ impl Checker {
         read.ok()
     }
 
-    /// The load of a bundle; none if one of its rates is unknown.
+    /// Validates the load of a bundle. Returns `None` if one of its rates is unknown.
     fn bundle_stats(&mut self, bundle: &BundleId, raw: &RawStats) -> Option<BundleStats> {
         let mut number = |name, number| self.number(name, Some(bundle), number);
         let rate_in = number("msgRateIn", &raw.rate_in);

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 /// How many of its busiest bundles a broker publishes by default.
 const BUSIEST: usize = 10;
 
-/// The share of a broker's messages that a complete list of its bundles has at least. The two
-/// topics are not published at the same moment.
+/// The share of a broker's message rate that its published bundles must add up to for the list to
+/// count as complete. The two topics are not published at the same moment.
 const COVERED_SHARE_MIN: f64 = 0.75;
 
 /// The messages per second of a broker without clients: health checks and load data.
@@ -62,18 +62,19 @@ struct Published {
     load: Option<RawReport>,
     bundles: Option<Bundles>,
     last: Option<LoadTopic>,
-    /// From its load, or from its bundles as long as it has published no load.
+    /// The broker's messages per second: from its own load, or from that of its bundles while it
+    /// has published none.
     message_rate: f64,
 }
 
 type Bundles = Capped<(String, RawStats)>;
 
-/// Which of the two topics a message comes from.
+/// Which of the extensible load manager's two topics a message comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoadTopic {
     /// The topic with the load of brokers.
     Brokers,
-    /// The topic with the load of their busiest bundles.
+    /// The topic with the load of each broker's busiest bundles.
     Bundles,
 }
 
@@ -86,7 +87,7 @@ pub struct PublishedLoad {
     pub smoothed: BTreeMap<BrokerId, Smoothed>,
     /// Brokers that published the load of bundles, but not their own.
     pub without_load: Vec<BrokerId>,
-    /// Brokers that have bundles, but did not publish their load.
+    /// Brokers that have bundles, but did not publish the load of those bundles.
     pub without_bundles: Vec<BrokerId>,
     /// Brokers that withdrew their load: they have left, or will publish it again soon.
     pub withdrawn: Vec<BrokerId>,
@@ -134,7 +135,8 @@ impl LoadTopics {
         }
     }
 
-    /// Like [`remove`](Self::remove), for a message whose topic is known.
+    /// Withdraws what the broker `key` has published on `topic`. Use [`remove`](Self::remove) if
+    /// the topic is unknown.
     #[doc(hidden)]
     pub fn withdraw(&mut self, key: &str, topic: LoadTopic) -> Result<(), Error> {
         let broker = Self::published(&mut self.brokers, key)?;
@@ -159,7 +161,8 @@ impl LoadTopics {
         Ok(brokers.entry(broker).or_default())
     }
 
-    /// The messages per second that each broker published last, also if it has withdrawn them.
+    /// Returns the messages per second that each broker published last, also if it has withdrawn
+    /// them.
     #[doc(hidden)]
     #[must_use]
     pub fn message_rates(&self) -> BTreeMap<BrokerId, f64> {
@@ -174,7 +177,7 @@ impl LoadTopics {
         self.brokers.is_empty()
     }
 
-    /// Combines both topics.
+    /// Combines the newest messages of both topics into one load report for each broker.
     ///
     /// # Errors
     ///
@@ -278,7 +281,7 @@ impl PublishedLoad {
     }
 }
 
-/// The messages per second, in and out together.
+/// Returns the messages per second, in and out together.
 fn rate(rates: [&Number; 2]) -> f64 {
     rates.into_iter().filter_map(Number::value).sum()
 }

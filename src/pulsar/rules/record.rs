@@ -9,27 +9,27 @@ use std::fmt;
 /// missing broker and one with an empty name are different values, and neither names a broker.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct PulsarRecord {
-    /// The state, by its current name.
+    /// The bundle's state. Names from older drafts are mapped to the current ones.
     pub state: State,
     /// The broker that owns the bundle or is to own it.
     pub destination: Option<Box<str>>,
-    /// The broker that owned it before, or is releasing it.
+    /// The broker that owned the bundle before, or is releasing it.
     pub source: Option<Box<str>>,
-    /// Counts the bundle's records; wraps around after `i64::MAX`.
+    /// The record's sequence number within its bundle. It wraps around after `i64::MAX`.
     pub version: i64,
-    /// Whether it overrides the record before it.
+    /// Whether the record is forced, so that only its version is checked and not its transition.
     pub forced: bool,
 }
 
 impl PulsarRecord {
-    /// Whether a broker can write and read it: only a free bundle may name no broker.
+    /// Whether a broker can write and read this record: only a free bundle may name no broker.
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         let named = [&self.destination, &self.source];
         self.state == State::Free || named.into_iter().any(|name| !is_blank(name.as_deref()))
     }
 
-    /// The broker that serves the bundle, or still holds it.
+    /// Returns the broker that serves the bundle, or still holds it.
     #[must_use]
     pub fn holder(&self) -> Option<&str> {
         let holder = match self.state {
@@ -40,7 +40,7 @@ impl PulsarRecord {
         holder.as_deref().filter(|name| !is_blank(Some(name)))
     }
 
-    /// The broker that is to own the bundle next.
+    /// Returns the broker that is to own the bundle next.
     #[must_use]
     pub fn successor(&self) -> Option<&str> {
         let next = match self.state {
@@ -51,7 +51,7 @@ impl PulsarRecord {
     }
 }
 
-/// The state and its brokers, such as `Releasing by broker-1:8080 -> broker-2:8080`.
+/// Formats the state and its brokers, such as `Releasing by broker-1:8080 -> broker-2:8080`.
 impl fmt::Display for PulsarRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.state)?;
@@ -70,7 +70,7 @@ pub(super) fn is_blank(name: Option<&str>) -> bool {
     name.is_none_or(|name| name.trim().is_empty())
 }
 
-/// The state with this name, in any spelling of any draft or release.
+/// Returns the state with this name, in any spelling of any draft or release.
 ///
 /// `Assigned` and `Transfer_Assigned` became `Assigning`, `Released` became `Releasing`.
 #[must_use]

@@ -6,20 +6,20 @@ use std::fmt;
 /// A rule set of one design or release of Apache Pulsar.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rules {
-    /// Its display name.
+    /// The rule set's display name.
     pub name: &'static str,
     /// The state that a missing record counts as.
     pub missing: State,
-    /// What versions decide, before any other rule.
+    /// How the versions of records are checked, which happens before any other rule.
     pub versions: Versions,
     /// The transitions that are allowed.
     pub transitions: &'static [Transition],
 }
 
-/// What the versions of records decide.
+/// How a rule set checks the version numbers of records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Versions {
-    /// Nothing: versions are ignored.
+    /// Versions are ignored.
     Uncounted,
     /// An older or equal version is dropped. A version that skips some is accepted without any
     /// further check, because compaction removed the records between.
@@ -29,12 +29,12 @@ pub enum Versions {
     GapsStop,
 }
 
-/// An allowed transition.
+/// A change of a bundle's state that a rule set allows, with its conditions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Transition {
-    /// The current state.
+    /// The state of the bundle's current record.
     pub from: State,
-    /// The state that may follow.
+    /// The state of the new record.
     pub to: State,
     /// What must hold for the brokers of the new record, in the order of the checks.
     pub terms: &'static [Term],
@@ -44,21 +44,24 @@ pub struct Transition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[doc(alias = "Condition")]
 pub enum Term {
-    /// It names no destination.
+    /// The new record names no destination.
     NoDestination,
-    /// It names a destination.
+    /// The new record names a destination.
     SomeDestination,
-    /// It keeps the destination; missing and empty differ.
+    /// The new record has the same destination as the current one. A missing name differs from an
+    /// empty one.
     SameDestination,
-    /// It changes the destination.
+    /// The new record has a different destination from the current one.
     OtherDestination,
-    /// It names no source.
+    /// The new record names no source.
     NoSource,
-    /// It names a source.
+    /// The new record names a source.
     SomeSource,
-    /// It keeps the source; missing and empty differ.
+    /// The new record has the same source as the current one. A missing name differs from an empty
+    /// one.
     SameSource,
-    /// Its source is the destination of the record before. Brokers fail if that has none.
+    /// The new record's source is the current record's destination. Pulsar's own check fails if
+    /// there is no such destination.
     SourceIsOwner,
 }
 
@@ -68,17 +71,17 @@ use Term::{
     SomeSource, SourceIsOwner,
 };
 
-/// Keeps the rows below short.
+/// Creates a [`Transition`], as a shorthand for the rule tables.
 const fn allow(from: State, to: State, terms: &'static [Term]) -> Transition {
     Transition { from, to, terms }
 }
 
-/// Both brokers stay.
+/// The conditions that a new record keeps both its source and its destination.
 const UNCHANGED: &[Term] = &[SameDestination, SameSource];
 const UNCHANGED_WITH_DESTINATION: &[Term] = &[SameDestination, SameSource, SomeDestination];
 const FROM_OWNER_TO_OTHER: &[Term] = &[SomeSource, SourceIsOwner, OtherDestination];
 
-/// The current rules for records in the system topic.
+/// Apache Pulsar's current rules for records in the system topic.
 ///
 /// Any state may follow a missing record, since compaction may have dropped the middle of a
 /// transfer or a split.
@@ -105,7 +108,7 @@ pub const PULSAR_SYSTEM_TOPIC: Rules = Rules {
     ],
 };
 
-/// The current rules for records in the metadata store, which keeps every record.
+/// Apache Pulsar's current rules for records in the metadata store, which keeps every record.
 pub const PULSAR_METADATA_STORE: Rules = Rules {
     name: "Apache Pulsar, metadata store",
     missing: Init,
@@ -123,8 +126,8 @@ pub const PULSAR_METADATA_STORE: Rules = Rules {
     ],
 };
 
-/// The first rules that were released: seven states, no versions, and a transfer that assigns
-/// first and releases afterwards.
+/// The first rules that Apache Pulsar released: seven states, no versions, and a transfer that
+/// assigns first and releases afterwards.
 pub const PIP_192: Rules = Rules {
     name: "PIP-192, first form",
     missing: Init,
@@ -197,7 +200,7 @@ pub const PIP_192_FIRST_DRAFT: Rules = Rules {
 };
 
 impl Rules {
-    /// The transition between two states, if it is allowed.
+    /// Returns the transition between two states, if it is allowed.
     #[must_use]
     pub fn find(&self, from: State, to: State) -> Option<&'static Transition> {
         self.transitions
@@ -205,7 +208,7 @@ impl Rules {
             .find(|allowed| allowed.from == from && allowed.to == to)
     }
 
-    /// The table as Markdown, for the documentation.
+    /// Formats the allowed transitions as a Markdown table, for the documentation.
     #[must_use]
     pub fn to_markdown(&self) -> String {
         let mut text = String::from("| from | to | on the terms that |\n| --- | --- | --- |\n");

@@ -71,7 +71,8 @@ fn removal_is_always_accepted() {
     }
 }
 
-/// The first released rules compare only the brokers of both records there.
+/// For this transition, the first released rules require only that both records name the same
+/// brokers.
 #[test]
 fn pip_192_allows_releasing_to_owned() {
     for (destination, source) in [("a", ""), ("", "a")] {

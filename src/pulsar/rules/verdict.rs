@@ -4,13 +4,14 @@ use super::record::{PulsarRecord, is_blank};
 use super::tables::{Rules, Term, Versions};
 use crate::state::State;
 
-/// Whether the conditions on brokers are checked. Apache Pulsar has a setting for it.
+/// Whether a transition must also name the right source and destination brokers. Apache Pulsar has
+/// a setting for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum BrokerTerms {
-    /// Every condition is checked.
+    /// The source and destination of a new record must meet the conditions of its transition.
     #[default]
     Checked,
-    /// No condition is checked.
+    /// Only versions and states are checked, whichever brokers a record names.
     Unchecked,
 }
 
@@ -18,18 +19,18 @@ pub enum BrokerTerms {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
-    /// The current record has this version or a higher one.
+    /// The new record's version is not higher than that of the current record.
     #[error("version {version} is not newer than {kept}")]
     Stale {
-        /// Its version.
+        /// The version of the dropped record.
         version: i64,
         /// The version of the current record.
         kept: i64,
     },
-    /// Versions before this one are missing.
+    /// The new record skips one or more versions.
     #[error("version {version} does not follow {kept}")]
     Gap {
-        /// Its version.
+        /// The version of the dropped record.
         version: i64,
         /// The version of the current record; 0 without one.
         kept: i64,
@@ -37,7 +38,7 @@ pub enum Violation {
     /// The rules have no such transition.
     #[error("{from} cannot become {to}")]
     InvalidTransition {
-        /// The current state.
+        /// The state of the bundle's current record.
         from: State,
         /// The state of the new record.
         to: State,
@@ -45,11 +46,11 @@ pub enum Violation {
     /// The brokers of the new record violate a condition of the transition.
     #[error("{from} becomes {to} only if {term}")]
     TermBroken {
-        /// The current state.
+        /// The state of the bundle's current record.
         from: State,
         /// The state of the new record.
         to: State,
-        /// The term.
+        /// The condition that the new record violates.
         term: Term,
     },
     /// The current record is Owned without an owner. Apache Pulsar's own check fails on it.
@@ -58,7 +59,7 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// A stable short name, for counters and reports.
+    /// Returns a stable short name for the violation, for counters and reports.
     #[must_use]
     pub const fn name(&self) -> &'static str {
         match self {
@@ -79,7 +80,7 @@ impl Rules {
     ///
     /// # Errors
     ///
-    /// The [`Violation`] for which brokers drop it.
+    /// The [`Violation`] for which brokers drop the record.
     #[doc(alias = "validate")]
     pub fn judge(
         &self,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 const LOWER: &str = "acme/orders/0x00000000_0x80000000";
 const UPPER: &str = "acme/orders/0x80000000_0xffffffff";
 
-/// A report that causes no notes.
+/// Returns a report that causes no notes.
 fn plain() -> Value {
     let usage = json!({"usage": 50.0, "limit": 200.0});
     let stats = json!({
@@ -40,14 +40,14 @@ fn read_json(value: &Value) -> Reading {
     read(value).unwrap()
 }
 
-/// A bundle's load that causes no notes.
+/// Returns a bundle's load that causes no notes.
 fn stats_with_topics(topics: u64) -> Value {
     let mut stats = plain()["lastStats"][LOWER].clone();
     stats["topics"] = json!(topics);
     stats
 }
 
-/// Why a well-formed text is not a usable report.
+/// Returns why a well-formed text is not a usable report.
 fn read_error(value: &Value) -> Error {
     match read(value) {
         Err(ReadError::Report(error)) => error,
@@ -55,7 +55,7 @@ fn read_error(value: &Value) -> Error {
     }
 }
 
-/// The notes as `kind: what`, without the broker's name.
+/// Returns the notes as `kind: what`, without the broker's name.
 fn notes(reading: &Reading) -> Vec<String> {
     let say = |note: &Note| format!("{}: {}", note.what.kind(), note.what);
     reading.notes.iter().map(say).collect()
@@ -268,7 +268,7 @@ fn missing_totals_are_summed_and_a_missing_time_is_the_oldest() {
     );
 }
 
-/// A `LoadReport` has its messages where its bytes belong.
+/// Pulsar's older `LoadReport` has message rates in its throughput fields.
 #[test]
 fn total_below_the_sum_over_the_bundles_does_not_count() {
     let reading = read_json(&with(|r| r["msgThroughputIn"] = json!(20.0)));
