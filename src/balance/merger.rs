@@ -34,9 +34,9 @@ const NEGLIGIBLE_SHARE: f64 = 0.01;
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct MergeConfig {
-    /// When bundles are split; give the settings of your splitter. A bundle is small if its owner
-    /// reports at most an eighth of each limit, and if it takes at most 6.25 % of its owner's
-    /// capacity in every resource and metric. Default: the default for splits.
+    /// The limits at which bundles are split. Use the settings of your splitter. A bundle is small
+    /// if its owner reports at most an eighth of each limit, and if it takes at most 6.25 % of its
+    /// owner's capacity in every resource and metric. Default: [`split::Config::default()`].
     pub split: split::Config,
     /// How long the current leader must have seen both bundles small. Default: 25 h, so that
     /// bundles with a daily peak are not merged every night.

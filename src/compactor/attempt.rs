@@ -12,10 +12,10 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
-    /// How many entries to read, or rows to write, in one step. Default 1,024. A file log is read
-    /// in whole frames, and a long one in steps of up to 250,000 changes.
+    /// How many entries to read, or rows to write, in one step. A file log is read in whole frames,
+    /// and a long one in steps of up to 250,000 changes. Default: 1,024.
     pub step_items: usize,
-    /// The approximate size of a snapshot block, in bytes. Default [`BLOCK_BYTES`].
+    /// The approximate size of a snapshot block, in bytes. Default: [`BLOCK_BYTES`].
     pub block_bytes: usize,
 }
 

@@ -96,7 +96,8 @@ impl<T> RoutingLayer<T> {
         }
     }
 
-    /// Redirects clients to the owner with status 307, instead of forwarding their requests.
+    /// Redirects clients to the owner's URL with status 307. Clients must then be able to reach
+    /// every broker. Default: off, so the layer forwards requests.
     #[must_use]
     pub fn redirect(mut self) -> Self {
         self.redirects = true;
@@ -127,6 +128,8 @@ impl<T> RoutingLayer<T> {
     ///
     /// Avoid HTTP/2. It uses one connection for each peer, so a few slow streams can block all
     /// requests, and WebSockets have to be redirected.
+    ///
+    /// Default: an HTTP/1.1 client with pooled connections.
     #[must_use]
     pub fn client<C>(mut self, client: Client<C, Body>) -> Self
     where

@@ -128,13 +128,17 @@ impl FileLogBuilder {
         }
     }
 
-    /// Sets a fixed size for all segments, in bytes, between [`SEGMENT_BYTES_MIN`] and
-    /// [`SEGMENT_BYTES_MAX`]. A larger entry gets its own segment.
+    /// Sets a fixed size for all segments, the files that hold the entries. The size is in bytes,
+    /// between [`SEGMENT_BYTES_MIN`] and [`SEGMENT_BYTES_MAX`]. A larger entry gets its own
+    /// segment.
     ///
-    /// By default the first segment has 256 KiB, and each further one four times the size of the
-    /// previous one, up to [`SEGMENT_BYTES`]. A compaction ends a segment that has grown, and the
-    /// sizes start small again. With a fixed size it does not, so a new reader decodes up to one
-    /// segment of history. Nor does the log then leave space on the volume for a compaction.
+    /// Large segments keep more history, but the log opens more slowly, because a new reader
+    /// decodes up to one segment of history. With any fixed size, the log reserves no space on the
+    /// volume for a compaction.
+    ///
+    /// Default: 256 KiB for the first segment, and four times the previous size for each further
+    /// one, up to [`SEGMENT_BYTES`]. A compaction then ends a segment that has grown, and the sizes
+    /// start small again.
     pub fn segment_bytes(mut self, bytes: u64) -> Self {
         let full = bytes.clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX);
         self.sizes = Sizes { first: full, full };
@@ -149,7 +153,8 @@ impl FileLogBuilder {
         self
     }
 
-    /// Sets when the log acknowledges an append. Default: [`Durability::Always`].
+    /// Sets when the log syncs its writes, and so which acknowledged appends a power loss can
+    /// remove. Default: [`Durability::Always`].
     pub fn durability(mut self, durability: Durability) -> Self {
         self.durability = durability;
         self

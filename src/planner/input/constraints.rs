@@ -17,20 +17,23 @@ const SYSTEM_NAMESPACE: &str = "pulsar/system";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Constraints {
-    /// Brokers that are being drained. Strategies use them neither as a source nor as a
-    /// destination. The drain moves their bundles away, not the planner. Default: none.
+    /// Brokers that are being drained, and so get no bundles. The balancer does not empty them,
+    /// because the drain does that. `deedbook plan` shows where their bundles would go. Default:
+    /// none.
     pub drained: BTreeSet<BrokerId>,
-    /// Bundles that must not move. Default: none.
+    /// Bundles that the balancer does not move. Default: none.
     pub pinned: BTreeSet<BundleId>,
-    /// Namespaces whose bundles must not move. Here and in `allowed`, `shop/emails~job` stands for
-    /// all partitions of the job `shop/emails`. Default: `pulsar/system`.
+    /// Namespaces whose bundles the balancer does not move. Here and in `allowed`,
+    /// `shop/emails~job` stands for all partitions of the job `shop/emails`. Default:
+    /// `pulsar/system`.
     pub excluded_namespaces: BTreeSet<Namespace>,
-    /// The brokers that a namespace or a job may use. A broker that is primary for one takes no
-    /// bundles of unlisted namespaces, as in Apache Pulsar. Default: no namespace is listed.
+    /// The brokers that a namespace or a job may use. A primary broker is reserved: it takes no
+    /// bundles of unlisted namespaces, as in Apache Pulsar. Default: empty, so every namespace may
+    /// use every broker.
     pub allowed: BTreeMap<Namespace, Allowed>,
-    /// Groups of namespaces to keep apart, by group name. A bundle does not move to a broker that
-    /// has more other namespaces of the group than its owner has. New bundles are placed where
-    /// there are fewest. Default: none.
+    /// Groups of namespaces to keep on different brokers as far as possible, by group name. A
+    /// bundle does not move to a broker that has more other namespaces of the group than its owner
+    /// has. New bundles are placed where there are fewest. Default: none.
     pub anti_affinity: BTreeMap<String, BTreeSet<Namespace>>,
     /// The maximum number of topics a broker may reach by moves and placement. Default: no limit.
     pub topics_max: Option<u64>,
@@ -45,12 +48,12 @@ pub struct Constraints {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allowed {
-    /// The brokers that the namespace uses.
+    /// The brokers that the namespace normally uses. Default: none.
     pub primary: BTreeSet<BrokerId>,
-    /// Fallback brokers, which the namespace may also use while fewer than `primaries_min` primary
-    /// brokers are available.
+    /// Brokers that the namespace may also use while fewer than `primaries_min` primary brokers are
+    /// available. Default: none.
     pub secondary: BTreeSet<BrokerId>,
-    /// The secondary brokers are allowed while fewer than this many primary brokers are present and
+    /// The secondary brokers are used while fewer than this many primary brokers are present and
     /// not being drained. Default: 1.
     pub primaries_min: usize,
 }

@@ -8,14 +8,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Weights {
-    /// The weight of CPU usage. Default: 1.
+    /// The weight of CPU usage in a broker's score. Default: 1.
     pub cpu: f64,
-    /// The weight of memory outside of the heap. Default: 0, since it does not follow load: brokers
-    /// keep it for later use, so that moving bundles away need not lower it.
+    /// The weight of memory outside of the heap in a broker's score. Default: 0, because this
+    /// memory does not follow the load: brokers keep it for later use, so moving bundles away need
+    /// not lower it.
     pub direct_memory: f64,
-    /// The weight of the incoming bandwidth from producers. Default: 1.
+    /// The weight of incoming bandwidth in a broker's score. Default: 1.
     pub bandwidth_in: f64,
-    /// The weight of the outgoing bandwidth to consumers. Default: 1.
+    /// The weight of outgoing bandwidth in a broker's score. Default: 1.
     pub bandwidth_out: f64,
 }
 

@@ -20,7 +20,7 @@ const SESSIONS_STEP: f64 = 500.0;
 pub struct SmootherConfig {
     /// The weight of the history in the smoothed load. Default: 0.9.
     pub history_ratio: f64,
-    /// The weight of each resource.
+    /// The weight of each resource in the broker's load. Default: [`Weights::default()`].
     pub weights: Weights,
     /// How many of the busiest bundles to report. Default: 10.
     pub top_bundles_max: usize,

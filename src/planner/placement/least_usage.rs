@@ -17,7 +17,7 @@ pub struct UsageConfig {
     pub difference_points: f64,
     /// The weight of the history in a broker's load. Default: 0.9.
     pub history_ratio: f64,
-    /// The weight of each resource.
+    /// The weight of each resource in a broker's load. Default: [`Weights::default()`].
     pub weights: Weights,
 }
 

@@ -22,17 +22,18 @@ const CANDIDATES_PER_SIDE: usize = 32;
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct Config {
-    /// A broker sheds bundles if its score is above this multiple of the mean. Default: 1.15.
+    /// A broker sheds bundles if its load is above this multiple of the mean. Default: 1.15.
     pub upper_band: f64,
-    /// A broker receives bundles if its score is below this multiple of the mean. Default: 0.9.
+    /// A broker receives bundles if its load is below this multiple of the mean. Default: 0.9.
     pub lower_band: f64,
-    /// If the highest score reaches this multiple of the mean, the least loaded broker receives
-    /// bundles even if it is above `lower_band`. Default: 1.3.
+    /// If the hottest broker reaches this multiple of the mean load, the coldest one receives
+    /// bundles even if it is not below `lower_band`. Default: 1.3.
     pub severe_ratio: f64,
-    /// The share of all bundles that moves in a round at most, rounded up. Default: 0.01.
+    /// The largest fraction of all bundles that moves in one round. The resulting number of moves
+    /// is rounded up. Default: 0.01.
     pub moves_ratio_max: f64,
-    /// How long a bundle must stay after a move. This overrides the balancer's setting. Default: 60
-    /// s.
+    /// How long a bundle stays in place after a move. This replaces the balancer's cool-down.
+    /// Default: 60 s.
     #[serde(with = "seconds")]
     pub cool_down: Duration,
     /// The time constant with which loads are smoothed. Default: 60 s.

@@ -27,16 +27,17 @@ pub type Selector = BTreeMap<String, BTreeSet<String>>;
 #[must_use]
 #[doc(alias = "PlacementRules")]
 pub struct Places {
-    /// The only brokers that may have the namespace's bundles. Default: all.
+    /// The labels that a broker must have to get the namespace's bundles. Default: empty, which
+    /// allows every broker.
     pub require: Selector,
-    /// The brokers that should have the namespace's bundles, such as those in the zone of its
-    /// clients. Default: all.
+    /// The labels of the brokers that should get the namespace's bundles, such as the zone of its
+    /// clients. Default: empty, so no broker is preferred to another.
     pub prefer: Selector,
-    /// A label, such as `zone`, over whose values the namespace's bundles are spread evenly.
-    /// Brokers without the label count as one more value. Default: none.
+    /// A label, such as `zone`, whose values should each have equally many of the namespace's
+    /// bundles. Brokers without the label count as one more value. Default: none.
     pub spread: Option<String>,
-    /// The largest allowed difference in bundle count between two values of the `spread` label.
-    /// Default: 1.
+    /// The largest allowed difference between the bundle counts of two values of the `spread`
+    /// label. Default: 1.
     pub skew_max: usize,
     /// Whether `spread` holds even if it overloads a broker. Default: `false`, which relaxes the
     /// rule when a broker reaches [`limit_points`](super::Config::limit_points) while other brokers
