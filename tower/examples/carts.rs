@@ -22,7 +22,7 @@ impl AsyncHandler for Hooks {
     }
 }
 
-/// Runs only on the broker that owns the cart.
+/// Adds an item to a cart. This handler runs only on the broker that owns the cart.
 async fn add(carts: Extension<Served<Carts>>, user: Extension<Topic>, item: String) -> String {
     let mut carts = carts.lock().await;
     let cart = carts.entry(user.0).or_default();

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// The lock lets several brokers start at once.
+/// Creates the table. The advisory lock lets several brokers start at once.
 const CREATE: &str = "
     select pg_advisory_xact_lock(hashtext('postbox'));
     create table if not exists postbox (id bigserial, topic text, body text)";
@@ -36,7 +36,7 @@ async fn append(app: &App, served: &Served, topic: &str, body: &str) -> Result<S
     Ok(format!("{} now has {messages:?}\n", app.address))
 }
 
-/// Runs only on the broker that owns the topic.
+/// Handles a request to publish. It runs only on the broker that owns the topic.
 async fn publish(
     State(app): State<App>,
     Extension(served): Extension<Served>,

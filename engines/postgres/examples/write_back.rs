@@ -12,7 +12,7 @@ use tokio::{runtime::Handle, time::sleep};
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The lock lets several processes start at once.
+/// Creates the table. The advisory lock lets several processes start at once.
 const CREATE: &str = "select pg_advisory_xact_lock(1);
     create table if not exists visits (page text primary key, count bigint)";
 const LOAD: &str = "select page, count from visits";
@@ -25,9 +25,9 @@ struct Cache {
 }
 
 struct Visits {
-    /// Never held across an `.await`, so requests and flushes do not wait for each other's queries.
+    /// The cached totals. This lock is never held across an `.await`, so no request waits for a query.
     cache: Mutex<Cache>,
-    /// Held until the commit, so that a flush on a timer cannot overwrite a later one.
+    /// A flush holds this lock until its commit, so that it cannot overwrite a later flush.
     flushing: tokio::sync::Mutex<()>,
 }
 
