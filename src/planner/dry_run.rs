@@ -98,7 +98,8 @@ impl DryRun {
         self
     }
 
-    /// Returns the findings of the last round.
+    /// Returns what the last round found besides its plan, such as scores by metric; `None` if the
+    /// strategy reports no findings.
     #[must_use]
     pub fn findings(&self) -> Option<&Findings> {
         self.findings.as_ref()

@@ -1,8 +1,8 @@
 //! A watch on the log that must keep proving that it is current.
 //!
 //! A server reports the progress of a watch from its own state, even if it has stopped applying
-//! changes. So a linearizable read regularly finds the revision of the cluster, and the watch has to
-//! reach it.
+//! changes. So a linearizable read regularly finds the revision of the cluster, and the watch has
+//! to reach it.
 
 use crate::connection::Connection;
 use crate::fault::Fault;

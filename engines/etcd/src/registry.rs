@@ -383,8 +383,8 @@ impl EtcdRegistry {
         self.list_after_turn(|found| self.turn(found)).await
     }
 
-    /// Lists the members once all expiries are recorded. Records them itself if one of them is still
-    /// missing from the log after `turn`.
+    /// Lists the members once all expiries are recorded. Records them itself if one of them is
+    /// still missing from the log after `turn`.
     async fn list_after_turn(
         &self,
         turn: impl Fn(&MemberKeys) -> Duration,

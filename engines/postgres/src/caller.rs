@@ -28,7 +28,8 @@ pub(crate) struct Caller<'a, T> {
 impl<'a, T> Caller<'a, T> {
     pub(crate) fn identify(served: Option<&'a Served<T>>) -> Self {
         let ownership = served.map(Ownership);
-        // The ownership also identifies the tasks that `release` spawns, and a job's last checkpoint.
+        // The ownership also identifies the tasks that `release` spawns, and a job's last
+        // checkpoint.
         let kind = if is_in_release() || ownership.as_ref().is_some_and(Ownership::is_released) {
             CallerKind::Release
         } else if ownership.as_ref().is_some_and(Ownership::has_ended) {

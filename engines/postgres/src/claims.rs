@@ -145,7 +145,8 @@ impl Claims {
         if self.may_need_recovery.load(Ordering::Relaxed) {
             let resume = without_server_timeouts(self.schema(), "resume_for_claim()");
             match connection.run(&resume).await {
-                // Schemas before version 4 lack the function, and a role may lack the right to use it.
+                // Schemas before version 4 lack the function, and a role may lack the right to use
+                // it.
                 Err(error) if matches!(error.code(), Some(code::NO_FUNCTION | code::DENIED)) => {}
                 resumed => drop(resumed?),
             }

@@ -5,11 +5,12 @@
 //!
 //! Heartbeats come first. A lease counts from the moment at which its renewal is requested, so two
 //! renewals must fit into it, with the calls between them. Another call therefore waits until the
-//! lease has time for it and for the next heartbeat. If a round trip takes about a third of the TTL,
-//! that time never comes. A leader then resigns with a heartbeat, or it would stop all takeovers.
+//! lease has time for it and for the next heartbeat. If a round trip takes about a third of the
+//! TTL, that time never comes. A leader then resigns with a heartbeat, or it would stop all
+//! takeovers.
 //!
-//! The time is estimated from the last heartbeat, of whichever session. A call that takes much longer
-//! can still outlast the lease.
+//! The time is estimated from the last heartbeat, of whichever session. A call that takes much
+//! longer can still outlast the lease.
 
 use crate::connection::Connection;
 use crate::connector::Connector;
@@ -177,9 +178,9 @@ impl Heartbeats {
     /// not end the session.
     ///
     /// A stalled commit holds the lock of `head`, so later writes fail there and let the heartbeats
-    /// pass. If this is the commit that stalls, it also holds the lock that an expiry needs. No expiry
-    /// then queues behind it, which would be ahead of the next heartbeat. The write also changes the
-    /// heartbeat count, so that the others measure a new TTL from the end of the stall.
+    /// pass. If this is the commit that stalls, it also holds the lock that an expiry needs. No
+    /// expiry then queues behind it, which would be ahead of the next heartbeat. The write also
+    /// changes the heartbeat count, so that the others measure a new TTL from the end of the stall.
     pub(crate) async fn write_for_log(&self, statements: &str) -> Result<Vec<Row>, Error> {
         let schema = &self.pool.address().schema;
         let limit = (self.ttl / LOCK_WAITS_PER_TTL)

@@ -123,7 +123,8 @@ impl Listing {
                 "recovering" => {
                     let ttl = ttl.max(own_ttl);
                     // The first session after the recovery gets this token, and has no heartbeats
-                    // yet. With an equal count it would inherit this lease's age, and expire at once.
+                    // yet. With an equal count it would inherit this lease's age, and expire at
+                    // once.
                     let beats = u64::MAX;
                     listing.recovery = Some(Lease { token, beats, ttl });
                 }

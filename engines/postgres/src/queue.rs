@@ -52,12 +52,13 @@ pub(crate) enum Priority {
 /// begins a fenced transaction for a bundle.
 ///
 /// A free place goes to the priority that holds the fewest, so a backlog of hooks cannot starve
-/// requests, nor the reverse. Within a priority, guarded and unguarded callers take turns, so that a
-/// backlog of reads does not delay writes. Otherwise callers are admitted in order of arrival.
+/// requests, nor the reverse. Within a priority, guarded and unguarded callers take turns, so that
+/// a backlog of reads does not delay writes. Otherwise callers are admitted in order of arrival.
 ///
 /// A priority whose oldest caller has waited for the timeout is overloaded, and yields to releases.
-/// Its answers are late either way, whereas a flush that misses the deadline of `close` loses writes.
-/// Once no bundle is served, requests that cannot belong to one yield too, except for one place.
+/// Its answers are late either way, whereas a flush that misses the deadline of `close` loses
+/// writes. Once no bundle is served, requests that cannot belong to one yield too, except for one
+/// place.
 pub(crate) struct Queue {
     size: usize,
     /// Guards who waits and who is admitted. Never held during a call.
@@ -75,7 +76,8 @@ struct State {
     shares: BTreeMap<Priority, Share>,
     /// The ownerships that requests can hold, and whose `release` has not joined the queue yet.
     expected_flushes: BTreeSet<(Fence, BundleId)>,
-    /// The ticket number of the expected flush that joined last, or 0. `None` until an ownership ends.
+    /// The ticket number of the expected flush that joined last, or 0. `None` until an ownership
+    /// ends.
     last_flush: Option<u64>,
 }
 
@@ -141,16 +143,17 @@ impl Queue {
         ExpectedFlush { queue, guard }
     }
 
-    /// Whether the oldest guarded or unguarded request has waited for the timeout. The two kinds take
-    /// turns, so a backlog of one is no reason to refuse the other.
+    /// Whether the oldest guarded or unguarded request has waited for the timeout. The two kinds
+    /// take turns, so a backlog of one is no reason to refuse the other.
     pub(crate) fn is_overloaded(&self, is_guarded: bool) -> bool {
         let state = self.state.lock();
         let requests = state.shares.get(&Priority::Request);
         requests.is_some_and(|share| state.is_overloaded(share, is_guarded))
     }
 
-    /// Waits until the queued transactions of an ownership are admitted, or the oldest has waited for
-    /// `age_max`. They may hold acknowledged writes, so only a lasting backlog is refused for a flush.
+    /// Waits until the queued transactions of an ownership are admitted, or the oldest has waited
+    /// for `age_max`. They may hold acknowledged writes, so only a lasting backlog is refused for a
+    /// flush.
     pub(crate) async fn wait_for_backlog(&self, guard: &(Fence, BundleId), age_max: Duration) {
         while let Some((since, has_left)) = self.watch_backlog(guard) {
             let left = age_max.saturating_sub(BootClock.now().since(since));

@@ -100,8 +100,9 @@ pub(crate) struct Reaper {
     /// The queue of the backends that the background task should terminate. Each orphan has cost a
     /// login, so the queue cannot grow during an outage.
     queue: OnceLock<UnboundedSender<Orphan>>,
-    /// Guards the backends of the connections that were closed last. No close is ever confirmed, and
-    /// a TCP proxy answers the server's probes. So each sweep also ends those that are still idle.
+    /// Guards the backends of the connections that were closed last. No close is ever confirmed,
+    /// and a TCP proxy answers the server's probes. So each sweep also ends those that are still
+    /// idle.
     closed: Mutex<VecDeque<Backend>>,
 }
 
@@ -141,7 +142,8 @@ impl Reaper {
         }
     }
 
-    /// Terminates a backend. Returns true once it is gone, or false if the server does not allow that.
+    /// Terminates a backend. Returns true once it is gone, or false if the server does not allow
+    /// that.
     pub(crate) async fn terminate(&self, backend: Backend, is_findable: bool) -> bool {
         let (on_gone, gone) = oneshot::channel();
         self.add(Orphan {
@@ -219,7 +221,8 @@ impl Sweep {
         let open = match self.open.take() {
             Some(open) => Ok(open),
             None => {
-                // In a task of its own, a panic in the application's `password_from` fails one round.
+                // In a task of its own, a panic in the application's `password_from` fails one
+                // round.
                 let connector = Arc::clone(&self.connector);
                 let attempt = tokio::spawn(async move { connector.connect().await });
                 attempt.await.unwrap_or(Err(Abandoned.into()))

@@ -293,7 +293,8 @@ impl Registry for PostgresRegistry {
     }
 
     fn drain(&self, session: SessionToken) -> Result<(), registry::Error> {
-        // A leaving broker asks several times, and each record would make all brokers list the members.
+        // A leaving broker asks several times, and each record would make all brokers list the
+        // members.
         let schema = self.link().database.schema();
         let token = sql::number(session.get());
         let drain = format!(

@@ -24,9 +24,9 @@ use tokio::runtime::Handle;
 /// A connection pool for your own tables, on which a stale owner cannot commit. Cheap to clone.
 ///
 /// Start a [`broker`](Self::broker), which claims its bundles by itself, and write through
-/// [`begin`](Self::begin). If the cluster is on another engine, [`claim`](Self::claim) each bundle in
-/// `acquire` before reading it. To use another pool or language, call the SQL functions `claim` and
-/// `guard` directly (`docs/fencing-recipes.md`).
+/// [`begin`](Self::begin). If the cluster is on another engine, [`claim`](Self::claim) each bundle
+/// in `acquire` before reading it. To use another pool or language, call the SQL functions `claim`
+/// and `guard` directly (`docs/fencing-recipes.md`).
 ///
 /// # Examples
 ///
@@ -87,7 +87,8 @@ impl FencedStore {
                 "the engine's address must lead to the same database and schema",
             ));
         }
-        // The application's runtime may be idle, and its pool full of calls that wait for an orphan.
+        // The application's runtime may be idle, and its pool full of calls that wait for an
+        // orphan.
         Reaper::start(&connector, &claims.pool, &claims.thread.handle);
         Ok(Self {
             ownerships: pool.connector.primary.ownerships(log),
@@ -157,8 +158,8 @@ impl FencedStore {
     /// [`Error::Fenced`] if a later owner has claimed any of the keys, or if the server may have
     /// lost commits since this fence first claimed them. Other errors if the call fails.
     pub async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
-        // The broker has just claimed for the calling hook. Repeated claims are not batched, so they
-        // would slow a takeover down.
+        // The broker has just claimed for the calling hook. Repeated claims are not batched, so
+        // they would slow a takeover down.
         if self.ownerships.is_acquiring(bundle, fence) {
             return Ok(());
         }
@@ -195,13 +196,15 @@ impl FencedStore {
     /// then terminates them.
     ///
     /// If the pool is busy, releases, other hooks and requests get equal shares of it while any
-    /// bundle is served. A request is refused while the oldest one in its queue has waited for longer
-    /// than [`Options::timeout`], and releases then go first. Once queued, a request gives up if no
-    /// connection is returned for that long, or if the `release` of its bundle overtakes it.
+    /// bundle is served. A request is refused while the oldest one in its queue has waited for
+    /// longer than [`Options::timeout`], and releases then go first. Once queued, a request gives
+    /// up if no connection is returned for that long, or if the `release` of its bundle overtakes
+    /// it.
     ///
-    /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that is
-    /// stuck or a server that is absent. It cannot repeat your statements, so a
-    /// [`release`](AsyncHandler::release) should repeat its flush after any error but [`Error::Fenced`].
+    /// If the ownership has ended, as in `release`, the call waits up to a minute for a pool that
+    /// is stuck or a server that is absent. It cannot repeat your statements, so a
+    /// [`release`](AsyncHandler::release) should repeat its flush after any error but
+    /// [`Error::Fenced`].
     ///
     /// # Errors
     ///

@@ -141,8 +141,8 @@ impl Supply {
         }
     }
 
-    /// Adds a connection, for a caller that then closes its own. Another pool's login is not enough,
-    /// because it may have taken the server's last slot.
+    /// Adds a connection, for a caller that then closes its own. Another pool's login is not
+    /// enough, because it may have taken the server's last slot.
     pub(crate) async fn open_replacement(&self) {
         loop {
             if let Ok(open) = self.connector.connect().await {

@@ -76,11 +76,12 @@ pub enum ReadOnly {
 
 /// Returns why brokers cannot write, or `None` if the catalog shows this role no reason.
 ///
-/// A reader may use a standby of a healthy primary, or have a role that is itself read-only. Neither
-/// counts. Nor does a default that some role overrides, because that role may be the brokers'.
+/// A reader may use a standby of a healthy primary, or have a role that is itself read-only.
+/// Neither counts. Nor does a default that some role overrides, because that role may be the
+/// brokers'.
 pub fn read_only(cluster: &PostgresCluster) -> Result<Option<ReadOnly>, Error> {
-    // `sync_state` is null for a role that may not see it. `pg_settings` has a database's setting as
-    // it was when this connection was opened.
+    // `sync_state` is null for a role that may not see it. `pg_settings` has a database's setting
+    // as it was when this connection was opened.
     let query = "select pg_is_in_recovery() and not exists (select from pg_stat_wal_receiver), \
          not pg_is_in_recovery() and current_setting('synchronous_standby_names') <> '' \
              and not exists ( \

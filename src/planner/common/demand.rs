@@ -47,8 +47,8 @@ impl Demand {
         }
     }
 
-    /// Returns the maximum traffic of one more bundle, per second; negative infinity if no more is
-    /// wanted.
+    /// Returns the most traffic per second that one more bundle may have, after `count` bundles
+    /// with the traffic in `given`. Returns negative infinity if the broker has shed enough.
     pub(crate) fn room(&self, given: &Amount, count: usize) -> f64 {
         if given.reached >= self.enough || count >= self.bundles_max {
             f64::NEG_INFINITY

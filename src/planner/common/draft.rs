@@ -11,7 +11,7 @@ use crate::planner::{
 };
 use std::collections::BTreeSet;
 
-/// A plan under construction.
+/// A plan under construction, with the reports and the checks that each new move needs.
 #[derive(Debug)]
 pub(crate) struct Draft<'a> {
     pub(crate) load: &'a ClusterLoad,

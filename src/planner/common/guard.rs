@@ -257,7 +257,7 @@ impl<'a> Guard<'a> {
         self.moving.contains_key(bundle)
     }
 
-    /// Records a move to a destination.
+    /// Records an accepted move, so that later checks take it into account.
     pub(crate) fn record_move(
         &mut self,
         movable: &MovableBundle<'a>,
@@ -294,7 +294,7 @@ impl<'a> Guard<'a> {
         self.moving.insert(bundle, ());
     }
 
-    /// Undoes the record of a move.
+    /// Reverts [`record_move`](Self::record_move) for a move that is dropped from the plan.
     pub(crate) fn undo(
         &mut self,
         movable: &MovableBundle<'a>,

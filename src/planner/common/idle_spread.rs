@@ -102,7 +102,8 @@ impl<'a> IdleSpread<'a> {
         Ok(())
     }
 
-    /// Records that a bundle leaves the broker that has reported it, or returns to it.
+    /// Updates both brokers' totals for a move, or for its undoing. Does nothing if the bundle is
+    /// not idle.
     pub(in crate::planner) fn record_move(
         &mut self,
         bundle: &BundleId,

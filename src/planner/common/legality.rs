@@ -183,7 +183,7 @@ impl<'a> Legality<'a> {
         counts.map_or(0, |counts| self.rules.count_in_group(namespace, counts))
     }
 
-    /// Records a planned move.
+    /// Updates both brokers' counts of topics and anti-affinity bundles for a planned move.
     pub(crate) fn record_move(&mut self, proposed: ProposedMove<'a>) {
         let namespace = proposed.bundle.namespace();
         if !self.rules.is_counted(namespace) {

@@ -1,5 +1,5 @@
-//! Lets a strategy that plans by resource usage and traffic balance a single number: a metric of the
-//! application, or the CPU time that brokers measure by bundle.
+//! Lets a strategy that plans by resource usage and traffic balance a single number: a metric of
+//! the application, or the CPU time that brokers measure by bundle.
 //!
 //! The number replaces both: it scores the brokers, and it sizes the bundles.
 

@@ -173,8 +173,8 @@ impl<'a> Rebalancer<'a> {
         participants
     }
 
-    /// Sheds from a triggered broker, if its demand is worth a move. Returns the traffic shed, per
-    /// second.
+    /// Records why a broker should shed, and plans its moves if `demand` reaches its minimum.
+    /// Returns the traffic shed, per second.
     pub(crate) fn relieve(
         &mut self,
         participant: &Participant<'a>,

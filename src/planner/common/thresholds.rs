@@ -14,8 +14,8 @@ const MARGIN: f64 = 5.0;
 /// Returns the factor, at most 1, for the thresholds of a broker with a score of `points`. `level`
 /// is the score that all brokers would have under even load.
 ///
-/// A low level counts only if the coldest broker `lacks_work`, by its traffic or metric. Under light
-/// load, other programs can make most of a score. Evening that out would empty a broker, and
+/// A low level counts only if the coldest broker `lacks_work`, by its traffic or metric. Under
+/// light load, other programs can make most of a score. Evening that out would empty a broker, and
 /// overload the others when the load returns.
 pub(crate) fn scale(points: f64, level: f64, lacks_work: bool) -> f64 {
     let mut range = FULL_RANGE;

@@ -14,7 +14,8 @@ pub(crate) struct UnreportedMoves {
     moves: Vec<Unreported>,
 }
 
-/// Bundles that should move from one broker to another.
+/// The planned moves between two brokers that the reports do not show yet, and the rounds left to
+/// wait for them.
 #[derive(Clone, Debug)]
 struct Unreported {
     from: BrokerId,

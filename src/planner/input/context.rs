@@ -32,8 +32,8 @@ pub struct Context {
     /// The brokers that cannot take bundles. The balancer and dry runs keep moves away from them,
     /// so a strategy need not look at this.
     pub avoided: BTreeMap<BrokerId, Avoided>,
-    /// The [noise](crate::planner::Shedder::noise) that the leader has measured, for a dry run that
-    /// has only one set of reports.
+    /// The [noise](crate::planner::Shedder::noise) that the leader has measured, in points, for a
+    /// dry run that has only one set of reports.
     #[doc(hidden)]
     pub noise: f64,
     /// Whether a move may raise the sum of the squared scores if it narrows the gap between its two

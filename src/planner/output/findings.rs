@@ -5,11 +5,12 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The findings of a strategy's last round.
+/// What a strategy's last round found besides its plan: scores by metric, headroom for failures,
+/// and violated placement rules.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 #[non_exhaustive]
 pub struct Findings {
-    /// The reported points of each broker, by the name of the resource or metric.
+    /// The reported score of each broker, in points, by the name of the resource or metric.
     pub scores: BTreeMap<BrokerId, BTreeMap<String, f64>>,
     /// The worst case after the planned moves, for each kind of failure that the cluster should
     /// survive, such as the loss of a broker or a zone.

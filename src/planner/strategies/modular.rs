@@ -342,7 +342,8 @@ impl<'a> Review<'a> {
     }
 }
 
-/// Records that chosen bundles stay, and takes their traffic out of what was shed.
+/// Records in `plan` why the bundles that the leader has skipped stay, and subtracts their traffic
+/// from the amounts shed.
 fn record_skipped(plan: &mut Plan, skipped: Vec<(Unload, KeepReason)>) {
     let mut shedding = BTreeSet::new();
     shedding.extend(plan.departures().map(|(_, from, _)| from.clone()));

@@ -30,7 +30,8 @@ macro_rules! with_settings {
 /// Generates everything that strategies with two modes have in common, [`Shedder`] included.
 ///
 /// The strategy itself provides `decide_safely`, which plans moves with destinations, and
-/// `decide_like_reference`, which sheds without destinations. The second argument gives its `Scoring`.
+/// `decide_like_reference`, which sheds without destinations. The second argument gives its
+/// `Scoring`.
 ///
 /// [`Shedder`]: crate::planner::Shedder
 macro_rules! two_modes {

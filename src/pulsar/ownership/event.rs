@@ -42,7 +42,7 @@ pub struct Observed {
 pub enum Note {
     /// The bundle's range has another spelling: upper-case digits, or not eight of them.
     Respelt,
-    /// The state has its name from an old draft.
+    /// The event uses a state name from an old draft, such as `Assigned` for `Assigning`.
     OldStateName,
     /// The destination is in the old field `broker`.
     OldFieldName,

@@ -104,8 +104,8 @@ fn needs_version_2(kept: &PulsarRecord, next: &PulsarRecord, has_room: impl Fn()
     }
 }
 
-/// Checks the removal of a bundle. Only one that was split, or a free one whose namespace is
-/// deleted, may be removed.
+/// Checks the removal of a bundle, which must be `Deleted`, as after a split, or `Free`, as when
+/// its namespace is deleted. Removing a bundle that has no row is accepted too.
 fn removal(kept: Option<&AuditRow>, bundle: &BundleId) -> Result<(), Dropped> {
     let from = kept.map_or(State::Init, |kept| kept.observed.record.state);
     match from {

@@ -46,7 +46,7 @@ pub enum Issue {
     NotANumber {
         /// The field with the unusable value.
         field: Field,
-        /// The value in the report.
+        /// The unusable value, as text.
         found: String,
     },
     /// A number is negative; it counts as unknown.
@@ -54,7 +54,7 @@ pub enum Issue {
     Negative {
         /// The field with the negative value.
         field: Field,
-        /// The value in the report.
+        /// The negative value in the report.
         found: f64,
     },
     /// A total of the broker is unknown; the sum over its bundles is used.
@@ -68,7 +68,7 @@ pub enum Issue {
     BelowSum {
         /// The field whose total is too small.
         field: Field,
-        /// The value in the report.
+        /// The total that the report gives.
         found: f64,
     },
     /// A resource has no known limit; it does not count.

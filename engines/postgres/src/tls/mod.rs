@@ -10,10 +10,11 @@
 //! ring is the fallback provider, so an application with the default features of rustls has two,
 //! and must choose. Each alternative would break applications that work today:
 //!
-//! - With aws-lc-rs as the fallback, applications that enable `ring` would have two providers, and panic instead.
+//! - With aws-lc-rs as the fallback, applications that enable `ring` would have two providers, and
+//!   panic instead.
 //! - If the engines installed a provider, the application's own later `install_default` would fail.
-//! - A provider from another crate needs no feature of rustls, but applications that rely on the engines to enable `ring`
-//!   would have none.
+//! - A provider from another crate needs no feature of rustls, but applications that rely on the
+//!   engines to enable `ring` would have none.
 
 mod certificate;
 mod restrictions;

@@ -9,10 +9,11 @@ use super::node::Node;
 use std::ops::Range;
 use std::slice::ChunksExact;
 
-/// All idle bundles together have at most this share of the load.
+/// All idle bundles together have at most this share of the cluster's load.
 const IDLE_SHARE: f64 = 0.2;
 
-/// An idle bundle has at most this share of the average load, so an even load has none.
+/// An idle bundle has at most this share of the average bundle's load. So if all bundles are
+/// equally loaded, none is idle.
 const IDLE_RATIO: f64 = 0.5;
 
 /// With fewer than this many light bundles, none counts as idle. So few do no harm on one broker,

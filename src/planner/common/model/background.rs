@@ -3,7 +3,7 @@
 use super::level::{Level, Smoothing};
 use super::noise::Noise;
 
-/// A rise of more than this many points may be a burst.
+/// A rise of a broker's unexplained usage by more than this many points may be a burst.
 const BURST_POINTS: f64 = 9.0;
 
 /// For about how many seconds a burst is expected to recur.

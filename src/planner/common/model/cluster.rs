@@ -25,7 +25,7 @@ pub(in crate::planner) struct Model<'a> {
     /// score first.
     order: BTreeSet<(u64, usize)>,
     legality: Legality<'a>,
-    /// The moves so far.
+    /// The moves planned so far, in order.
     pub(in crate::planner) steps: Vec<Step<'a>>,
     /// The bundles that the plan moves so far. Used for lookups only.
     moving: IdMap<&'a BundleId, ()>,

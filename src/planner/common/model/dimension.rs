@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of metrics. The first ones by name are used.
 const METRICS_MAX: usize = 32;
 
-/// The points of the average broker in a dimension without limits.
+/// The score that the average broker gets for a metric that has no reported limit, in points.
 const AVERAGE_POINTS: f64 = 50.0;
 
 /// The largest valid value in a report. Sums of values up to it stay finite in single precision.

@@ -38,7 +38,7 @@ pub(crate) struct Estimator {
     pub(super) lasting_reports: Arc<ClusterLoad>,
 }
 
-/// The history of one broker.
+/// The estimator's history of one broker and its bundles.
 #[derive(Clone, Debug, Default)]
 struct Track {
     /// The broker's bundles, sorted by name.
@@ -49,7 +49,8 @@ struct Track {
     series: Vec<Series>,
 }
 
-/// The history of a broker whose report is missing. The levels of its bundles are [`Departure`]s.
+/// The history of a broker whose report is missing. The estimates of its bundles are
+/// [`Departure`]s.
 #[derive(Clone, Debug)]
 struct Absence {
     bundles: Vec<BundleId>,

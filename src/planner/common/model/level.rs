@@ -23,7 +23,7 @@ pub(super) fn is_jump(before: f64, after: f64) -> bool {
     after > before * JUMP_FACTOR || after * JUMP_FACTOR < before
 }
 
-/// How the samples of one round enter the estimate.
+/// The weights and burst filters with which one round's samples enter the moving averages.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::planner) struct Smoothing {
     /// The seconds since the previous round.

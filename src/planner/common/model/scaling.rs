@@ -11,7 +11,8 @@ use super::trend::{Growth, Trend};
 /// change.
 const TIMING_FACTOR_MAX: f64 = 3.0;
 
-/// How the estimates of a broker have been scaled in one dimension.
+/// Tracks how a broker's estimates in one resource or metric have been scaled to follow
+/// cluster-wide changes of load.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Scaling {
     /// The factor by which the broker's growth fell behind the cluster's in the last round; below 1

@@ -16,7 +16,8 @@ use std::time::Duration;
 pub(in crate::planner) const INFERENCE_FACTOR_MAX: f64 = 2.0;
 
 /// An estimate is forgotten if it stays this many times above the reports. After absurd reports, or
-/// when noisy load ends, the fall does not stand out from the noise, and averaging would take hours.
+/// when noisy load ends, the fall does not stand out from the noise, and averaging would take
+/// hours.
 const OUTDATED_FACTOR: f64 = 100.0;
 
 /// The cap on the guessed noise at the end of a broker's first minutes, as a multiple of the
@@ -43,13 +44,14 @@ pub(super) struct Series {
     early_residual_max: f64,
     /// For how many seconds the estimate has exceeded the reports by [`OUTDATED_FACTOR`].
     outdated_for: f64,
-    /// Whether the broker was at its limit in the last round, and its traffic showed no more demand.
+    /// Whether the broker was at its limit in the last round, and its traffic showed no more
+    /// demand.
     pub(super) is_throttled: bool,
     pub(super) scaling: Scaling,
     sums: Sums,
 }
 
-/// The bundles of a broker in the last round, added up.
+/// The totals of the reported and estimated loads of a broker's bundles in the last round.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sums {
     samples: f64,
@@ -206,7 +208,8 @@ impl Series {
     }
 
     /// Guesses the noise from single rounds. Until it has been measured, every change would
-    /// otherwise look like a step (`new_leader_moves_less_than_a_tenth_of_the_load_while_it_learns`).
+    /// otherwise look like a step
+    /// (`new_leader_moves_less_than_a_tenth_of_the_load_while_it_learns`).
     fn guess_noise(&mut self, residuals: &Residuals, smoothing: Smoothing) {
         self.noise.assume_at_least(residuals.scatter());
         self.early_residual_max = self.early_residual_max.max(residuals.total.abs());

@@ -9,13 +9,14 @@
 //!
 //! # Limits
 //!
-//! - Brokers measure at different moments, so the newest report shows a change first. If all traffic
-//!   multiplies in two rounds in a row, that broker can have two high hits of `avg`.
+//! - Brokers measure at different moments, so the newest report shows a change first. If all
+//!   traffic multiplies in two rounds in a row, that broker can have two high hits of `avg`.
 //! - If most load rises a hundredfold at once, a bundle that had no part in the rise can be scaled
 //!   with it. With a high `history_ratio`, a faulty counter has the same effect.
 //! - Frequent jumps are hardest when brokers report them in different rounds. With heavy noise,
 //!   `payback` can then move half as much again as the tests of restraint allow.
-//! - If rounds are much shorter than the interval of reports, a jump counts as a step of each broker.
+//! - If rounds are much shorter than the interval of reports, a jump counts as a step of each
+//!   broker.
 
 use super::level::{MEMORY, Smoothing, is_jump};
 use crate::planner::input::score;
@@ -66,7 +67,8 @@ pub(super) struct Trend {
     burst: Option<Burst>,
 }
 
-/// A jump of all load that has not lasted for [`Smoothing::burst_rounds`] yet.
+/// A sharp change in the whole cluster's load that has not lasted for [`Smoothing::burst_rounds`]
+/// yet.
 #[derive(Clone, Copy, Debug)]
 struct Burst {
     growth: f64,
@@ -128,7 +130,8 @@ impl Trend {
     }
 }
 
-/// Returns the largest rise or fall that all factors reach, with this many exceptions.
+/// Returns the largest rise or fall that all growth factors but `exceptions` of them reach, or 1 if
+/// they do not agree on a direction.
 fn shared_by_all_but(exceptions: usize, factors: impl Iterator<Item = f64>) -> f64 {
     let mut factors: Vec<_> = factors.collect();
     factors.sort_by(f64::total_cmp);

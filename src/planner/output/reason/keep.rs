@@ -90,7 +90,7 @@ pub enum KeepReason {
     /// idle and the destination has its share of idle bundles already.
     #[error("has too little load to be worth a move")]
     Negligible,
-    /// The load varies too much for the gain to be worth a move.
+    /// The load varies so much that the small gain from moving the bundle may be only noise.
     #[error("its move gains {gain:.1} points, and load as noisy as this requires {required:.1}")]
     WithinNoise {
         /// The source's score before the move minus the destination's score after it, in points.

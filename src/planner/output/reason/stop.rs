@@ -158,7 +158,7 @@ pub enum StopReason {
     /// The broker reported a single bundle. It may own more: reports list only the biggest ones.
     #[error("it reported a single bundle")]
     SoleReportedBundle,
-    /// The cluster is even, or was not uneven for enough rounds.
+    /// The cluster is even, or has not been uneven for enough consecutive rounds.
     #[error("the cluster was uneven for {0} rounds in a row")]
     NotUnevenForLong(Hits),
     /// The strategy skipped the round.

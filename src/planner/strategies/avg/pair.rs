@@ -152,7 +152,7 @@ impl Decision<'_> {
         self.outcome.as_ref().is_ok_and(|chosen| chosen.count > 0)
     }
 
-    /// Whether the scores differ enough, but not for long enough.
+    /// Whether the pair's scores differ enough, but have not done so for enough rounds.
     pub(super) const fn lacks_hits(&self) -> bool {
         matches!(self.outcome, Err(StopReason::TooFewHits { .. }))
     }

@@ -8,7 +8,8 @@ use crate::planner::common::kept_bundles::KeptBundles;
 use crate::planner::{Amount, KeepReason, Mode, Wanted};
 
 impl<'a> Pair<'a> {
-    /// Adds moves of up to the wanted traffic to a plan.
+    /// Chooses bundles of the hot broker with up to the `wanted` traffic in total, and adds their
+    /// moves to `draft`.
     pub(super) fn choose(self, wanted: Wanted, mode: Mode, draft: &mut Draft<'a>) -> Chosen<'a> {
         let selection = Selection {
             mode,
@@ -139,7 +140,8 @@ impl<'a> Selection<'_, 'a> {
         }
     }
 
-    /// Returns the rule that keeps a bundle, whatever the colder broker is.
+    /// Returns why a bundle must stay whatever its destination, or `None` if it may move and fits
+    /// into the `remaining` traffic.
     fn keep(&self, candidate: &Candidate<'a>, remaining: f64) -> Option<KeepReason> {
         let traffic = candidate.traffic;
         if let Some(rule) = self.draft.guard.legality.keep_reason(candidate.bundle) {

@@ -9,7 +9,7 @@ use crate::planner::common::projection::Scores;
 use crate::planner::{KeepReason, Move, StopReason};
 
 impl<'a> SearchState<'a> {
-    /// Returns the moves made, in order.
+    /// Returns the moves that the search has chosen, in order, as entries for the plan.
     pub(super) fn moves(&self) -> impl Iterator<Item = Move> {
         self.made.iter().filter_map(|made| {
             let item = self.item(made.candidate)?;
@@ -19,7 +19,7 @@ impl<'a> SearchState<'a> {
         })
     }
 
-    /// Returns why a broker does not shed more.
+    /// Returns why the broker at `index` sheds no further bundle.
     pub(super) fn stop_reason(&self, index: usize) -> StopReason {
         let Config {
             moves_max,

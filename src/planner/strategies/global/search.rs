@@ -159,7 +159,8 @@ impl<'a> SearchState<'a> {
         None
     }
 
-    /// Finds a bundle of the right size for two brokers.
+    /// Finds a bundle whose move from `from` to `to` is an improvement, trying those near the
+    /// wanted size first.
     fn fit(&mut self, from: usize, to: usize, move_size: MoveSize) -> Option<SearchMove> {
         let hot = self.score(from);
         let cold = self.score(to);

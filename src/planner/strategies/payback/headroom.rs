@@ -27,7 +27,8 @@ struct Total {
 }
 
 impl<'a> Pool {
-    /// Returns the pool of all brokers, after the moves so far.
+    /// Returns the failover pool that consists of all brokers, with their load after the moves
+    /// planned so far.
     pub(super) fn whole(model: &Model<'a>) -> Self {
         let nodes = model.nodes.iter();
         let bound = nodes.map(|node| {

@@ -51,7 +51,8 @@ impl<'a> Prices<'a> {
         seconds.unwrap_or(0.0).max(self.config.move_seconds_min)
     }
 
-    /// Checks that a gain in points repays a cost in time. Each point repays 10 ms per second.
+    /// Checks that a move that disrupts a bundle for `seconds` is repaid within the payback time.
+    /// Each point of `gain` repays 10 ms of disruption per second.
     pub(super) fn check(&self, seconds: f64, gain: f64) -> Result<(), KeepReason> {
         let payback = self.config.payback.as_secs_f64();
         if gain.is_nan() || gain < GAIN_MIN {

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum number of moves that each phase of a round examines.
 pub(super) const CHECKS_MAX: u64 = 500_000;
 
-/// A plan under construction.
+/// One round of the payback strategy: the cluster model, the rules, and the moves planned so far.
 #[derive(Debug)]
 pub(super) struct Round<'a> {
     pub(super) config: &'a Config,
@@ -78,7 +78,7 @@ impl<'a> Round<'a> {
             .seconds(&self.model.node(step.from).report, step.item.bundle)
     }
 
-    /// Returns the points that a move gains or loses by the preference of its namespace.
+    /// Returns the points that a move gains or loses by its namespace's `prefer` rule.
     pub(super) fn bonus(&self, step: &Step<'a>) -> f64 {
         let Some(layout) = self.layouts.get(step.item.bundle.namespace()) else {
             return 0.0;

@@ -28,8 +28,8 @@ const LOWER_BOUNDARY_SHARE: f64 = 0.5;
 ///
 /// The load is that of the fullest resource, smoothed: nine parts history and one part current
 /// report. So a broker sheds for some rounds after it has become even, and a broker that became hot
-/// is found late; [`BrokerVerdict`](crate::planner::BrokerVerdict) has both numbers. A share of a resource
-/// counts as the same share of bytes.
+/// is found late; [`BrokerVerdict`](crate::planner::BrokerVerdict) has both numbers. A share of a
+/// resource counts as the same share of bytes.
 ///
 /// With [`Config::lower_boundary`], if no broker sheds and one is far below the average, the most
 /// loaded broker with more than one bundle sheds half a threshold. For that, the history includes

@@ -28,7 +28,6 @@ pub(super) struct Exchange<'a, 'c> {
     offered: usize,
 }
 
-/// A bundle with its load.
 type Bundle<'a> = (&'a BundleId, &'a BundleLoad);
 
 impl<'a, 'c> Exchange<'a, 'c> {

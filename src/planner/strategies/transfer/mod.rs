@@ -25,11 +25,12 @@ use ranking::{Ranking, ReportedBroker};
 /// has far too much. The cluster must be uneven for more than [`Config::rounds_exceeded`] rounds in
 /// a row.
 ///
-/// [`Mode::Reference`](crate::planner::Mode::Reference) decides like Apache Pulsar. Brokers smooth their own
-/// load and report their biggest bundles: see [`Smoothed`](crate::planner::Smoothed). Half of the difference
-/// in load should move; it counts as the same share of bytes. Bundles leave in the order of the
-/// report, up to the first one that is too big, unless bundles in return make it fit; those may
-/// have moved recently. Without [`Config::transfer`], placement chooses the destinations.
+/// [`Mode::Reference`](crate::planner::Mode::Reference) decides like Apache Pulsar. Brokers smooth
+/// their own load and report their biggest bundles: see [`Smoothed`](crate::planner::Smoothed).
+/// Half of the difference in load should move; it counts as the same share of bytes. Bundles leave
+/// in the order of the report, up to the first one that is too big, unless bundles in return make
+/// it fit; those may have moved recently. Without [`Config::transfer`], placement chooses the
+/// destinations.
 ///
 /// Nothing moves while a report is missing, or if one was made too soon after the last move away
 /// from its broker. [`Mode::Safe`](crate::planner::Mode::Safe), the default, differs:
@@ -173,7 +174,8 @@ impl TransferShedder {
         None
     }
 
-    /// Sheds from one broker to another. Returns the load that moves.
+    /// Sheds bundles from `top` to `bottom`. Returns the usage that moves, where 1.0 is a fully
+    /// used resource, or the reason why nothing does.
     fn relieve<'a>(
         &self,
         draft: &mut Draft<'a>,

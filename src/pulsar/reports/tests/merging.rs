@@ -5,7 +5,7 @@ use crate::ids::{BrokerId, BundleId};
 use crate::pulsar::reports::{BROKERS_MAX, Error, Note, Reading, merge};
 use std::time::Duration;
 
-/// A reading of a broker that owns the bundles named.
+/// Returns a report of a broker that owns the named bundles.
 fn reading(broker: &str, updated_ms: u64, bundles: &[&str]) -> Reading {
     let mut reading = read_json(&plain());
     reading.report.broker = broker.parse().unwrap();
