@@ -1,7 +1,7 @@
 //! Async hooks on both tokio runtimes: they run concurrently, their values reach requests, and
 //! their failures are reported.
 
-use super::runtimes::{Kind, RUNTIME_KINDS};
+use crate::runtimes::{Kind, RUNTIME_KINDS};
 use deedbook::channel::{AsyncHandler, FailedHook, HookError, HookTask, Served};
 use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, Topic};
 use deedbook::{Channel, Cluster, Route};

@@ -212,11 +212,6 @@ fn balance_by_before_the_handler_is_refused() {
     ));
 }
 
-fn has_problem(broker: &Channel, text: &str) -> bool {
-    let problems = broker.status().problems;
-    problems.iter().any(|problem| problem.contains(text))
-}
-
 #[test]
 fn metric_that_the_strategy_ignores_is_reported() {
     for (strategy, mode) in [

@@ -1,7 +1,7 @@
 //! Brokers that measure the CPU time of their bundles. The time is real, but only CPU clocks are
 //! compared, so the load of the machine does not matter.
 
-use crate::balance_by_traffic::{INTERVAL, TestCluster, fill, has_problem};
+use super::metered_cluster::{INTERVAL, TestCluster, fill};
 use crate::setup::*;
 use deedbook::balance::Splitter;
 use deedbook::channel::{Builder, StartError};

@@ -1,86 +1,20 @@
 //! Brokers that measure their own traffic, and mistakes in reports that are written by hand.
 
+use super::metered_cluster::{INTERVAL, TestCluster, fill};
 use crate::setup::*;
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Splitter};
 use deedbook::channel::{Builder, StartError};
-use deedbook::clock::{Clock, ManualClock};
-use deedbook::ids::LogId;
-use deedbook::log::MemoryLog;
+use deedbook::clock::Clock;
 use deedbook::planner::split::{self, NoSplitReason};
-use deedbook::planner::{BrokerLoad, BundleLoad, LoadReport, Mode, Resource, Traffic};
-use deedbook::planner::{avg, global, greedy, overload, payback, threshold, transfer, uniform};
-use deedbook::{AvgShedder, OwnershipHandler, Strategy};
-use deedbook::{BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange};
-use std::sync::{Arc, mpsc};
+use deedbook::planner::{
+    BundleLoad, LoadReport, Mode, Resource, Traffic, avg, global, greedy, overload, payback,
+    threshold, transfer, uniform,
+};
+use deedbook::{
+    AvgShedder, BrokerId, BundleId, Channel, Completion, Fence, OwnershipHandler, Strategy,
+};
+use std::sync::mpsc;
 use std::time::Duration;
-
-/// The default time between two measurements.
-pub(crate) const INTERVAL: Duration = Duration::from_secs(30);
-
-/// Brokers in one process, with a clock that the test advances.
-pub(crate) struct TestCluster {
-    pub(crate) cluster: Cluster,
-    clock: Arc<ManualClock>,
-}
-
-impl TestCluster {
-    pub(crate) fn new() -> Self {
-        let clock = Arc::new(ManualClock::default());
-        let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
-        let year = Duration::from_secs(365 * 24 * 3600);
-        let cluster = Cluster::embedded(log, clock.clone(), year);
-        Self { cluster, clock }
-    }
-
-    pub(crate) fn join(&self, broker: &str) -> Builder {
-        Channel::join(self.cluster.clone(), name(broker))
-    }
-
-    /// Starts a broker that measures its traffic, and waits for its first report.
-    fn start(&self, builder: Builder) -> Channel {
-        self.start_configured(builder.balance_by_traffic())
-    }
-
-    pub(crate) fn start_configured(&self, builder: Builder) -> Channel {
-        let broker = start(builder);
-        advance_until(&self.clock, &[&broker], || {
-            self.last_report(&broker).is_some()
-        });
-        broker
-    }
-
-    pub(crate) fn last_report(&self, broker: &Channel) -> Option<balance::Reported> {
-        let name = broker.status().broker;
-        let mut reports = self.cluster.loads().collect().into_iter();
-        reports.find(|report| report.broker == name)
-    }
-
-    /// Advances the clock to the next measurement, and returns the reports.
-    pub(crate) fn measure_after<const N: usize>(
-        &self,
-        time: Duration,
-        brokers: [&Channel; N],
-    ) -> [BrokerLoad; N] {
-        self.clock.advance(time);
-        brokers.map(|broker| {
-            until(|| {
-                catch_up(broker);
-                self.last_report(broker).unwrap().at == self.clock.now()
-            });
-            // This wakes the balancer, which sleeps in real time.
-            broker.plan_balancing().wait().unwrap();
-            self.last_report(broker).unwrap().load
-        })
-    }
-}
-
-/// Gives the broker 24 bundles.
-pub(crate) fn fill(broker: &Channel) {
-    let namespace = "acme/events".parse().unwrap();
-    let created = broker.ensure_namespace(&namespace, Cuts::even(KeyRange::FULL, 24));
-    created.wait_result().unwrap();
-    broker.place_namespace(&namespace).wait().unwrap();
-}
 
 fn cpu_report(percent: f64) -> LoadReport {
     let mut report = LoadReport::new();
@@ -404,11 +338,6 @@ fn run_round_after(time: Duration, cluster: &TestCluster, leader: &Channel) {
         let last = leader.balancing().unwrap().last;
         last.is_some_and(|round| round.began == cluster.clock.now())
     });
-}
-
-pub(crate) fn has_problem(broker: &Channel, text: &str) -> bool {
-    let problems = broker.status().problems;
-    problems.iter().any(|problem| problem.contains(text))
 }
 
 /// Checks that the problem is listed in every round while `report` keeps a hot broker from

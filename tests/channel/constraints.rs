@@ -1,6 +1,6 @@
 //! A broker's constraints also hold against members that do not know them.
 
-use crate::lagging::{compact, gated};
+use crate::gated_log::{compact, gated};
 use crate::setup::*;
 use deedbook::channel::Builder;
 use deedbook::clock::{Clock, ManualClock};

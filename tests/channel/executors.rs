@@ -1,7 +1,7 @@
 //! No call of a broker blocks a thread that runs tasks. The engine of these brokers needs that very
 //! thread for each answer, like one on etcd that shares the runtime of its embedder.
 
-use super::runtimes::RUNTIME_KINDS;
+use crate::runtimes::RUNTIME_KINDS;
 use deedbook::balance::{LoadStore, MemoryLoadStore, Reported};
 use deedbook::channel::{Channel, Cluster, Follower, Route};
 use deedbook::clock::BootClock;

@@ -1,6 +1,6 @@
 //! What an async hook prepares reaches the requests, or is dropped.
 
-use super::runtimes::RUNTIME_KINDS;
+use crate::runtimes::RUNTIME_KINDS;
 use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, Cluster, CommandError, Fence, HookError, KeyRange,
     Origin, Route,

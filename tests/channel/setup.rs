@@ -122,3 +122,8 @@ pub(crate) fn advance_until<T>(
     }
     panic!("the condition did not hold within {:?}", STEP * STEPS_MAX);
 }
+
+pub(crate) fn has_problem(broker: &Channel, text: &str) -> bool {
+    let problems = broker.status().problems;
+    problems.iter().any(|problem| problem.contains(text))
+}

@@ -1,6 +1,6 @@
 //! A command whose entry is compacted before its broker has read it.
 
-use crate::lagging::{compact, gated};
+use crate::gated_log::{compact, gated};
 use crate::setup::*;
 use deedbook::{BundleId, Channel, KeyRange};
 use std::sync::Arc;

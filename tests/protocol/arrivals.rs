@@ -1,14 +1,12 @@
 //! Rounds in which a report omits the bundles of its broker.
 
 use super::scene::*;
-use crate::roll_out::round;
+use crate::leader_loop::round;
 use deedbook::balance::{LeaderBalancer, Reported};
 use deedbook::clock::Tick;
 use deedbook::ids::{BundleId, KeyRange, Namespace};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Strategy};
 use deedbook::protocol::Request;
-
-const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// The brokers of `listing` report their bundles, which are equal. The others seem empty.
 fn reports(owners: &[&str], listing: &[&str]) -> Vec<Reported> {

@@ -3,7 +3,7 @@
 use crate::held_hooks::Hooks;
 use crate::scene::*;
 use deedbook::planner::AvoidReason;
-use deedbook::protocol::{Action, Answer, Request};
+use deedbook::protocol::{Action, Answer};
 use deedbook::sim::SimulatedCluster;
 use std::time::Duration;
 
@@ -40,12 +40,6 @@ fn held(cluster: &SimulatedCluster) -> [usize; 3] {
             .map_or(0, |protocol| protocol.held().count())
     };
     ["a", "b", "c"].map(held)
-}
-
-pub(crate) fn drain_a(cluster: &mut SimulatedCluster) {
-    let broker = broker("a");
-    let expected = None;
-    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
 }
 
 #[test]

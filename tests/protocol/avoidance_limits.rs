@@ -1,7 +1,6 @@
 //! The limits of avoidance: broken bundles, reference mode, and drains without a working broker.
 
-use crate::avoidance::drain_a;
-use crate::roll_out::round;
+use crate::leader_loop::round;
 use crate::scene::*;
 use deedbook::balance::{Balancer, ByCount, LeaderBalancer, Reported, Schedule};
 use deedbook::planner::{BrokerLoad, Mode, Resource, Strategy};

@@ -1,6 +1,6 @@
 //! Balancing through deploys, crash loops, changed constraints and hooks that fail.
 
-use crate::roll_out::Input;
+use crate::leader_loop::Input;
 use crate::scene::*;
 use crate::support::cases::selected;
 use deedbook::balance::{BalanceCommand, ByCount, LeaderBalancer, Reported, Transfer};

@@ -1,8 +1,6 @@
 //! Blame needs evidence, and expires within minutes.
 
 use super::scene::*;
-use super::windows::{avoided_by, served_by};
-use crate::avoidance::drain_a;
 use crate::support::cases::selected;
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use std::time::Duration;

@@ -74,6 +74,7 @@ mod interventions;
 mod is_mine;
 mod last_resort;
 mod leader;
+mod leader_loop;
 mod leaving_together;
 mod lookups;
 mod merge;

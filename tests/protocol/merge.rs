@@ -1,7 +1,7 @@
 //! Two neighbours become one: by command, and by the leader.
 
 use crate::held_hooks::Hooks;
-use crate::roll_out::round;
+use crate::leader_loop::round;
 use crate::scene::*;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, MergeConfig, Reported, Schedule};
 use deedbook::planner::{BundleLoad, Mode};

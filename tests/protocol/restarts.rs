@@ -1,7 +1,6 @@
 //! When the first broker of a namespace appears, its bundles wait briefly for more brokers.
 
 use super::scene::*;
-use super::windows::{NAMES, served_by, stopped_cluster};
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 
 /// Starts the three brokers two seconds apart, and checks that they share 60 bundles.

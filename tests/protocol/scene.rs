@@ -4,6 +4,7 @@ use deedbook::ids::{
     BrokerId, BundleId, Cuts, Epoch, Fence, Holder, KeyRange, Namespace, SessionToken,
 };
 use deedbook::log::AppendResult;
+use deedbook::planner::AvoidReason;
 use deedbook::protocol::{Action, Answer, Config, Request, Ticket};
 use deedbook::sim::{Builder, HookPlan, Outcome, SimulatedCluster, Span};
 use deedbook::state::{Body, Change, Entry, Record, Row, State};
@@ -13,6 +14,8 @@ use std::time::Duration;
 pub(crate) const PREPARES: bool = super::VERSION >= 2;
 
 pub(crate) const NAMESPACE: &str = "t/n";
+
+pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
 
 pub(crate) fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
@@ -305,4 +308,44 @@ pub(crate) fn unserved_during(cluster: &mut SimulatedCluster, time: Duration) ->
 /// Waits for the answer, and returns its outcome label.
 pub(crate) fn outcome(cluster: &mut SimulatedCluster, ticket: Ticket) -> &'static str {
     wait(cluster, ticket).outcome()
+}
+
+pub(crate) fn drain_a(cluster: &mut SimulatedCluster) {
+    let broker = broker("a");
+    let expected = None;
+    cluster.ask(&broker.clone(), Request::Drain { broker, expected });
+}
+
+pub(crate) fn served_by(cluster: &SimulatedCluster, name: &str) -> usize {
+    cluster
+        .table()
+        .rows()
+        .filter_map(|(bundle, _)| cluster.is_mine(&broker(name), bundle))
+        .count()
+}
+
+pub(crate) fn avoided_by(
+    cluster: &SimulatedCluster,
+    name: &str,
+) -> Vec<(String, AvoidReason, u32)> {
+    let now = cluster.clock_of(&broker(name)).unwrap();
+    let avoided = cluster.protocol(&broker(name)).unwrap().avoided(now);
+    avoided
+        .into_iter()
+        .map(|(name, why)| (name.to_string(), why.fault, why.failures))
+        .collect()
+}
+
+/// Three brokers have served 60 bundles, and all of them have stopped.
+pub(crate) fn stopped_cluster(is_graceful: bool) -> SimulatedCluster {
+    let mut cluster = owned_by(&NAMES, &NAMES.repeat(20));
+    for name in NAMES {
+        if is_graceful {
+            cluster.close(&broker(name), seconds(10));
+        } else {
+            cluster.crash(&broker(name));
+        }
+    }
+    cluster.advance(seconds(30)).unwrap();
+    cluster
 }

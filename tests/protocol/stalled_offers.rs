@@ -1,7 +1,6 @@
 //! Offers that make no progress: hung prepares block nothing, and slow ones complete.
 
-use crate::avoidance::drain_a;
-use crate::roll_out::Input;
+use crate::leader_loop::Input;
 use crate::scene::*;
 use crate::support::cases::selected;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};

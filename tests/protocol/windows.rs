@@ -13,14 +13,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-pub(crate) fn served_by(cluster: &SimulatedCluster, name: &str) -> usize {
-    cluster
-        .table()
-        .rows()
-        .filter_map(|(bundle, _)| cluster.is_mine(&broker(name), bundle))
-        .count()
-}
-
 fn is_served(cluster: &SimulatedCluster, bundle: &BundleId) -> bool {
     let mut brokers = cluster.running_brokers();
     brokers.any(|broker| cluster.is_mine(broker, bundle).is_some())
@@ -100,18 +92,6 @@ fn drain_has_a_trial_for_each_namespace() {
     );
     cluster.advance(seconds(30)).unwrap();
     assert_eq!(["old", "new"].map(|name| served_by(&cluster, name)), [7, 1]);
-}
-
-pub(crate) fn avoided_by(
-    cluster: &SimulatedCluster,
-    name: &str,
-) -> Vec<(String, AvoidReason, u32)> {
-    let now = cluster.clock_of(&broker(name)).unwrap();
-    let avoided = cluster.protocol(&broker(name)).unwrap().avoided(now);
-    avoided
-        .into_iter()
-        .map(|(name, why)| (name.to_string(), why.fault, why.failures))
-        .collect()
 }
 
 #[test]
@@ -221,20 +201,6 @@ fn brokers_take_back_their_own_bundles_after_all_sessions_have_ended() {
     assert_eq!(names.map(|name| served_by(&cluster, name)), [8; 3]);
 }
 
-/// Three brokers have served 60 bundles, and all of them have stopped.
-pub(crate) fn stopped_cluster(is_graceful: bool) -> SimulatedCluster {
-    let mut cluster = owned_by(&NAMES, &NAMES.repeat(20));
-    for name in NAMES {
-        if is_graceful {
-            cluster.close(&broker(name), seconds(10));
-        } else {
-            cluster.crash(&broker(name));
-        }
-    }
-    cluster.advance(seconds(30)).unwrap();
-    cluster
-}
-
 #[test]
 fn request_at_a_follower_does_not_wait_for_a_missing_broker() {
     for is_graceful in [false, true] {
@@ -324,8 +290,6 @@ fn failing_tasks_close_the_window_of_a_worker_until_one_keeps_running() {
         assert_eq!(avoided_by(&cluster, "good").len(), avoided);
     }
 }
-
-pub(crate) const NAMES: [&str; 3] = ["a", "b", "c"];
 
 /// Serves 24 of 25 bundles, and then runs a release that dies in every `acquire`.
 fn after_bad_release(names: &[&str], lasts: u64) -> SimulatedCluster {
