@@ -1,33 +1,29 @@
-//! The balancer's thread: strategies that panic or hang, earlier leaders, and shutdown.
+//! The balancer's thread with strategies that panic or hang, after a change of leader, at shutdown,
+//! and during an outage of the application's storage.
 
-use crate::setup::pause;
+use crate::setup::*;
 use deedbook::balance::{self, Balancer, LeaderBalancer, LoadStore, Reported, Schedule, Switch};
 use deedbook::channel::{Balancing, Channel, Cluster, Completion, Ignore, OwnershipHandler};
 use deedbook::clock::BootClock;
-use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, LogId, Namespace};
+use deedbook::ids::{BrokerId, BundleId, Cuts, Fence, KeyRange, LogId};
 use deedbook::log::MemoryLog;
 use deedbook::planner::{
     BrokerLoad, BrokerVerdict, ClusterLoad, Constraints, Mode, Move, Plan, Shedder, Strategy,
     Traffic,
 };
 use deedbook::protocol::Answer;
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
-
-/// A generous timeout; reaching it fails the test.
-const LIMIT: Duration = Duration::from_secs(30);
 
 /// A session that outlives every pause of a busy machine.
 const LONG: Duration = Duration::from_secs(20);
 
 fn broker(name: &str) -> BrokerId {
     BrokerId::new(name).unwrap()
-}
-
-fn whole() -> BundleId {
-    BundleId::new(Namespace::new("acme/orders").unwrap(), KeyRange::FULL)
 }
 
 fn cluster() -> Cluster {
@@ -48,7 +44,7 @@ impl OwnershipHandler for NeverReleases {
     }
 }
 
-fn start(
+fn start_balancing(
     name: &str,
     cluster: &Cluster,
     shedder: impl Shedder + 'static,
@@ -107,7 +103,7 @@ fn uneven_pair(cluster: &Cluster, script: impl Fn() + Send + Sync + 'static) -> 
             script();
         }
     };
-    let a = start("a:1", cluster, Scripted(Arc::new(script)), Ignore);
+    let a = start_balancing("a:1", cluster, Scripted(Arc::new(script)), Ignore);
     let namespace = whole().namespace().clone();
     let cuts = Cuts::even(KeyRange::FULL, 4);
     a.ensure_namespace(&namespace, cuts).wait_result().unwrap();
@@ -184,8 +180,8 @@ fn hung_dry_run_does_not_stop_balancing() {
     let armed = Arc::clone(&is_armed);
     let script = move |_: &ClusterLoad| armed.load(Ordering::SeqCst).then(&script).unwrap_or(());
     let cluster = cluster();
-    let _leader = start("a:1", &cluster, Scripted(Arc::new(|_| ())), Ignore);
-    let b = start("b:1", &cluster, Scripted(Arc::new(script)), Ignore);
+    let _leader = start_balancing("a:1", &cluster, Scripted(Arc::new(|_| ())), Ignore);
+    let b = start_balancing("b:1", &cluster, Scripted(Arc::new(script)), Ignore);
     b.switch_balancing(Switch::Off);
     is_armed.store(true, Ordering::SeqCst);
     thread::scope(|scope| {
@@ -336,7 +332,7 @@ impl Shedder for MoveToB {
 
 /// `a` owns the one bundle and leads, and both report it.
 fn two_brokers(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, Channel) {
-    let a = start("a:1", cluster, MoveToB, handler);
+    let a = start_balancing("a:1", cluster, MoveToB, handler);
     let namespace = whole().namespace().clone();
     a.create_namespace(&namespace, None)
         .wait()
@@ -347,7 +343,7 @@ fn two_brokers(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, C
     while a.status().leader != Some(broker("a:1")) {
         pause();
     }
-    let b = start("b:1", cluster, MoveToB, deedbook::channel::Ignore);
+    let b = start_balancing("b:1", cluster, MoveToB, deedbook::channel::Ignore);
     a.report_load(BrokerLoad {
         bundles: [(whole(), None)].into(),
         ..BrokerLoad::default()
@@ -411,7 +407,7 @@ fn slow_plan_does_not_block_commands_or_status() {
         began: Arc::default(),
         may_finish: Arc::default(),
     };
-    let a = start(
+    let a = start_balancing(
         "a:1",
         &cluster(),
         strategy.clone(),
@@ -456,7 +452,7 @@ impl LoadStore for SlowStore {
 fn slow_load_store_does_not_block_the_switch() {
     let store = SlowStore::default();
     let cluster = cluster().loads_in(Arc::new(store.clone()));
-    let a = start("a:1", &cluster, MoveToB, deedbook::channel::Ignore);
+    let a = start_balancing("a:1", &cluster, MoveToB, deedbook::channel::Ignore);
     while !store.was_called.load(Ordering::SeqCst) {
         pause();
     }
@@ -507,4 +503,86 @@ fn by_count_balances_without_load_reports() {
     while counts() != [15, 16, 16] {
         pause();
     }
+}
+
+const BUNDLES: u32 = 12;
+const SLOTS: usize = 2;
+
+/// The bundles that no broker can open.
+#[derive(Clone, Default)]
+struct Storage(Arc<Mutex<BTreeSet<BundleId>>>);
+
+impl OwnershipHandler for Storage {
+    fn acquire(&self, bundle: &BundleId, _: Fence, done: Completion) {
+        if self.0.lock().contains(bundle) {
+            done.fail("connection refused");
+        } else {
+            done.done();
+        }
+    }
+
+    fn release(&self, _: &BundleId, _: Fence, _: Option<&BrokerId>, done: Completion) {
+        done.done();
+    }
+}
+
+fn balancer_with_few_slots() -> LeaderBalancer {
+    let mut limits = balance::Config::default();
+    limits.moves_at_once_max = SLOTS;
+    let mut schedule = Schedule::default();
+    schedule.interval = Duration::from_secs(2);
+    let shedder = Strategy::Count.settings(Mode::Safe).build().unwrap();
+    LeaderBalancer::new(Balancer::new(shedder, limits), schedule)
+}
+
+fn is_blocked(broker: &Channel) -> bool {
+    broker
+        .status()
+        .problems
+        .concat()
+        .contains("cannot balance the load")
+}
+
+/// The application's storage refuses to open bundles.
+#[test]
+fn blocked_balancer_says_so_outlasts_its_leader_and_does_not_hold_up_a_drain() {
+    let (cluster, clock) = manual_cluster();
+    let storage = Storage::default();
+    let join = |broker| {
+        let builder = Channel::join(cluster.clone(), name(broker));
+        builder
+            .handler(storage.clone())
+            .balance(balancer_with_few_slots())
+    };
+    // The first leader has no bundles, so it can close without interrupting any.
+    let first = start(join("first").serves([]));
+    wait_until_leader(&first);
+    let a = start(join("a"));
+    let carts = "shop/carts".parse().unwrap();
+    a.ensure_namespace(&carts, Cuts::even(KeyRange::FULL, BUNDLES))
+        .wait_result()
+        .unwrap();
+    let placed = a.place_namespace(&carts);
+    advance_until(&clock, &[&first, &a], || placed.get().is_some());
+    let served = |broker: &Channel| {
+        BTreeSet::from_iter(broker.served().iter().map(|served| served.bundle().clone()))
+    };
+    *storage.0.lock() = served(&a);
+
+    let b = start(join("b"));
+    advance_until(&clock, &[&first, &a, &b], || is_blocked(&first));
+    first.close(LIMIT).wait().unwrap();
+    advance_until(&clock, &[&a, &b], || is_blocked(&a) || is_blocked(&b));
+    let untouched = served(&a);
+    assert_eq!(untouched.len(), BUNDLES as usize - SLOTS);
+
+    storage
+        .0
+        .lock()
+        .retain(|bundle| !untouched.contains(bundle));
+    let _drained = b.drain(&name("a"));
+    advance_until(&clock, &[&a, &b], || served(&b) == untouched);
+
+    storage.0.lock().clear();
+    advance_until(&clock, &[&a, &b], || !is_blocked(&a) && !is_blocked(&b));
 }

@@ -1,12 +1,19 @@
-//! `close` flushes whatever happens to the handle, and its report is true.
+//! `close` flushes whatever happens to the handle, its report is accurate, and the closing broker
+//! routes new keys to other brokers.
 
 use crate::setup::*;
 use deedbook::channel::HookTask;
 use deedbook::clock::{Clock, ManualClock, Tick};
 use deedbook::pending::Abandoned;
-use deedbook::{AsyncHandler, BrokerId, BundleId, Channel, Cluster, Fence, HookError, Served};
+use deedbook::protocol::Config;
+use deedbook::{
+    AsyncHandler, BrokerId, BundleId, Channel, Cluster, Cuts, Fence, HookError, KeyRange,
+    Namespace, Route, Served,
+};
+use deedbook_test_support::TIMEOUT;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
+use tokio::runtime::Handle;
 
 /// Its `release` fails if it has an error.
 struct Flush(Option<&'static str>);
@@ -91,4 +98,46 @@ fn close_of_a_poisoned_broker_is_abandoned() {
         assert_eq!(a.close(LIMIT).wait(), Err(Abandoned));
     }
     assert!(a.status().poisoned);
+}
+
+struct OpensAtOnce;
+
+impl AsyncHandler for OpensAtOnce {
+    type Value = ();
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn closing_broker_routes_new_keys_to_another() -> Result<(), HookError> {
+    let cluster = Cluster::memory();
+    let mut config = Config::default();
+    config.request_grace = TIMEOUT;
+    config.bundles_on_demand = Some(2);
+    let closing = Channel::join(cluster.clone(), "closing".parse()?)
+        .config(config)
+        .async_handler(OpensAtOnce, Handle::current())
+        .start()?;
+    closing.ready().await?;
+    let existing = Namespace::new("shop/existing")?;
+    let halves = Cuts::even(KeyRange::FULL, 2);
+    closing.ensure_namespace(&existing, halves).result().await?;
+    // This request keeps `close` from finishing.
+    let Route::Here(request) = closing.route_key_within(&existing, 0, TIMEOUT).await else {
+        panic!("the only broker must serve the key");
+    };
+    let staying = Channel::join(cluster, "staying".parse()?).start()?;
+    staying.ready().await?;
+
+    let report = closing.close(TIMEOUT);
+    request.lost().await?;
+    for namespace in [existing, Namespace::new("shop/on-demand")?] {
+        let route = closing.route_key_within(&namespace, u32::MAX, TIMEOUT);
+        let broker = staying.status().broker;
+        assert_eq!(route.await, Route::Elsewhere { broker });
+    }
+    drop(request);
+    Ok(report.await?.into_result()?)
 }

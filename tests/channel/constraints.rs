@@ -1,13 +1,16 @@
-//! A broker's constraints also hold against members that do not know them.
+//! A broker's constraints also hold against members that do not know them, and a bundle that
+//! placement rules out elsewhere goes to a drained broker.
 
 use crate::gated_log::{compact, gated};
 use crate::setup::*;
 use deedbook::channel::Builder;
 use deedbook::clock::{Clock, ManualClock};
-use deedbook::planner::{Allowed, Constraints};
+use deedbook::planner::{Allowed, Constraints, Placement};
 use deedbook::protocol::Config;
-use deedbook::{BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange};
-use deedbook::{Namespace, OwnershipHandler};
+use deedbook::{
+    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, Namespace,
+    OwnershipHandler,
+};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -270,4 +273,41 @@ fn bundle_that_every_broker_declines_waits_quietly_for_one_that_may_have_it() {
     brokers.push(shop.start("a", &primary_a(&[])));
     shop.advance_until(&brokers, || brokers[2].owned().len() == 1);
     assert_eq!(*shop.acquired.lock(), ["a"]);
+}
+
+#[derive(Debug)]
+struct OnlyGpus;
+
+impl Placement for OnlyGpus {
+    fn place(&mut self, _: &BundleId, candidates: &[BrokerId]) -> Option<BrokerId> {
+        let mut candidates = candidates.iter();
+        candidates
+            .find(|it| it.as_str().starts_with("gpu"))
+            .cloned()
+    }
+}
+
+/// A drained broker serves what the application's placement gives to no other broker.
+#[test]
+fn drained_broker_takes_a_bundle_that_returns_after_it_was_declined() {
+    let (cluster, clock) = manual_cluster();
+    let join = |broker| start(Channel::join(cluster.clone(), name(broker)).placement(OnlyGpus));
+    let [plain, drained, owner] = ["plain", "gpu-1", "gpu-2"].map(join);
+    drained.drain(&name("gpu-1")).wait_result().unwrap();
+    // That signal tells the others that it is a last resort.
+    until(|| owner.read(|table| table.signals().next().is_some()));
+    let bundle = whole();
+    let created = owner.ensure_namespace(bundle.namespace(), None);
+    created.wait_result().unwrap();
+    owner
+        .on(&bundle)
+        .assign(name("gpu-2"))
+        .wait_result()
+        .unwrap();
+
+    assert!(owner.close(LIMIT).wait_for(LIMIT).is_some());
+    // If the bundle returns only after its owner has left, the leader's next round reassigns it.
+    advance_until(&clock, &[&plain, &drained], || {
+        drained.owned().contains(&bundle)
+    });
 }

@@ -1,12 +1,16 @@
 //! Runs the examples that the README and the manual show. `tests/docs.rs` compares their code.
 
 use deedbook_test_support::child_test;
+use deedbook_test_support::fixtures::cases::local_or_ci;
+use kv::{Fences, Load, Report};
 use std::collections::BTreeMap;
 use std::env;
 
 // Its `main` is `pub(crate)` for this module.
 #[path = "../../examples/hello.rs"]
 mod hello;
+#[path = "../../examples/kv/mod.rs"]
+mod kv;
 #[path = "../../examples/test_your_hooks.rs"]
 mod test_your_hooks;
 #[path = "../../examples/tour.rs"]
@@ -105,4 +109,34 @@ fn readme_shows_a_possible_run_of_the_tour() {
 #[test]
 fn example_of_hook_tests_passes() {
     test_your_hooks::main().unwrap();
+}
+
+fn run_broker_example(fences: Fences, late_writes_max: u64) -> Report {
+    let load = Load {
+        seed: 7,
+        seconds_max: 300,
+        late_writes_max,
+        fences,
+    };
+    let report = kv::run(load).unwrap();
+    assert!(report.served > 0 && report.moved > 0, "{report:?}");
+    report
+}
+
+/// `examples/broker.rs` loses no write.
+#[test]
+fn fencing_rejects_stale_writes() {
+    let report = run_broker_example(Fences::Checked, local_or_ci(2, 10));
+    assert_eq!(report.violations, 0, "{report:?}");
+    assert!(report.refused_by_fence > 0, "{report:?}");
+}
+
+/// The negative control: storage that ignores fencing tokens accepts stale writes, and loses
+/// acknowledged increments.
+#[test]
+#[ignore = "slow; part of scripts/verify slow"]
+fn stale_writes_are_detected_without_fencing() {
+    let report = run_broker_example(Fences::Ignored, 10);
+    assert!(report.violations > 0, "{report:?}");
+    assert_eq!(report.refused_by_fence, 0, "{report:?}");
 }

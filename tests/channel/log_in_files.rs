@@ -1,17 +1,22 @@
-//! A broker gets the entries of a log in files, whichever thread writes or reads them.
+//! A broker gets the entries of the file log, whichever thread writes or reads them, and a leader
+//! writes snapshots in the format of the cluster's protocol version.
 
+use crate::setup::*;
+use deedbook::channel::{AsyncHandler, HookError};
 use deedbook::clock::BootClock;
+use deedbook::compactor::Policy;
 use deedbook::ids::{Holder, SessionToken};
 use deedbook::log::file::{FileLog, FileLogBuilder};
 use deedbook::log::{Append, EventLog, Guard};
+use deedbook::snapshot::Snapshot;
 use deedbook::state::{Body, Entry};
 use deedbook::storage::MemoryStorage;
 use deedbook::table::Table;
-use deedbook::{Channel, Cluster, NextState, OwnershipLog, Position};
+use deedbook::{BundleId, Channel, Cluster, Fence, NextState, OwnershipLog, Position};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-fn start(log: &FileLog) -> Channel {
+fn start_on(log: &FileLog) -> Channel {
     let cluster = Cluster::embedded(
         Arc::new(log.clone()),
         Arc::new(BootClock),
@@ -30,7 +35,7 @@ fn builder() -> FileLogBuilder {
 
 #[test]
 fn broker_writes_a_log_that_has_no_threads() {
-    let broker = start(&builder().without_threads().open().unwrap());
+    let broker = start_on(&builder().without_threads().open().unwrap());
     let created = broker.create_namespace(&"acme/orders".parse().unwrap(), None);
     created.wait_result().unwrap();
     assert_eq!(broker.read(Table::row_count), 1);
@@ -64,7 +69,7 @@ fn broker_with_a_new_name_does_not_wait_for_the_leases_of_a_reopened_log() {
 #[test]
 fn stalled_broker_blocks_no_append_and_misses_no_entry() {
     let log = builder().open().unwrap();
-    let broker = start(&log);
+    let broker = start_on(&log);
     let (resume, waits) = mpsc::channel::<()>();
     broker.listen(move |_, _| _ = waits.recv());
     // More entries than its queue holds.
@@ -91,4 +96,47 @@ fn stalled_broker_blocks_no_append_and_misses_no_entry() {
     drop(resume);
     broker.refresh(log.end().previous()).wait().unwrap();
     assert_eq!(broker.read(Table::row_count), 3000);
+}
+
+struct CannotOpen;
+
+impl AsyncHandler for CannotOpen {
+    type Value = ();
+
+    async fn acquire(&self, _: &BundleId, _: Fence) -> Result<(), HookError> {
+        Err("wrong password".into())
+    }
+}
+
+/// A leader writes complete snapshots that earlier releases can read.
+#[test]
+fn snapshots_keep_failed_attempts_in_the_format_of_their_protocol_version() {
+    for version in [1, 2] {
+        let (cluster, clock) = manual_cluster();
+        let mut policy = Policy::default();
+        policy.entries_max = 1;
+        policy.interval_min = Duration::from_millis(100);
+        let join = |broker| {
+            Channel::join(cluster.clone(), name(broker))
+                .rules(version)
+                .compaction(policy.clone())
+        };
+        let leader = start(join("a"));
+        wait_until_leader(&leader);
+        let _broken = start(join("b").async_handler(CannotOpen, run_now));
+        until(|| leader.status().rules_version == version);
+        until(|| leader.members().session_of(&name("b")).is_some());
+        assert!(leader.on(&whole()).assign(name("b")).wait_result().is_err());
+
+        // Wait until the failed bundle is back, and for a snapshot that covers that.
+        let served = here(&leader, 0).fence();
+        let newest = || cluster.log().snapshot().unwrap();
+        advance_until(&clock, &[&leader], || {
+            newest().is_some_and(|snapshot| snapshot.horizon().get() > served.get())
+        });
+        let head = newest().unwrap().next_block().unwrap().unwrap();
+        assert_eq!(u32::from(head[8]), version);
+        let table = Table::load(Snapshot::open(newest().unwrap()).unwrap()).unwrap();
+        assert!(!table.attempts().is_empty());
+    }
 }

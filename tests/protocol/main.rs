@@ -33,7 +33,6 @@ mod version_1 {
     mod expired_lease;
     mod full_stop;
     mod interventions;
-    mod is_mine;
     mod leader;
     mod lookups;
     mod namespaces;
@@ -71,7 +70,6 @@ mod held_hooks;
 mod hook_limits;
 mod hook_order;
 mod interventions;
-mod is_mine;
 mod last_resort;
 mod leader;
 mod leader_loop;
