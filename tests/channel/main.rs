@@ -1,48 +1,22 @@
-//! Brokers on real threads, through the embedder's handle.
+//! Brokers on real threads, through the API of `Channel`.
+//!
+//! Each folder is one subject, and its `mod.rs` says what belongs in which file. A broker's
+//! decisions need no threads, and are tested in `tests/protocol`.
 #![cfg(test)]
 
-mod async_handler;
-mod balance_by;
-#[cfg(target_os = "linux")]
-mod balance_by_cpu;
-mod balance_by_traffic;
 mod balancing;
-mod by_count;
-mod callbacks;
-mod closing;
-mod constraints;
-mod end_to_end;
-mod executors;
-mod gated_log;
-mod hello_example;
-mod hook_timeouts;
-mod hung_split;
-mod idle_reads;
-mod imbalance;
+mod commands;
+mod examples;
+mod handovers;
+mod hooks;
 mod jobs;
-mod lagging;
-mod loads;
-mod log_in_files;
-mod lost_writes;
-mod metered_cluster;
-mod operating;
-mod partitions;
-mod problems;
-mod proxies;
-mod range_fences;
-mod readiness;
+mod log;
+mod routing;
+mod sessions;
+mod shutdown;
+mod status;
+
+// Fixtures.
+mod gated_log;
 mod runtimes;
-mod serving;
 mod setup;
-mod slow_registry;
-mod spreading;
-mod stepping_aside;
-mod stopped_cluster;
-mod stopping_order;
-mod stopping_tasks;
-mod stress;
-mod subscriptions;
-#[cfg(target_os = "linux")]
-mod witness;
-mod write_back;
-mod write_back_stress;

@@ -2,6 +2,9 @@
 //!
 //! The simulator checks the invariants after each event. The scenarios show what must happen, and
 //! when.
+//!
+//! Each folder is one subject, and its `mod.rs` says what belongs in which file. Tests that need
+//! real threads or the API of `Channel` are in `tests/channel`.
 #![cfg(test)]
 #![allow(
     clippy::unwrap_used,
@@ -14,6 +17,8 @@
 const VERSION: u32 = deedbook::state::RULES_VERSION;
 
 /// The scenarios that apply to every protocol version, again under the first.
+///
+/// Test files import `super::scene`, so that each of their two copies gets its own `VERSION`.
 #[path = "."]
 #[allow(
     clippy::duplicate_mod,
@@ -23,83 +28,87 @@ const VERSION: u32 = deedbook::state::RULES_VERSION;
 mod version_1 {
     const VERSION: u32 = 1;
 
-    mod assign;
-    mod balance;
-    mod closing;
-    mod confirming_first;
-    mod counters;
-    mod destinations;
-    mod drain;
-    mod expired_lease;
-    mod full_stop;
-    mod interventions;
-    mod leader;
-    mod lookups;
-    mod namespaces;
-    mod pace;
-    mod pace_under_load;
-    mod recovery;
-    mod replay;
     mod scene;
-    mod sessions;
-    mod signals;
-    mod split;
-    mod splitting;
-    mod system;
-    mod takeover;
-    mod transfer;
+
+    mod balancing {
+        use super::scene;
+        mod auto_split;
+        mod rounds;
+    }
+
+    mod commands {
+        use super::scene;
+        mod assign;
+        mod destinations;
+        mod force_and_suspend;
+        mod namespaces;
+        mod signals;
+        mod split;
+        mod transfer;
+    }
+
+    mod failing_hooks {
+        use super::scene;
+        mod permanent_faults;
+    }
+
+    mod handovers {
+        use super::scene;
+        mod pace;
+        mod pace_under_load;
+    }
+
+    mod hooks {
+        use super::scene;
+        mod early_confirmation;
+    }
+
+    mod log {
+        use super::scene;
+        mod replay;
+    }
+
+    mod routing {
+        use super::scene;
+        mod expired_lease;
+        mod lookups;
+    }
+
+    mod sessions {
+        use super::scene;
+        mod leader_cleanup;
+        mod lifecycle;
+        mod system_bundles;
+        mod takeover_timing;
+    }
+
+    mod shutdown {
+        use super::scene;
+        mod close;
+        mod drain;
+        mod full_stop;
+    }
+
+    mod status {
+        use super::scene;
+        mod counters;
+    }
 }
 
-mod arrivals;
-mod assign;
-mod avoidance;
-mod avoidance_limits;
-mod balance;
-mod balancing_faults;
-mod blame;
-mod bulk;
-mod closing;
-mod confirming_first;
-mod counters;
-mod destinations;
-mod drain;
-mod expired_lease;
+mod balancing;
+mod commands;
 mod failing_hooks;
-mod full_stop;
-mod held_hooks;
-mod hook_limits;
-mod hook_order;
-mod interventions;
-mod last_resort;
-mod leader;
-mod leader_loop;
-mod leaving_together;
-mod lookups;
-mod merge;
-mod namespaces;
-mod outages;
-mod overlapping_faults;
-mod pace;
-mod pace_under_load;
-mod prepared;
-mod recovery;
-mod replay;
-mod restarts;
-mod roll_out;
-mod scene;
+mod handovers;
+mod hooks;
+mod log;
+mod routing;
 mod sessions;
-mod signals;
-mod slow_hooks;
-mod slow_tasks;
-mod split;
-mod splitting;
-mod stale_members;
-mod stalled_offers;
-mod stepping_aside;
-mod system;
-mod takeover;
-mod transfer;
-mod versions;
-mod windows;
+mod shutdown;
+mod status;
+
+// Fixtures.
+mod held_hooks;
+mod leader_loop;
+mod scene;
 
 use deedbook_test_support::fixtures as support;

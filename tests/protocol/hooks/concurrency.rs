@@ -1,7 +1,7 @@
 //! The limits on concurrent hooks, and the releases of a broker that closes.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::protocol::{Action, Config};
 use deedbook::sim::SimulatedCluster;
 use deedbook::{Cuts, KeyRange};

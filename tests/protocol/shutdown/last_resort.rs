@@ -1,8 +1,8 @@
 //! A bundle that has nowhere to go: a drained broker serves it itself, and an orphan is assigned as
 //! soon as a broker may have it.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::protocol::{Action, Request};
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
 use deedbook::state::State;

@@ -1,7 +1,7 @@
 //! Offers that make no progress: hung prepares block nothing, and slow ones complete.
 
+use super::scene::*;
 use crate::leader_loop::Input;
-use crate::scene::*;
 use crate::support::cases::selected;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, Schedule};
 use deedbook::planner::{AvoidReason, Mode, Strategy};

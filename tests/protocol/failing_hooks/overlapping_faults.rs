@@ -116,7 +116,7 @@ fn bundle_returns_to_the_drained_broker_from_an_acquire_that_retries() {
 
 #[test]
 fn bundle_reaches_a_secondary_when_acquire_retries_on_both_primaries() {
-    for version in 1..=super::VERSION {
+    for version in 1..=crate::VERSION {
         let mut config = allowing(&["p", "q"], &["s"]);
         config.prepare_limit = seconds(300);
         let builder = seeded(1).config(config).rules(version);

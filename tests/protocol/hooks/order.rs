@@ -1,8 +1,8 @@
 //! For every key, `release` of the old bundle ends before `acquire` of the new one begins. An
 //! application that flushes in `release` and loads in `acquire` loses writes otherwise.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::protocol::{Action, Merge, Request, Ticket};
 use deedbook::sim::{Delays, SimulatedCluster, Span};
 use std::time::Duration;

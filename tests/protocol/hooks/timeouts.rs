@@ -1,7 +1,7 @@
 //! One slow hook costs one bundle.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::clock::Tick;
 use deedbook::protocol::{Action, Answer, Merge, Ticket};
 use deedbook::sim::{Outcome, SimulatedCluster};

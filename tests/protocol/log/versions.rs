@@ -1,6 +1,6 @@
 //! The protocol version is raised in a running cluster.
 
-use crate::scene::*;
+use super::scene::*;
 use crate::support::cases::selected;
 use deedbook::ids::Epoch;
 use deedbook::sim::{SimulatedCluster, Span, Workload};

@@ -26,7 +26,7 @@ fn hello_opens_a_bundle_before_its_first_request() {
         hello::main().unwrap();
         return;
     }
-    let name = "hello_example::hello_opens_a_bundle_before_its_first_request";
+    let name = "examples::hello_opens_a_bundle_before_its_first_request";
     let output = child_test(name)
         .arg("--quiet")
         .env(RUN_EXAMPLE, "1")

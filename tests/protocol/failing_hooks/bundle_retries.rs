@@ -1,7 +1,7 @@
 //! Hooks that fail: the bundle goes to the next broker until it is served, at a bounded cost.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::protocol::{Action, Request};
 use deedbook::sim::{HookFault, HookPlan, SimulatedCluster, Span};
 use deedbook::state::State;

@@ -1,7 +1,7 @@
 //! Balancing through deploys, crash loops, changed constraints and hooks that fail.
 
+use super::scene::*;
 use crate::leader_loop::Input;
-use crate::scene::*;
 use crate::support::cases::selected;
 use deedbook::balance::{BalanceCommand, ByCount, LeaderBalancer, Reported, Transfer};
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};

@@ -1,7 +1,7 @@
 //! The next owner prepares while the present one serves.
 
+use super::scene::*;
 use crate::held_hooks::{HANDOVER_PAUSE, Hooks};
-use crate::scene::*;
 use deedbook::Origin;
 use deedbook::protocol::{Action, Request, Ticket};
 use deedbook::sim::{SimulatedCluster, Span};

@@ -1,8 +1,8 @@
 //! Two neighbours become one: by command, and by the leader.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
 use crate::leader_loop::round;
-use crate::scene::*;
 use deedbook::balance::{Balancer, Config, LeaderBalancer, MergeConfig, Reported, Schedule};
 use deedbook::planner::{BundleLoad, Mode};
 use deedbook::protocol::{Action, Answer, Merge, Refused, Ticket};

@@ -1,7 +1,7 @@
 //! The limits of avoidance: broken bundles, reference mode, and drains without a working broker.
 
+use super::scene::*;
 use crate::leader_loop::round;
-use crate::scene::*;
 use deedbook::balance::{Balancer, ByCount, LeaderBalancer, Reported, Schedule};
 use deedbook::planner::{BrokerLoad, Mode, Resource, Strategy};
 use deedbook::protocol::Intervention;

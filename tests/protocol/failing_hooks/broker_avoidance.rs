@@ -1,7 +1,7 @@
 //! Brokers whose hooks fail or hang are avoided and probed, and prepares can be limited.
 
+use super::scene::*;
 use crate::held_hooks::Hooks;
-use crate::scene::*;
 use deedbook::planner::AvoidReason;
 use deedbook::protocol::{Action, Answer};
 use deedbook::sim::SimulatedCluster;
