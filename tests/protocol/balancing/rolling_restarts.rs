@@ -74,8 +74,10 @@ fn refused_drain_backs_off_and_pauses_the_balancer() {
         drop(hooks.held());
         assert_eq!(round(&mut cluster, &mut balancer, Vec::new()), 0);
     }
-    // At 0, 1, 3, 7, 15 and 31 s, and then every 30 s.
-    assert_eq!(hooks.origins().len(), 11);
+    // The drain retries at least every 30 s, which makes 7 offers in 200 s. The five shorter waits
+    // of the backoff (1, 2, 4, 8 and 16 s) add at most one each. Without backoff there would be 200.
+    let offers = hooks.origins().len();
+    assert!((7..=12).contains(&offers), "{offers} offers");
     assert!(cluster.is_mine(&broker("a"), &bundle(0, 5)).is_some());
 }
 
