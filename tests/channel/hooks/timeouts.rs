@@ -8,7 +8,6 @@ use deedbook::{
     AsyncHandler, BrokerId, BundleId, Channel, Completion, Cuts, Fence, HookError, KeyRange,
     OwnershipHandler, Route, Served,
 };
-use deedbook_test_support::fixtures::cases::selected_locally;
 use parking_lot::Mutex;
 use std::sync::mpsc;
 use std::task::{Context, Waker};
@@ -177,7 +176,7 @@ fn overdue_async_hook_is_dropped_before_its_bundle_is_acquired_again() {
 
 #[test]
 fn command_of_another_broker_reports_a_release_that_timed_out() {
-    for command in selected_locally(["transfer", "unload", "suspend", "drain"]) {
+    for command in ["transfer", "unload", "suspend", "drain"] {
         let (cluster, clock) = manual_cluster();
         let (calls, gates) = mpsc::channel();
         let a = start(Channel::join(cluster.clone(), name("a")).handler(Blocking(calls)));

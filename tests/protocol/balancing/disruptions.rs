@@ -2,7 +2,6 @@
 
 use super::scene::*;
 use crate::leader_loop::Input;
-use crate::support::cases::selected;
 use deedbook::balance::{BalanceCommand, ByCount, LeaderBalancer, Reported, Transfer};
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::planner::{Allowed, BrokerLoad, Constraints, Strategy};
@@ -166,7 +165,7 @@ fn slow_deploy_moves_a_tenth_of_the_bundles_only_once() {
 /// One more broker may be the surge of a deploy. Two more, to three, are too many for that.
 #[test]
 fn scale_out_waits_for_one_pause_unless_it_is_large() {
-    for (added, expected) in selected([(&["d"][..], [12, 30]), (&["d", "e"], [24, 24])]) {
+    for (added, expected) in [(&["d"][..], [12, 30]), (&["d", "e"], [24, 24])] {
         let owners = ["a", "b", "c"].repeat(40);
         let mut scene = Scene::new(&["b", "c"], &owners, by_count_every(3600));
         for name in added {

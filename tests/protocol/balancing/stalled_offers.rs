@@ -147,7 +147,7 @@ fn one_slow_broker_causes_no_extra_moves() {
 
 #[test]
 fn offers_to_a_hung_broker_obey_the_limits_and_yield_to_other_moves() {
-    for (total, each, offers_max) in selected([(1, 9, 1), (4, 9, 4), (9, 1, 2)]) {
+    for (total, each, offers_max) in [(1, 9, 1), (4, 9, 4), (9, 1, 2)] {
         let mut limits = Config::default();
         (limits.moves_at_once_max, limits.moves_per_broker_max) = (total, each);
         let mut scene = Scene::new(&[12, 12, 0, 0], limits);

@@ -1,7 +1,6 @@
 //! Planned moves start a few at a time, unless their deadline needs more.
 
 use super::scene::*;
-use crate::support::cases::selected;
 use deedbook::ids::BundleId;
 use deedbook::protocol::{Action, Request, Ticket};
 use deedbook::sim::{HookFault, HookKind, SimulatedCluster};
@@ -104,7 +103,7 @@ fn slow(kind: HookKind, time: Duration) -> HookFault {
 
 #[test]
 fn bundles_are_served_until_their_turn_and_parallel_hooks_raise_the_limit() {
-    for way in selected(WAYS) {
+    for way in WAYS {
         let mut emptying = Emptying::begin(way, slow(HookKind::Release, seconds(3)), seconds(600));
         let stopped = emptying.stopped_after(seconds(2));
         assert!((1..=8).contains(&stopped), "{way:?}: {stopped}");
@@ -125,7 +124,7 @@ fn move_holds_its_slot_until_the_new_owner_serves() {
 
 #[test]
 fn slow_hooks_meet_a_deadline_that_they_can_only_meet_together() {
-    for way in selected(WAYS) {
+    for way in WAYS {
         for kind in [HookKind::Release, HookKind::Acquire] {
             // A drain moves a probe first, so two hooks have to fit.
             let takes = if let Way::Drain = way {
@@ -141,7 +140,7 @@ fn slow_hooks_meet_a_deadline_that_they_can_only_meet_together() {
 
 #[test]
 fn one_hung_release_holds_up_no_other_bundle() {
-    for way in selected(WAYS) {
+    for way in WAYS {
         // With a name in the middle, it is not the probe of a drain.
         let fault = HookFault::hangs()
             .in_hook(HookKind::Release)

@@ -4,7 +4,7 @@
 //! of 256 flushes that start together, only 170 get a connection.
 
 use super::scene::*;
-use crate::support::cases::{quick_or_full, selected};
+use crate::support::cases::quick_or_full;
 use deedbook::ids::{BundleId, Cuts, KeyRange, Namespace};
 use deedbook::internal::{HookPool, SimulatedService};
 use deedbook::protocol::{Action, Request, Ticket};
@@ -171,7 +171,7 @@ fn close_stays_paced_when_its_destination_closes_too() {
 
 #[test]
 fn drain_and_close_flush_every_bundle() {
-    for asked in selected(["a", "c"]) {
+    for asked in ["a", "c"] {
         let mut loaded = Loaded::new(&["a", "b", "c"]);
         let pause = loaded.drain(asked, seconds(60));
         assert_eq!(loaded.served_by("a"), 0);
@@ -183,7 +183,7 @@ fn drain_and_close_flush_every_bundle() {
 
 #[test]
 fn bulk_transfer_flushes_every_bundle() {
-    for asked in selected(["a", "b", "c"]) {
+    for asked in ["a", "b", "c"] {
         let mut loaded = Loaded::new(&["a", "b", "c"]);
         let tickets = loaded.ask_all(asked, &transfer("b"));
         let pause = loaded.complete(&tickets);
@@ -193,7 +193,7 @@ fn bulk_transfer_flushes_every_bundle() {
 
 #[test]
 fn bulk_unload_flushes_every_bundle() {
-    for asked in selected(["a", "b"]) {
+    for asked in ["a", "b"] {
         let mut loaded = Loaded::new(&["a", "b"]);
         let tickets = loaded.ask_all(asked, &Action::Unload);
         let pause = loaded.complete(&tickets);
@@ -204,7 +204,7 @@ fn bulk_unload_flushes_every_bundle() {
 
 #[test]
 fn close_during_a_bulk_unload_stays_paced() {
-    for asked in selected(["a", "b"]) {
+    for asked in ["a", "b"] {
         let mut loaded = Loaded::new(&["a", "b"]);
         loaded.ask_all(asked, &Action::Unload);
         loaded.cluster.close(&broker(asked), seconds(30));
