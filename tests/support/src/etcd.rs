@@ -86,7 +86,7 @@ impl Etcd {
         }
     }
 
-    /// A server of the same cluster that starts from a copied state.
+    /// Starts a single server from `backup`, a directory that [`Self::copy_state`] returned.
     pub fn behind(backup: &Path) -> Self {
         let etcd = Self::prepare(1, "http", &[]);
         copy_directory(backup, &etcd.directory.path().join("n0"));
@@ -132,7 +132,7 @@ impl Etcd {
                 "--initial-cluster-state",
                 "new",
             ])
-            // Passwords are checked quickly.
+            // The lowest cost makes password checks fast.
             .args(["--bcrypt-cost", "4"])
             .args(&self.arguments)
             .stdout(Stdio::null())
@@ -226,12 +226,12 @@ impl Etcd {
         tracer
     }
 
-    /// Suspends a server, or resumes it.
+    /// Sends a signal to a server, such as `"STOP"` to suspend it or `"CONT"` to resume it.
     pub fn signal(&self, index: usize, name: &str) {
         self.running.lock()[index].as_ref().unwrap().signal(name);
     }
 
-    /// The server that leads the others.
+    /// Waits until a server is the Raft leader, and returns its index.
     pub fn leader(&self) -> usize {
         let leads = |index: &usize| self.metric_of(*index, "etcd_server_is_leader ") == 1.0;
         eventually("a server leads", || (0..self.clients.len()).find(leads))
@@ -306,7 +306,7 @@ impl Etcd {
         })
     }
 
-    /// How much of the first server's file is in use.
+    /// Returns how many MiB of the first server's database file are in use.
     pub fn file_mib(&self) -> f64 {
         let bytes = self.operate(0, |mut client| async move {
             Ok(client.status().await?.raft_used_db_size())
@@ -314,12 +314,12 @@ impl Etcd {
         bytes as f64 / f64::from(1 << 20)
     }
 
-    /// A metric of the first server, by the beginning of its line.
+    /// Returns the value of the first server's metric whose line begins with `name`.
     pub fn metric(&self, name: &str) -> f64 {
         self.metric_of(0, name)
     }
 
-    /// Like [`Self::metric`], for any server.
+    /// Returns the value of the metric whose line begins with `name`, from the server at `index`.
     pub fn metric_of(&self, index: usize, name: &str) -> f64 {
         let metrics = self.page(index, "metrics").unwrap();
         let line = metrics.lines().find(|line| line.starts_with(name));
@@ -327,14 +327,15 @@ impl Etcd {
         value.parse().unwrap()
     }
 
-    /// How much data clients and the first server have exchanged.
+    /// Returns how many MiB the first server has exchanged with its clients.
     pub fn traffic_mib(&self) -> f64 {
         let bytes = ["received", "sent"]
             .map(|way| self.metric(&format!("etcd_network_client_grpc_{way}_bytes_total ")));
         bytes.iter().sum::<f64>() / f64::from(1 << 20)
     }
 
-    /// Copies the state that the only server has on disk.
+    /// Stops the only server, copies its data directory and restarts it. Returns the path of the
+    /// copy.
     pub fn copy_state(&self) -> PathBuf {
         self.kill(0);
         let backup = self.directory.path().join("backup");
@@ -344,7 +345,7 @@ impl Etcd {
         backup
     }
 
-    /// Restores that state.
+    /// Restarts the only server from `backup`, a directory that [`Self::copy_state`] returned.
     pub fn restore_backup(&self, backup: &Path) {
         self.kill(0);
         let state = self.directory.path().join("n0");

@@ -6,6 +6,9 @@ use deedbook::log::SessionEnd;
 use deedbook::registry::{Error, GuestRegistry, Registry};
 use std::sync::Arc;
 
+/// Checks that reading an unchanged member list costs about as many bytes with 40 members as with
+/// 3.
+///
 /// The reader must be connected through the proxy, and the writer's sessions must outlast the test.
 pub fn assert_unchanged_list_is_not_sent_again(
     writer: &dyn Registry,
@@ -26,8 +29,10 @@ pub fn assert_unchanged_list_is_not_sent_again(
     assert!(many < 2 * few, "{few} bytes, then {many}");
 }
 
-/// Two renewals must fit into a lease, so each further round trip lowers the latency that stops all
-/// owners. `requests` counts those of `own`, and all sessions must outlast the test.
+/// Checks that a renewal takes `expected` requests, however the members have changed.
+///
+/// Two renewals must fit into a lease, so each further round trip lowers the latency at which all
+/// owners stop. `requests` counts the requests of `own`, and all sessions must outlast the test.
 pub fn assert_round_trips_of_a_renewal(
     own: &dyn Registry,
     others: &dyn Registry,
@@ -69,7 +74,8 @@ pub fn assert_round_trips_of_a_renewal(
     }
 }
 
-/// A listed expiry turns fast failover off. This waits for sessions to expire, so use a short TTL.
+/// Checks that the expiry of a guest is not listed, because a listed expiry turns fast failover
+/// off. This waits for sessions to expire, so use a short TTL.
 pub fn assert_only_brokers_are_listed_as_expired(brokers: Arc<dyn Registry>) {
     let guests = GuestRegistry::new(brokers.clone());
     let register = |registry: &dyn Registry, number| {

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 /// The password of the role `app`, which owns the database and is no superuser.
 pub const PASSWORD: &str = "s3cret-pw";
 
-/// Servers refuse to run as root.
+/// The user ID under which servers run if the test runs as root, which they refuse.
 const NOBODY: u32 = 65_534;
 
 fn copy(from: &Path, to: &Path) {
@@ -109,7 +109,7 @@ impl Postgres {
         command
     }
 
-    /// `initdb` is slow, so all tests copy the result of one run.
+    /// Creates the data directory. `initdb` is slow, so all tests copy the result of one run.
     fn initialize(&self) {
         let version = output(self.command("initdb").arg("--version"));
         let program = std::env::current_exe().unwrap();
@@ -148,7 +148,7 @@ impl Postgres {
             "create role app login password '{PASSWORD}'; alter database postgres owner to app;
              grant all on schema public to app"
         ));
-        // Two thirds of the files that each test would copy.
+        // These databases are two thirds of the files that each test would copy.
         for name in ["template0", "template1"] {
             self.admin(&format!("alter database {name} is_template false"));
             self.admin(&format!("drop database {name}"));
@@ -183,7 +183,7 @@ impl Postgres {
         self.process.replace(Some(process));
     }
 
-    /// A clean shutdown.
+    /// Shuts the server down cleanly.
     pub fn stop(&self) {
         self.process.take().unwrap().end("INT");
     }
@@ -324,13 +324,14 @@ impl Postgres {
         connect(&self.url(), options)
     }
 
-    /// PgBouncer in transaction mode before this server, and its URL.
+    /// Starts PgBouncer in transaction mode in front of this server. Returns its process and URL.
     pub fn pooler(&self) -> (Process, String) {
         let (process, port) = self.pooler_with("");
         (process, url(&[port]))
     }
 
-    /// PgBouncer with further parameters for its connections to this server, and its port.
+    /// Starts PgBouncer with further `parameters` for its connections to this server. Returns its
+    /// process and port.
     pub fn pooler_with(&self, parameters: &str) -> (Process, u16) {
         let port = free_port();
         let users = self.write("users", format!("\"app\" \"{PASSWORD}\"\n").as_bytes());

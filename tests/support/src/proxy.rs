@@ -47,7 +47,7 @@ impl Proxy {
         self.port
     }
 
-    /// How many connections it has accepted, including those that are closed by now.
+    /// Returns how many connections the proxy has accepted, including closed ones.
     pub fn connections(&self) -> usize {
         self.shared.state.lock().accepted
     }
@@ -56,18 +56,18 @@ impl Proxy {
         self.shared.state.lock().open.len()
     }
 
-    /// How many bytes it has forwarded to the server.
+    /// Returns how many bytes the proxy has forwarded to the server.
     pub fn request_bytes(&self) -> u64 {
         self.shared.state.lock().requests.forwarded
     }
 
-    /// How many bytes it has forwarded to clients.
+    /// Returns how many bytes the proxy has forwarded to clients.
     pub fn response_bytes(&self) -> u64 {
         self.shared.state.lock().responses.forwarded
     }
 
-    /// Delays data by half of this in each direction, without limiting throughput. A new connection
-    /// takes one more round trip, for the TCP handshake.
+    /// Delays data by half of `time` in each direction, without limiting throughput. A new
+    /// connection takes one more round trip, for the TCP handshake.
     pub fn set_round_trip(&self, time: Duration) {
         self.shared.update(|state| state.round_trip = time);
     }
@@ -84,7 +84,7 @@ impl Proxy {
         self.hold_responses(holds);
     }
 
-    /// Like [`hold`](Self::hold), but only for responses.
+    /// Starts or ends a one-way partition, in which responses are held and requests are unaffected.
     pub fn hold_responses(&self, holds: bool) {
         let budget = if holds { 0 } else { UNLIMITED };
         self.shared.update(|state| state.responses.budget = budget);
@@ -101,14 +101,14 @@ impl Proxy {
             .update(|state| state.requests.filter = Some(Box::new(filter)));
     }
 
-    /// Like a NAT that has lost its table: on the open connections, neither side ever gets data or an
-    /// error again. New ones work.
+    /// Silences the open connections, like a NAT that has lost its table: neither side ever gets
+    /// data or an error on them again. New connections work.
     pub fn forget_all(&self) {
         self.shared.update(|state| state.forgotten = state.accepted);
     }
 
-    /// Like [`forget_all`](Self::forget_all), but the clients get an error, as they do when their TCP
-    /// timeout expires.
+    /// Closes the open connections for the clients only, as when their TCP timeout expires. The
+    /// server gets neither data nor an error, as after [`forget_all`](Self::forget_all).
     pub fn disconnect_clients(&self) {
         self.shared.update(|state| {
             state.forgotten = state.accepted;
@@ -158,7 +158,7 @@ struct State {
     accepted: usize,
     /// The connections up to this ID forward nothing.
     forgotten: usize,
-    /// Removing a connection from here closes it.
+    /// The open connections by ID. Removing one closes it.
     open: BTreeMap<usize, Sockets>,
     is_stopped: bool,
 }

@@ -7,10 +7,11 @@ pub fn directory() -> TempDir {
     in_memory().unwrap_or_else(|| tempfile::tempdir().expect("a temporary directory"))
 }
 
-/// A container's `/dev/shm` has 64 MiB by default, and one etcd preallocates twice that.
+/// Creates a directory in `/dev/shm`, or returns `None` if there is too little space. A container
+/// has 64 MiB there by default, and one etcd preallocates twice that.
 #[cfg(target_os = "linux")]
 fn in_memory() -> Option<TempDir> {
-    /// Three etcd servers, with room to grow.
+    /// The space for three etcd servers, with room to grow.
     const BYTES_PER_TEST: u64 = 512 << 20;
 
     // Tests that start together all see the same free space.

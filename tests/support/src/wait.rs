@@ -3,7 +3,8 @@
 use deedbook::clock::{BootClock, Clock};
 use std::time::Duration;
 
-/// Longer than any single event takes on a busy machine. It only serves to end a hang.
+/// A timeout that is longer than any single event takes on a busy machine. It only serves to end a
+/// hang.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -30,7 +31,7 @@ pub fn until(what: &str, condition: impl FnMut() -> bool) {
     until_within(what, TIMEOUT, condition);
 }
 
-/// Like [`until`], with another timeout. Returns how long it waited.
+/// Waits until a condition holds, and returns how long that took. Panics after `timeout`.
 #[track_caller]
 pub fn until_within(
     what: &str,

@@ -9,7 +9,8 @@ use serde_json::Value;
 use std::convert::identity;
 use std::time::Duration;
 
-/// The takeover waits for this, so it is recorded in a later second than the crash.
+/// The session TTL of the broker that is killed. The takeover waits for this lease, so the log
+/// records it in a later second than the crash.
 const VICTIM_TTL: Duration = Duration::from_secs(4);
 
 pub fn assert_newest_changes_are_kept<E: Engine>() {
@@ -32,7 +33,7 @@ pub fn assert_newest_changes_are_kept<E: Engine>() {
     }
 }
 
-/// In a broker process: serves until it is killed.
+/// Runs a broker named `victim` until its process is killed. Call this in a child process.
 pub fn run_victim<E: Engine>() {
     let cluster = E::connect_broker(&required_env(E::ADDRESS_VARIABLE), VICTIM_TTL);
     let channel = Channel::join(cluster, "victim".parse().unwrap())
@@ -45,9 +46,10 @@ pub fn run_victim<E: Engine>() {
     }
 }
 
-/// Kills a broker after quiet hours, and asks about that two compactions later.
+/// Kills a broker after quiet hours, and checks that the command can still explain the takeover two
+/// compactions later.
 ///
-/// `command` runs `deedbook --json`, to which the server has this `address`. The test program needs
+/// `command` runs `deedbook --json`, which reaches the server at `address`. The test program needs
 /// a test `aging::victim` that calls [`run_victim`].
 pub fn assert_crash_can_be_explained<E: Engine>(
     server: E,
@@ -67,8 +69,8 @@ pub fn assert_crash_can_be_explained<E: Engine>(
 
     let status = command(&["cluster", address]);
     let before_crash = status["time"].as_str().unwrap();
-    // To the leader, many skips in a row look like an outage, after which takeovers wait. This one
-    // also ends that wait.
+    // To the leader, many skips in a row look like an outage, after which takeovers wait. This long
+    // skip also ends that wait.
     leader.skip_minutes(180);
     victim.end("KILL");
     until("the leader takes over", || {

@@ -13,8 +13,8 @@ pub enum Release {
 
 /// Lets a leader of each release compact, and checks that all brokers then name the same owners.
 ///
-/// All brokers must run the earlier release at first. `start` starts one that has exited. `key_of`
-/// gives the key in `namespace` for the path of a request.
+/// All brokers must run the earlier release at first. `start` starts a broker that has exited.
+/// `key_of` gives the key in `namespace` for the path of a request.
 pub fn assert_releases_agree<E: Engine>(
     service: &mut CounterService<E>,
     start: impl Fn(&mut CounterService<E>, usize, Release),
@@ -58,7 +58,7 @@ pub fn assert_releases_agree<E: Engine>(
     }
 }
 
-/// Each broker serves or redirects a key of every bundle as the log says.
+/// Waits until each broker serves or redirects a key of every bundle as the log says.
 fn assert_same_owners<E: Engine>(
     service: &CounterService<E>,
     namespace: &Namespace,

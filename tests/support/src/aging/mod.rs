@@ -18,7 +18,7 @@ use deedbook::{BundleId, Cluster, KeyRange, Position};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Appends entries with this many changes each, which all readers reject.
+/// Appends `entries` entries of `changes` changes each, which all readers reject.
 pub fn fill(cluster: &Cluster, entries: usize, changes: usize) {
     static COUNTER: AtomicU64 = AtomicU64::new(1);
     let change = Change {

@@ -1,4 +1,4 @@
-//! What the history means for a broker that starts.
+//! How the retained history of the log affects a starting broker.
 
 use super::{fill, retained_changes};
 use crate::cluster::{Engine, LONG_TTL};
@@ -10,7 +10,8 @@ use deedbook::table::{Feed, FeedItem};
 use deedbook::{Channel, Cuts};
 use std::time::Duration;
 
-/// Brokers and followers pass each single entry of this feed on to their listeners and metrics.
+/// Checks that a new feed delivers the history as one table. Brokers and followers would pass
+/// single entries on to their listeners and metrics.
 pub fn assert_history_is_not_replayed_as_events<E: Engine>() {
     let server = E::start_server();
     let cluster = E::connect_broker(&server.address(), LONG_TTL);
@@ -27,7 +28,8 @@ pub fn assert_history_is_not_replayed_as_events<E: Engine>() {
 }
 
 /// Prints how long a broker takes to connect and become ready, with no history, and with the least
-/// and the most that it meets by default. Bundles move one at a time, which makes the most entries.
+/// and the most that the default policy retains. Bundles move one at a time, which makes the most
+/// entries.
 pub fn measure_start<E: Engine>() {
     let server = E::start_server();
     let connect = || E::connect_broker(&server.address(), LONG_TTL);

@@ -52,12 +52,12 @@ impl Counter {
         }
     }
 
-    /// The broker that last incremented it.
+    /// Returns the broker that last incremented this counter, or `None` before the first increment.
     pub fn broker(&self) -> Option<BrokerId> {
         self.history.lock().last_broker.clone()
     }
 
-    /// Values that were returned twice, or after a higher one.
+    /// Describes each value that was returned twice, or after a higher one.
     pub fn violations(&self) -> Vec<String> {
         self.history.lock().violations.clone()
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 pub struct Journal(pub PathBuf);
 
 impl Journal {
-    /// The offset of the next line.
+    /// Returns the byte offset at which the next line will be appended.
     pub fn end(&self) -> usize {
         self.0.metadata().map_or(0, |file| file.len() as usize)
     }

@@ -27,7 +27,7 @@ use std::time::Duration;
 use std::{fs, thread};
 use tempfile::TempDir;
 
-/// No lease of this length expires during a test.
+/// A session TTL so long that no lease expires during a test.
 pub const LONG_TTL: Duration = Duration::from_secs(3600);
 
 /// A server that brokers coordinate through.
@@ -52,15 +52,15 @@ pub trait Engine {
 
 /// Starts broker processes, and observes their cluster.
 pub struct ProcessCluster<E> {
-    /// Where the brokers that start from now on connect. It may be a proxy.
+    /// The address to which brokers connect if they start from now on. It may be that of a proxy.
     pub address: String,
-    /// Their session TTL, in whole seconds.
+    /// The session TTL of the brokers that start from now on, in whole seconds.
     pub session_ttl: Duration,
     pub journal: Journal,
-    /// Opened at its first use, so that a broker can be the one to create the log.
+    /// The test's own connection. It is opened lazily, so that a broker can create the log.
     observer: OnceLock<Cluster>,
     hosts: TempDir,
-    /// Last, so that it outlives the connections.
+    /// The engine's server. This field is last, so that it is dropped after the connections.
     pub server: E,
 }
 
@@ -161,12 +161,12 @@ impl<E> Drop for ProcessCluster<E> {
     }
 }
 
-/// In a broker process: the journal of its cluster.
+/// Returns the journal of the cluster that started this broker process.
 pub fn own_journal() -> Journal {
     Journal(required_env("JOURNAL").into())
 }
 
-/// In a broker process: lets [`ProcessCluster::start`] return.
+/// Tells the test that this broker process is ready, which lets [`ProcessCluster::start`] return.
 pub fn report_ready() {
     own_journal().append(&format!("ready {}", process::id()));
 }

@@ -12,14 +12,14 @@ pub const BROKERS: usize = 3;
 /// Brokers that keep their addresses across restarts, and the counters that clients increment.
 pub struct CounterService<E> {
     pub counters: Vec<Counter>,
-    /// Each name is the address that the broker listens on.
+    /// The names of the brokers, which are also the addresses that they listen on.
     pub names: [BrokerId; BROKERS],
     processes: [Option<Process>; BROKERS],
     pub cluster: ProcessCluster<E>,
 }
 
 impl<E: Engine> CounterService<E> {
-    /// No broker runs yet.
+    /// Chooses the addresses of the brokers, without starting any.
     pub fn new(cluster: ProcessCluster<E>) -> Self {
         Self {
             counters: Vec::new(),
@@ -37,13 +37,13 @@ impl<E: Engine> CounterService<E> {
         self.index_of(&self.cluster.leader().broker)
     }
 
-    /// The broker that last incremented a counter.
+    /// Returns the index of the broker that last incremented a counter. Waits if none has yet.
     pub fn owner(&self, counter: usize) -> usize {
         let counter = &self.counters[counter];
         self.index_of(&eventually("the counter is served", || counter.broker()))
     }
 
-    /// The counters that this broker was the last to increment.
+    /// Returns the indexes of the counters that the broker at `index` was the last to increment.
     pub fn counters_of(&self, index: usize) -> Vec<usize> {
         let all = 0..self.counters.len();
         all.filter(|counter| self.owner(*counter) == index)

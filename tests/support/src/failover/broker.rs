@@ -53,7 +53,7 @@ fn obey<T: Send + Sync + 'static>(channel: Channel<T>, journal: &Journal) {
     for command in io::stdin().lines().map(Result::unwrap) {
         match command.as_str() {
             "drop_channel" => drop(channel.take()),
-            // It shares the input, so it lives until the test closes that.
+            // The child inherits standard input, so it lives until the test closes that pipe.
             "spawn_child" => children.push(Command::new("cat").spawn().unwrap()),
             _ => panic!("unknown command: {command}"),
         }

@@ -17,7 +17,7 @@ type Fences = BTreeMap<BundleId, Fence>;
 /// A broker process, which is killed when this is dropped.
 pub struct Broker {
     pub(super) process: Process,
-    /// Its name and its first session.
+    /// The broker's name and its first session.
     pub(super) holder: Holder,
     commands: ChildStdin,
 }
@@ -29,7 +29,8 @@ pub struct Fixture<E> {
 }
 
 impl<E: Engine> Default for Fixture<E> {
-    /// No lease expires during a test, so a session that ends was ended early.
+    /// Starts a server, and creates the bundles. No lease expires during a test, so a session that
+    /// ends was ended early.
     fn default() -> Self {
         let cluster = ProcessCluster::new(E::start_server(), LONG_TTL);
         let operator = cluster.operator(LONG_TTL);

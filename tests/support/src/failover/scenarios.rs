@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-/// The default directory of a host, as documented.
+/// Returns the default witness directory of a simulated host, as the manual documents it.
 fn witness_dir(fixture: &Fixture<impl Engine>, host: &str) -> PathBuf {
     let parent = fixture.cluster.temp_dir(host);
     let user = parent.metadata().unwrap().uid();
@@ -37,7 +37,8 @@ pub fn neighbour_notices_a_killed_leader<E: Engine>() {
     fixture.await_failover(&leader, &owned);
 }
 
-/// As with an `emptyDir` of Kubernetes, or a preserved `RuntimeDirectory` of systemd.
+/// Restarts a broker with its old witness directory, as an `emptyDir` of Kubernetes or a preserved
+/// `RuntimeDirectory` of systemd allows.
 pub fn restart_with_the_same_directory_ends_the_old_session<E: Engine>() {
     let fixture = Fixture::<E>::default();
     let _leader = fixture.start_leader("a", "elsewhere");
@@ -50,7 +51,8 @@ pub fn restart_with_the_same_directory_ends_the_old_session<E: Engine>() {
     assert_eq!(witnesses.count(), 1, "the old witness was removed");
 }
 
-/// As in a new pod, or with `PrivateTmp` alone.
+/// Restarts a broker without its old witness directory, as in a new pod, or with `PrivateTmp`
+/// alone.
 pub fn restart_with_a_new_directory_waits_for_the_lease<E: Engine>() {
     let fixture = Fixture::<E>::default();
     let mut broker = fixture.start("a", "old-pod");
@@ -102,7 +104,7 @@ pub fn sessions_found_dead_together_end_together<E: Engine>() {
     }
 }
 
-/// A request kills each broker that serves its bundle.
+/// Kills two owners in a row, like a request that crashes each broker that serves its bundle.
 pub fn brake_makes_the_second_crash_wait_for_its_lease<E: Engine>() {
     let fixture = Fixture::<E>::default();
     let mut first = fixture.start("a", "one");
@@ -204,7 +206,8 @@ pub fn predecessor_is_gone_turns_the_default_witness_off<E: Engine>() {
     assert_crash_costs_the_lease::<E>("OPTION", "predecessor_is_gone");
 }
 
-/// Not even root can create a directory in `/proc`, as on a read-only or full file system.
+/// Starts a broker whose `TMPDIR` is `/proc`. Not even root can create a directory there, as on a
+/// read-only or full file system.
 pub fn broker_starts_although_it_cannot_create_a_witness<E: Engine>() {
     assert_crash_costs_the_lease::<E>("TMPDIR", "/proc");
 }

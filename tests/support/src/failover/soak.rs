@@ -12,22 +12,24 @@ const FAULTS: usize = 200;
 const TTL: Duration = Duration::from_secs(3);
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Long enough for each neighbour to test the witness several times.
+/// A pause that is long enough for each neighbour to test the witness several times.
 const SHORT_PAUSE: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
-    /// The broker restarts after its bundles are served again.
+    /// The broker is killed, and restarts after its bundles are served again.
     Kill,
-    /// The restart races with the neighbours.
+    /// The broker is killed and restarts at once, which races with its neighbours.
     KillAndRestart,
-    /// The same, directly after another kill.
+    /// The broker is killed and restarts at once, while the previous kill still keeps fast failover
+    /// switched off.
     KillUnderBrake,
     ShortPause,
     PauseBeyondLease,
 }
 
-/// Its length and the number of brokers are coprime, so each broker gets each fault.
+/// The sequence of faults, which repeats. Its length and the number of brokers are coprime, so each
+/// broker gets each fault.
 const CYCLE: [Fault; 10] = [
     Fault::Kill,
     Fault::ShortPause,

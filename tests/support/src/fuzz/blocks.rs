@@ -1,4 +1,4 @@
-//! A table's snapshot as blocks in memory, and back.
+//! Writes a table as a snapshot in memory, and loads it again.
 
 use deedbook::ids::Position;
 use deedbook::log::{SnapshotError, SnapshotSink, SnapshotSource};
@@ -10,7 +10,7 @@ use std::sync::mpsc;
 pub(crate) fn write(table: &Table, block_bytes: usize) -> Vec<Vec<u8>> {
     let (sender, written) = mpsc::channel();
     let sink = Box::new(Sink(sender));
-    // Only the table itself can write these.
+    // Only `Table::save` can write failed attempts.
     if !table.attempts().is_empty() {
         table
             .save(sink, table.next())

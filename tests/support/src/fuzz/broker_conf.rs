@@ -1,8 +1,8 @@
-//! Any bytes as the settings of a broker: properties, JSON or YAML.
+//! Fuzzes the reader of a Pulsar broker's settings, as properties, JSON or YAML.
 
 use deedbook::planner::Settings;
 
-/// The bytes as the file of `--broker-conf`.
+/// Reads `data` as the file of `--broker-conf`, and checks that each warning names the input.
 pub fn check<E>(data: &[u8], read: impl Fn(&[u8], &mut Vec<u8>) -> Result<Settings, E>) {
     let mut warnings = Vec::new();
     if let Ok(settings) = read(data, &mut warnings) {

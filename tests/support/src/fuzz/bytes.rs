@@ -1,7 +1,7 @@
 //! Turns fuzzer input into choices. Each consumes a few bytes; after the end they read zeroes.
 #![allow(dead_code, reason = "not every target makes every kind of decision")]
 
-/// The bytes that are left.
+/// The part of a fuzzer's input that has not been consumed.
 pub(crate) struct Bytes<'a>(&'a [u8]);
 
 impl<'a> Bytes<'a> {
@@ -13,7 +13,7 @@ impl<'a> Bytes<'a> {
         self.0.is_empty()
     }
 
-    /// All that are left.
+    /// Consumes all remaining bytes.
     pub(crate) fn rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.0)
     }
@@ -33,7 +33,7 @@ impl<'a> Bytes<'a> {
         u16::from_le_bytes([self.byte(), self.byte()])
     }
 
-    /// One of `count`, which is at least 1 and at most 256.
+    /// Chooses an index below `count`, which must be between 1 and 256.
     pub(crate) fn below(&mut self, count: usize) -> usize {
         usize::from(self.byte()) % count
     }
@@ -43,7 +43,7 @@ impl<'a> Bytes<'a> {
         u64::from(self.byte()) % count
     }
 
-    /// One of a list.
+    /// Chooses one of the first 256 items of `list`.
     pub(crate) fn pick<T: Copy>(&mut self, list: &[T]) -> T {
         list[self.below(list.len().min(256))]
     }

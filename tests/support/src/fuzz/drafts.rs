@@ -140,7 +140,8 @@ fn bundle(bytes: &mut Bytes<'_>, table: &Table) -> BundleId {
     BundleId::new(namespace, range.unwrap_or(KeyRange::FULL))
 }
 
-/// Usually the broker that has the next step: the holder, or the destination in its newest session.
+/// Chooses the author of a change. Usually that is the broker with the next step: the holder, or
+/// the destination in its newest session.
 fn likely_author(bytes: &mut Bytes<'_>, table: &Table, row: Option<&Row>) -> Holder {
     if bytes.below(4) == 0 {
         return any_holder(bytes);
@@ -161,7 +162,7 @@ fn in_newest_session(table: &Table, broker: &BrokerId) -> Holder {
     )
 }
 
-/// Usually a valid next record, otherwise any.
+/// Chooses the next record of a bundle, which is usually valid. `None` removes the row.
 fn likely_next_record(
     bytes: &mut Bytes<'_>,
     table: &Table,

@@ -11,10 +11,11 @@ use std::sync::Arc;
 
 const LOG: LogId = LogId::new(7);
 
-/// Few frames fill a segment.
+/// A segment size that a few frames fill.
 const SEGMENT_BYTES: u64 = 256;
 
-/// The first byte selects how the others are used.
+/// Builds the files of a log from `data`, and checks how they are read. The first byte selects one
+/// of four ways to build them.
 pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     match bytes.below(4) {
@@ -25,14 +26,15 @@ pub fn check(data: &[u8]) {
     }
 }
 
-/// The bytes as a segment.
+/// Checks a log whose only segment consists of the input.
 fn check_raw(bytes: &mut Bytes<'_>) {
     let storage = MemoryStorage::new();
     put(&storage, "00000000000000000001.log", bytes.rest());
     check_files(&storage);
 }
 
-/// Frames with valid positions and checksums, to reach the decoder.
+/// Checks a segment whose frames have valid positions and checksums, so that the input reaches the
+/// decoder.
 fn check_with_valid_checksums(bytes: &mut Bytes<'_>) {
     let first = match bytes.below(2) {
         0 => 1,
@@ -111,7 +113,7 @@ fn checksum(parts: &[&[u8]]) -> u32 {
     hasher.finalize()
 }
 
-/// The bytes as a snapshot of a valid log.
+/// Checks a valid log with a snapshot file that consists of the input.
 fn check_snapshot(bytes: &mut Bytes<'_>) {
     let storage = valid_log();
     let name = format!("{:020}.snapshot", 1 + bytes.number_below(16));
@@ -119,8 +121,8 @@ fn check_snapshot(bytes: &mut Bytes<'_>) {
     check_files(&storage);
 }
 
-/// A valid log with one changed byte, or one truncated file. The checksum is guaranteed to detect
-/// that, whereas a fuzzer that may change four bytes can forge it.
+/// Checks a valid log with one changed byte, or one truncated file. The checksum is guaranteed to
+/// detect that, whereas a fuzzer that may change four bytes can forge it.
 fn check_damaged(bytes: &mut Bytes<'_>) {
     let storage = valid_log();
     let written = records(&storage);
@@ -191,7 +193,7 @@ fn open(storage: &MemoryStorage) -> Result<FileLog, deedbook::log::file::OpenErr
         .open()
 }
 
-/// Three segments and a snapshot.
+/// Returns the files of a valid log with three segments and a snapshot.
 fn valid_log() -> MemoryStorage {
     let storage = MemoryStorage::new();
     let log = open(&storage).expect("an empty storage can be opened");

@@ -10,7 +10,8 @@ use std::collections::BTreeMap;
 /// The rounds of an import: namespaces, assignments, owners, and bundles in flight.
 const ROUNDS: usize = 4;
 
-/// The bytes as the lines of a file.
+/// Reads each line of `data` as an event, and then audits and imports the events under every rule
+/// set.
 pub fn check(data: &[u8]) {
     let lines = data.split(|&byte| byte == b'\n');
     let events: Vec<_> = lines.filter_map(read_one).collect();
@@ -21,7 +22,7 @@ pub fn check(data: &[u8]) {
     }
 }
 
-/// An event must round-trip.
+/// Parses one event, and checks that it round-trips. Returns `None` if the JSON is not an event.
 fn read_one(json: &[u8]) -> Option<Event> {
     match read(&mut serde_json::Deserializer::from_slice(json)) {
         Ok((event, _)) => {
@@ -67,7 +68,7 @@ fn check_audit(events: &[Event], mut audit: Audit) {
     check_import(&audit);
 }
 
-/// Every imported entry must be accepted, and the result must cover the key space.
+/// Checks that a table accepts every imported entry, and that the result covers the key space.
 fn check_import(audit: &Audit) {
     let Ok(import) = Import::new(audit) else {
         return;

@@ -2,7 +2,8 @@
 
 use deedbook::planner::ClusterLoad;
 
-/// The bytes as the input of `plan`.
+/// Reads `data` as the input of `plan`, and checks that all traffic is valid and no bundle has two
+/// owners.
 pub fn check<E>(data: &[u8], read: fn(&[u8]) -> Result<ClusterLoad, E>) {
     let Ok(load) = read(data) else {
         return;

@@ -9,10 +9,11 @@ use std::time::Duration;
 /// Separates the reports of a cluster. No JSON text contains it, as RFC 7464 points out.
 const SEPARATOR: u8 = 0x1e;
 
-/// Room for a broker, a bundle and a shortened text, escaped, and some words.
+/// The longest acceptable note. It has room for a broker, a bundle, an escaped excerpt of the input
+/// and a few words.
 const NOTE_BYTES_MAX: usize = 4096;
 
-/// The bytes as the reports of a cluster.
+/// Reads `data` as the load reports of a cluster, and checks each report and their merged load.
 pub fn check(data: &[u8]) {
     let pieces = data.split(|&byte| byte == SEPARATOR);
     let readings: Vec<_> = pieces.filter_map(read_one).collect();
@@ -32,7 +33,8 @@ pub fn check(data: &[u8]) {
     }
 }
 
-/// A whole text, as files are read.
+/// Parses a report that must take up the whole input, as in a file. Returns `None` if it is
+/// invalid.
 fn read_one(json: &[u8]) -> Option<Reading> {
     let mut deserializer = serde_json::Deserializer::from_slice(json);
     match read(&mut deserializer) {
@@ -94,7 +96,7 @@ fn check_notes(notes: &[Note]) {
     }
 }
 
-/// Each bundle counts once, and everything that is ignored has a note.
+/// Checks that each bundle counts once, and that a note explains everything that is ignored.
 fn check_cluster(readings: &[Reading], cluster: &ClusterReports) {
     check_notes(&cluster.notes);
     let mut seen = BTreeSet::new();
@@ -132,7 +134,7 @@ fn check_cluster(readings: &[Reading], cluster: &ClusterReports) {
     }
 }
 
-/// The load that the planner gets must be valid.
+/// Checks that the reports convert to a valid load for the planner.
 fn check_load(cluster: &ClusterReports) {
     let load = ClusterLoad::from(cluster);
     assert_eq!(load.brokers.len(), cluster.reports.len());

@@ -8,7 +8,8 @@ pub fn check(data: &[u8], read: Reader) {
     check_as_loads(data, read);
 }
 
-/// The same loads, some of them missing, give the same table in both layouts.
+/// Turns `data` into loads, some of them missing, and checks that the long and the wide layout give
+/// the same table.
 fn check_as_loads(data: &[u8], read: Reader) {
     let mut long = "time,shard,value\n".to_owned();
     let mut wide = "time,a,b,c\n".to_owned();
@@ -32,7 +33,8 @@ fn check_as_loads(data: &[u8], read: Reader) {
     );
 }
 
-/// A table that is accepted can be scaled and simulated.
+/// Reads `data` as a file, and checks that an accepted table has what scaling and simulation need:
+/// complete rows of valid loads, not all zero.
 fn check_as_file(data: &[u8], read: Reader) {
     let Ok(rounds) = read(data) else {
         return;

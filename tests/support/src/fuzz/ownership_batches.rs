@@ -78,7 +78,7 @@ impl Draft {
         };
         match bytes.below(8) {
             0 => {}
-            // It may not exist yet.
+            // This child may not exist yet.
             1 if draft.cuts.divide(bundle.range()) => {
                 draft.bundle = bundle.children(&draft.cuts).next().unwrap();
             }
@@ -87,7 +87,8 @@ impl Draft {
         draft
     }
 
-    /// Becomes the usual next step, because most random ones are invalid.
+    /// Turns this draft into the usual next step after `record`, because most random steps are
+    /// invalid.
     fn follow(&mut self, record: &Record) {
         if let Some(destination) = record.destination() {
             self.to = destination.clone();

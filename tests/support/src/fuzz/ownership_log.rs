@@ -79,9 +79,10 @@ struct World {
     may_fail: bool,
     /// The owners after the last acknowledged write.
     owners: Owners,
-    /// The rows that the log showed then.
+    /// The rows that the log showed after the last acknowledged write.
     rows: Vec<(BundleId, Row)>,
-    /// The owners after each later write whose outcome is unknown.
+    /// The owners that would result from each write with an unknown outcome since the last
+    /// acknowledged one.
     undecided: Vec<Owners>,
 }
 

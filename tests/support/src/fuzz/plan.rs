@@ -35,7 +35,8 @@ const NUMBERS: [f64; 16] = [
     f64::NAN,
 ];
 
-/// The bytes as some rounds of a cluster's load. Two shedders that see the same must plan the same.
+/// Turns `data` into several rounds of a cluster's load, and checks each plan. Two shedders with
+/// the same input must make the same plan.
 pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let settings = settings(&mut bytes);
@@ -63,7 +64,7 @@ pub fn check(data: &[u8]) {
     }
 }
 
-/// Any strategy in any mode, with fewer rounds of waiting than by default.
+/// Chooses any strategy in any mode, with fewer rounds of waiting than by default.
 fn settings(bytes: &mut Bytes<'_>) -> Settings {
     let mode = bytes.pick(&[Mode::Safe, Mode::Reference]);
     let strategies = Vec::from_iter(Strategy::all().chain([Strategy::Count]));
@@ -145,7 +146,7 @@ fn change(bytes: &mut Bytes<'_>, broker: &mut BrokerLoad) {
     broker.traffic = traffic(bytes);
 }
 
-/// Mostly a percentage, else any two numbers, or nothing.
+/// Chooses a resource: usually a percentage, and otherwise an arbitrary usage and limit, or `None`.
 fn resource(bytes: &mut Bytes<'_>) -> Option<Resource> {
     match bytes.below(4) {
         0 => None,
@@ -171,7 +172,7 @@ fn number(bytes: &mut Bytes<'_>) -> f64 {
     }
 }
 
-/// The guarantees of every strategy.
+/// Checks a plan against the guarantees that every strategy gives.
 fn check_plan(plan: &Plan, load: &ClusterLoad, constraints: &Constraints, settings: &Settings) {
     let mode = settings.mode();
     let needs_sound_load = mode == Mode::Safe && settings.strategy() != Strategy::Count;

@@ -3,7 +3,8 @@
 use std::error::Error;
 use std::fmt::Display;
 
-/// Any input is refused or printed as one harmless line. As a password, it is never printed.
+/// Checks that `data` as an address, or its error, prints as one line without control characters,
+/// and that `data` as a password is never printed.
 pub fn check<A: Display, E: Error>(data: &[u8], parse_address: fn(&str) -> Result<A, E>) {
     let text = String::from_utf8_lossy(data);
     let printed = match parse_address(&text) {
@@ -29,7 +30,7 @@ pub fn check<A: Display, E: Error>(data: &[u8], parse_address: fn(&str) -> Resul
         &format!("postgres://db?password={encoded}&user=app"),
         "postgres://db?user=app",
     );
-    // That looks like a pasted shell command, which is refused.
+    // Text with this variable looks like a pasted shell command, which is refused.
     if !text.contains("PGPASSWORD=") {
         let quoted = text.replace('\\', "\\\\").replace('\'', "\\'");
         assert_prints_as(

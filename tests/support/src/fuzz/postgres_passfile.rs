@@ -2,7 +2,8 @@
 
 use std::error::Error;
 
-/// The first matching line decides, no line affects the next, and any password can be escaped.
+/// Reads `data` as a password file. Checks that the first matching line decides, that no line
+/// affects the next, and that any password can be escaped.
 pub fn check<A, E: Error>(
     data: &[u8],
     parse_address: fn(&str) -> Result<A, E>,

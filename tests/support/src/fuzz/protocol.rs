@@ -48,7 +48,7 @@ struct Driver {
     open: BTreeMap<Ticket, Tick>,
     running: BTreeMap<HookId, Hook>,
     held: BTreeMap<BundleId, Fence>,
-    /// What it appended and has not read.
+    /// The entries that the broker has appended and not yet read back.
     written: Vec<Arc<Entry>>,
     sessions: Vec<SessionToken>,
     requests: u64,
@@ -101,7 +101,7 @@ impl Driver {
         }
     }
 
-    /// Inputs that come once in a broker's life, or never.
+    /// Chooses a rare input, such as a failed read, a close or a jump to a snapshot.
     fn rare_input(&mut self, bytes: &mut Bytes<'_>) -> Input {
         match bytes.below(8) {
             0 => Input::ReadFailed,

@@ -1,15 +1,15 @@
-//! Any text as a scenario file, and the first rounds of the scenario.
+//! Fuzzes the parser of scenario files, and the first rounds of a simulation.
 
 use deedbook::planner::Settings;
 use deedbook::sim::FastRun;
 use deedbook::sim::scenario::Scenario;
 
-/// The limits of the scenarios that are run.
+/// The most rounds of a scenario that are run.
 const ROUNDS_MAX: u32 = 3;
 const BROKERS_MAX: usize = 16;
 const BUNDLES_MAX: usize = 256;
 
-/// The bytes as a scenario.
+/// Parses `data` as a scenario, and runs its first rounds if it is small.
 pub fn check(data: &[u8], parse: fn(&str) -> Result<(Scenario, Settings), String>) {
     let Ok(toml) = std::str::from_utf8(data) else {
         return;

@@ -10,7 +10,8 @@ use deedbook::table::Table;
 /// The start of the first block.
 const MAGIC: [u8; 8] = *b"deedsnap";
 
-/// The first byte selects how the others are used.
+/// Builds a snapshot from `data`, and checks how it loads. The first byte selects one of three ways
+/// to build it.
 pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     match bytes.below(3) {
@@ -20,7 +21,7 @@ pub fn check(data: &[u8]) {
     }
 }
 
-/// The bytes as blocks.
+/// Checks a snapshot whose blocks are chunks of the input.
 fn check_raw(bytes: &mut Bytes<'_>) {
     let horizon = Position::new(bytes.number());
     let mut blocks = Vec::new();
@@ -30,7 +31,7 @@ fn check_raw(bytes: &mut Bytes<'_>) {
     check_loaded(horizon, blocks);
 }
 
-/// Block bodies with a valid header and checksum chain, to reach the decoder.
+/// Checks a snapshot with a valid header and checksum chain, so that the input reaches the decoder.
 fn check_with_valid_checksums(bytes: &mut Bytes<'_>) {
     let horizon = Position::new(bytes.number());
     let mut head = MAGIC.to_vec();
@@ -54,7 +55,7 @@ fn next_chain(before: u32, rest: &[u8]) -> u32 {
     hasher.finalize()
 }
 
-/// A table that loads must cover its key spaces, and round-trip.
+/// Checks that the table covers its key spaces and round-trips, if the blocks load at all.
 fn check_loaded(horizon: Position, blocks: Vec<Vec<u8>>) {
     if let Ok(table) = load(horizon, blocks) {
         assert_eq!(table.check_whole(), Ok(()));

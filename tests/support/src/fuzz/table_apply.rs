@@ -9,11 +9,13 @@ use deedbook::ids::Position;
 use deedbook::state::{Entry, Row, State};
 use deedbook::table::{RowChange, Table};
 
-/// Enough to reach every state, few enough for thousands of histories a second.
+/// The most entries in a history: enough to reach every state, and few enough for thousands of
+/// histories a second.
 const STEPS_MAX: usize = 120;
 const SNAPSHOT_READERS_MAX: usize = 3;
 
-/// The bytes as a history. Now and then it is compacted, and one more reader starts from there.
+/// Turns `data` into a history, and checks the table after each entry. Occasionally a further
+/// reader starts from a snapshot.
 pub fn check(data: &[u8]) {
     let mut bytes = Bytes::new(data);
     let mut readers = Readers::default();
@@ -57,7 +59,8 @@ impl Readers {
         }
     }
 
-    /// False if the log cannot be read any further.
+    /// Applies an entry to all readers and the model, and compares them. Returns `false` if the log
+    /// cannot be read any further.
     fn write(&mut self, position: Position, entry: &Entry) -> bool {
         let before = self.full_reader.clone();
         let applied = self.full_reader.apply(position, entry);
@@ -132,7 +135,7 @@ impl Readers {
         true
     }
 
-    /// The indexes must agree with the rows.
+    /// Checks that the table's indexes agree with its rows.
     fn check_indexes(&self) {
         let table = &self.full_reader;
         assert_eq!(table.check_whole(), Ok(()), "I5");
@@ -153,7 +156,7 @@ impl Readers {
         );
     }
 
-    /// An accepted change is never accepted again, however late it is repeated.
+    /// Checks that an accepted change is never accepted again, however late it is repeated.
     fn check_repeats(&self) {
         let mut table = self.full_reader.clone();
         for entry in &self.accepted {
@@ -174,7 +177,7 @@ fn check_unchanged(before: &Table, after: &Table, what: &str) {
     assert_eq!(before.rules_version, after.rules_version, "{what}");
 }
 
-/// The reported changes must be the actual ones.
+/// Checks that `changes` are exactly the difference between the two tables.
 fn check_changes(before: &Table, mut changes: Vec<RowChange>, after: &Table) {
     changes.sort_by(|one, other| one.bundle.cmp(&other.bundle));
     let mut difference = before.difference(after);

@@ -19,8 +19,9 @@ pub struct Fixture<E> {
 }
 
 impl<E: Engine> Fixture<E> {
-    /// Each broker has its own address of the engine. The test program must have a test
-    /// `broker_process` that runs the [service](super::service::run).
+    /// Starts the brokers, each with its own address of the engine, and waits until every bundle is
+    /// written to. The test program must have a test `broker_process` that runs the
+    /// [service](super::service::run).
     pub fn start(engine: E, ttl: Duration, addresses: [String; BROKERS], writes: Writes) -> Self {
         let cluster = ProcessCluster::new(engine, ttl);
         let mut processes = Vec::new();
@@ -52,7 +53,7 @@ impl<E: Engine> Fixture<E> {
         fixture
     }
 
-    /// The lines with this prefix, since the bundles were in place.
+    /// Returns the journal's lines that begin with `prefix` and were added after the setup.
     pub fn events(&self, prefix: &str) -> Vec<String> {
         let mut lines = self.cluster.journal.lines_from(self.settled_at);
         lines.retain(|line| line.starts_with(prefix));
@@ -93,7 +94,7 @@ impl<E: Engine> Fixture<E> {
     /// Closes the brokers, and checks that no acknowledged write was lost.
     pub fn stop_and_check(&mut self, data: &Postgres) {
         for process in &mut self.processes {
-            // This closes its input first.
+            // `wait` first closes the process's standard input, which makes the broker close.
             assert!(process.wait().unwrap().success());
         }
         let mut acknowledged = 0;

@@ -17,7 +17,8 @@ pub const DEFAULT_TTL: Duration = Duration::from_secs(10);
 /// The session TTL of the quick tests.
 pub const SHORT_TTL: Duration = Duration::from_secs(4);
 
-/// With `serve_in_doubt` and data elsewhere, a stopped engine leaves no served key unserved.
+/// Stops the engine for `outage`, and checks that brokers with `serve_in_doubt` and their data
+/// elsewhere keep serving every key.
 pub fn serve_through<E: Engine>(ttl: Duration, outage: Duration, stop: fn(&E), start: fn(&E)) {
     let engine = E::start_server();
     let data = Postgres::start();
@@ -39,7 +40,7 @@ pub fn serve_through<E: Engine>(ttl: Duration, outage: Duration, stop: fn(&E), s
     fixture.stop_and_check(&data);
 }
 
-/// The first broker reaches the engine through `network`, and keeps serving when that fails. The
+/// Cuts off the first broker, which reaches the engine through `network` and keeps serving. The
 /// others take over, and only fencing keeps it from overwriting their data.
 pub fn cut_off_one<E: Engine>(engine: E, ttl: Duration, network: &Proxy, its_address: String) {
     let data = Postgres::start();

@@ -23,7 +23,7 @@ pub(super) const BUNDLES: u32 = 12;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Longer than any outage of the tests.
+/// How long brokers serve without a confirmed lease. No outage of the tests lasts as long.
 const SERVE_IN_DOUBT: Duration = Duration::from_secs(300);
 
 const CREATE: &str = "create table if not exists totals (key bigint primary key, total bigint)";
@@ -32,9 +32,10 @@ const SAVE: &str = "insert into totals values ($1, $2) on conflict (key) do upda
 
 /// What the service does with a write.
 pub enum Writes {
-    /// It caches the write, and flushes it into the engine's database in `release`.
+    /// The service caches the write, and flushes it into the engine's database in `release`.
     Cached,
-    /// It stores the write at this address before it acknowledges it, and sets `serve_in_doubt`.
+    /// The service stores the write at this address before it acknowledges it, and sets
+    /// `serve_in_doubt`.
     StoredIn(String),
 }
 
@@ -101,7 +102,8 @@ impl Totals {
         }
     }
 
-    /// `bundles` are those that were served in the last round.
+    /// Increments the total of each served bundle, and records which bundles are no longer served.
+    /// `bundles` carries the served ones from one call to the next.
     async fn increment_all(&self, channel: &Channel<AtomicI64>, bundles: &mut BTreeSet<BundleId>) {
         bundles.extend(channel.served().iter().map(|it| it.bundle().clone()));
         for bundle in bundles.clone() {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub const BUNDLE: &str = "t/n/0x00000000_0xffffffff";
 
-/// 2025-06-01 00:00:00 UTC.
+/// The start of the history, 2025-06-01 00:00:00 UTC, in Unix seconds.
 const MIDNIGHT: u64 = 1_748_736_000;
 
 /// A completed move.
@@ -17,9 +17,9 @@ const MIDNIGHT: u64 = 1_748_736_000;
 pub struct Move {
     pub owner: String,
     pub fence: u64,
-    /// The position of its last step.
+    /// The position of the move's last step.
     pub position: Position,
-    /// The time of all its steps, as the command prints it in JSON.
+    /// The time of all steps of the move, as the command prints it in JSON.
     pub time: String,
 }
 

@@ -14,7 +14,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The commands for every engine. [`Operator::assert_truthful`] fills in the capitals.
+/// The commands for every engine. [`Operator::assert_truthful`] fills in the placeholders, which
+/// are in capitals.
 pub const COMMANDS: [&str; 10] = [
     "cluster LOG status",
     "cluster LOG top",
@@ -28,7 +29,8 @@ pub const COMMANDS: [&str; 10] = [
     "log copy LOG NEW",
 ];
 
-/// `balance on` stands for the commands that join the cluster, which all read the log alike.
+/// The commands that need a server. `balance on` stands for the commands that join the cluster,
+/// which all read the log alike.
 const SERVER_COMMANDS: [&str; 3] = [
     "plan LOG",
     "cluster LOG balance dry-run",

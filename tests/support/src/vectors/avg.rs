@@ -12,10 +12,11 @@ use deedbook::planner::{Constraints, Mode, Placement, Plan, Shedder, Sticky};
 use serde::Deserialize;
 use serde_json::Value;
 
-/// Any seed works: where Pulsar draws at random, every candidate counts as a match.
+/// The seed of placement. Any seed works: where Pulsar draws at random, every candidate counts as a
+/// match.
 const SEED: u64 = 1;
 
-/// Whether a scenario is one of this strategy.
+/// Returns whether a scenario was recorded with the avg strategy.
 pub(super) fn fits(line: &Line) -> bool {
     line.has_setting("loadBalancerAvgShedderLowThreshold")
 }
@@ -63,11 +64,12 @@ struct Choice<'a> {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum RecordedChoice {
-    /// This broker.
+    /// Pulsar chose this broker.
     Pick(String),
-    /// Any candidate, to be remembered.
+    /// Pulsar chose a random candidate, and remembers it.
     Random(bool),
-    /// The choice of that round if it is a candidate; otherwise any, to be remembered.
+    /// Pulsar repeated its choice from the round with this index. If that broker is no candidate,
+    /// it chose a random one, and remembers it.
     StickyOrRandom(usize),
 }
 
@@ -103,7 +105,7 @@ impl Compare for Choice<'_> {
     fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine> {
         let recorded = RecordedChoice::deserialize(recorded)?;
         let Question { select, candidates } = &self.question;
-        // Whatever was decided before, it is one of the candidates.
+        // Whatever was decided before, our choice must be one of the candidates.
         let Some(ours) = self.ours.as_ref().filter(|ours| candidates.contains(ours)) else {
             return Ok(Differences {
                 figures: Some(format!("{select} goes to none of the candidates")),
@@ -141,7 +143,8 @@ pub struct RecordedSettings {
     pub hit_count_low: i32,
     #[serde(rename = "loadBalancerAvgShedderHitCountHighThreshold")]
     pub hit_count_high: i32,
-    /// A ratio, despite its name.
+    /// The share of a pair's difference in traffic to unload. It is a ratio, although Pulsar calls
+    /// it a percentage.
     #[serde(rename = "maxUnloadPercentage")]
     pub max_unload_ratio: f64,
     #[serde(rename = "minUnloadMessage")]
@@ -203,7 +206,7 @@ impl Avg {
         })
     }
 
-    /// One round of shedding, which placement follows.
+    /// Plans one round of shedding, and passes its destinations to the placement.
     pub fn shed(&mut self, cluster: &Cluster) -> Result<Shed, InvalidLine> {
         let load = self.names.load(cluster)?;
         let plan = self.shedder.plan(&load, &Constraints::default());

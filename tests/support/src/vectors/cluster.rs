@@ -22,11 +22,12 @@ pub struct Broker {
     pub rate: [f64; 2],
     /// Bytes in and out, per second.
     pub thr: [f64; 2],
-    /// None: as in the round before.
+    /// The broker's bundles, or `None` if they are the same as in the previous round.
     pub bundles: Option<Vec<String>>,
     /// The long-term rate of messages in and out.
     pub long_rate: Option<Pair>,
-    /// The same for bundles that are assigned to it and not yet reported.
+    /// The long-term rates of messages in and out, for each bundle that is assigned to the broker
+    /// and not yet reported.
     pub preallocated: BTreeMap<String, Pair>,
 }
 
@@ -34,7 +35,7 @@ pub struct Broker {
 #[derive(Clone, Debug, Default, Deserialize)]
 pub struct RoundInput {
     pub brokers: BTreeMap<String, Broker>,
-    /// None: its data is gone.
+    /// The new rates of each bundle whose data has changed, or `None` if its data was removed.
     #[serde(default)]
     pub bundles: BTreeMap<String, Option<Rates>>,
     #[serde(default)]
@@ -44,9 +45,9 @@ pub struct RoundInput {
 /// The state after some rounds.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
-    /// With the bundles of each.
+    /// The latest report of each broker, with unchanged bundles carried over from earlier rounds.
     pub brokers: BTreeMap<String, Broker>,
-    /// Bundles that there is data for.
+    /// The rates of each bundle that has data.
     pub bundles: BTreeMap<String, Rates>,
     /// Bundles in their grace period.
     pub recent: Vec<String>,

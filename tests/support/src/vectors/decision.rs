@@ -8,7 +8,8 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 
-/// Pulsar sums in the order of its hash maps, so the last digits may vary.
+/// The relative tolerance for comparing numbers. Pulsar sums in the order of its hash maps, so the
+/// last digits may vary.
 const TOLERANCE: f64 = 1e-9;
 
 /// The bundles that each broker sheds, in the order of selection.
@@ -23,15 +24,16 @@ pub struct Shed {
     pub unload: Unload,
     /// The destination of each bundle that moves.
     pub placement: BTreeMap<String, String>,
-    /// Counts that are not zero, after the round.
+    /// Each broker's hit count for the high threshold after the round. Zeroes are omitted.
     pub hits_high: BTreeMap<String, u64>,
-    /// Counts that are not zero, after the round.
+    /// Each broker's hit count for the low threshold after the round. Zeroes are omitted.
     pub hits_low: BTreeMap<String, u64>,
-    /// Points.
+    /// The score of each broker, in percentage points.
     pub scores: Figures,
-    /// Loads with history after the round, as ratios.
+    /// The smoothed load of each broker after the round, as a ratio.
     pub usage: Figures,
-    /// A broker's list that is not sorted by descending load, if there is one.
+    /// A message that names a broker whose unloads are not sorted by descending load, if there is
+    /// one.
     pub out_of_order: Option<String>,
 }
 
@@ -42,9 +44,9 @@ struct RecordedShed {
     placement: Option<BTreeMap<String, String>>,
     hits_high: Option<BTreeMap<String, u64>>,
     hits_low: Option<BTreeMap<String, u64>>,
-    /// Absent in alternatives: they do not depend on any order.
+    /// The score of each broker. Alternative outcomes omit it, because it depends on no order.
     scores: Option<Figures>,
-    /// Absent in alternatives.
+    /// The smoothed load of each broker. Alternative outcomes omit it.
     usage: Option<Figures>,
 }
 

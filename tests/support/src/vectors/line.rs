@@ -5,20 +5,20 @@ use super::summary::Agreement;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-/// Each scenario was run with 100 random names. With this many distinct outcomes, others may have
-/// been missed.
+/// The number of distinct outcomes from which a recording may have missed others. Each scenario was
+/// run with 100 random names.
 const MANY_ALTERNATIVES: usize = 8;
 
-/// Tied bundles in another order.
+/// The reason given when our decision lists tied bundles in another order.
 const OTHER_ORDER: &str = "a list in another order of what ties";
 
-/// Another of the outcomes that were seen.
+/// The reason given when our decision is one of the recorded alternatives.
 const OTHER_OUTCOME: &str = "another outcome of those recorded for other orders of hash maps";
 
-/// No round after it can be compared.
+/// The reason given for the rounds after an order-dependent decision, which cannot be compared.
 const DIVERGED: &str = "after a round whose outcome hangs on the order of hash maps";
 
-/// Some possible outcomes were not recorded.
+/// The reason given when our decision may be a possible outcome that was not recorded.
 const UNRECORDED: &str = "an outcome of many that ties allow, of which only some are recorded";
 
 /// A recorded scenario; rounds count from 0. The types of its settings, rounds and decisions depend
@@ -32,10 +32,11 @@ pub(crate) struct Line {
     /// The first round in which Pulsar's decision depends on the iteration order of its hash
     /// maps.
     order_dependent_from: Option<usize>,
-    /// Decisions seen in that round; not all, if there were many.
+    /// The decisions seen in the round `order_dependent_from`. If there were many, only some are
+    /// listed.
     #[serde(default)]
     alternatives: Vec<Value>,
-    /// How many were seen.
+    /// How many distinct decisions were seen in the round `order_dependent_from`.
     #[serde(default)]
     alternatives_seen: usize,
     /// From this round on, tied bundles may come in any order.
@@ -45,7 +46,7 @@ pub(crate) struct Line {
     pub(crate) initial_count: u32,
     /// The first round in which double precision gives another decision.
     float_sensitive_from: Option<usize>,
-    /// That decision.
+    /// The decision that double precision gives in the round `float_sensitive_from`.
     float_alternative: Option<Value>,
 }
 
@@ -56,7 +57,7 @@ enum Certainty {
     Exact,
     /// One outcome, with tied bundles in any order.
     AnyListOrder,
-    /// There are alternatives.
+    /// Several outcomes are possible, depending on the order of Pulsar's hash maps.
     Alternatives,
     /// Pulsar's state has diverged from ours.
     Diverged,
@@ -65,13 +66,15 @@ enum Certainty {
 /// How our decision differs from a recorded one.
 #[derive(Debug, Default)]
 pub(crate) struct Differences {
-    /// Numbers that do not depend on earlier decisions, so they stay comparable to the end.
+    /// A difference in the numbers that do not depend on earlier decisions, and so stay comparable
+    /// to the end.
     pub(crate) figures: Option<String>,
-    /// The decision itself.
+    /// A difference in what was decided, ignoring the order inside lists.
     pub(crate) decision: Option<String>,
-    /// The order inside lists, if all else is the same.
+    /// A difference in the order inside lists, which counts only if all else is the same.
     pub(crate) order: Option<String>,
-    /// If the order may vary, only tied bundles may change places.
+    /// Set if one of our lists is not sorted by load. Even where the order may vary, only tied
+    /// bundles may change places.
     pub(crate) out_of_order: Option<String>,
 }
 
@@ -83,7 +86,7 @@ pub(crate) trait Player {
 
 /// Our decision in a round.
 pub(crate) trait Compare {
-    /// How it differs from a recorded one.
+    /// Returns how this decision differs from a recorded one.
     fn compare(&self, recorded: &Value) -> Result<Differences, InvalidLine>;
 }
 

@@ -48,7 +48,7 @@ pub enum Failure {
 /// A kind of file.
 #[derive(Clone, Copy)]
 struct Form {
-    /// The name prefix of its files.
+    /// The prefix of the names of such files.
     prefix: &'static str,
     /// Whether a scenario is of this kind.
     fits: fn(&Line) -> bool,

@@ -105,7 +105,8 @@ type VersionRow = (
     Value,
 );
 
-/// Brokers are not recorded in these rows: they were chosen to be legal.
+/// Judges a row of `version_rules`, and returns our outcome and the recorded one. These rows do not
+/// list their brokers, which were chosen to be legal.
 fn by_versions(row: VersionRow) -> Result<(Outcome, Value), InvalidLine> {
     let (_, storage, from, version, to, next, _, forced, checked, recorded) = row;
     let named = |name: &str| Some(name.to_owned());
@@ -135,7 +136,7 @@ fn by_versions(row: VersionRow) -> Result<(Outcome, Value), InvalidLine> {
     ))
 }
 
-/// The brokers of the existing record.
+/// Returns the destination and the source of an existing record in this state.
 fn standing(state: &str) -> (Name, Name) {
     let named = |name: &str| Some(name.to_owned());
     match state {
@@ -157,7 +158,8 @@ type BrokerRow = (
     Value,
 );
 
-/// These rows have no versions: each new record has the next one.
+/// Judges a row of `broker_rules`, and returns our outcome and the recorded one. These rows have no
+/// versions, so each new record gets the next one.
 fn by_brokers(row: BrokerRow) -> Result<(Outcome, Value), InvalidLine> {
     let (_, storage, from, dst, src, to, next_dst, next_src, recorded) = row;
     let rules = storage_rules(&storage)?;

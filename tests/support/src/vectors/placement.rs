@@ -17,9 +17,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Any seed works, because only the set from which Pulsar draws is compared.
+/// The seed of placement. Any seed works, because only the set from which Pulsar draws is compared.
 const SEED: u64 = 1;
-/// Which bundle is placed makes no difference.
+/// The name of the bundle to place, which does not affect the result.
 const BUNDLE: &str = "u0";
 
 /// The settings of placement by usage, under Pulsar's names.
@@ -28,7 +28,8 @@ const BUNDLE: &str = "u0";
 pub struct UsageSettings {
     #[serde(rename = "loadBalancerAverageResourceUsageDifferenceThresholdPercentage")]
     pub difference: f64,
-    /// A ratio, despite its name.
+    /// The weight of history in the smoothed usage. It is a ratio, although Pulsar calls it a
+    /// percentage.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
     pub history: f64,
     #[serde(flatten)]

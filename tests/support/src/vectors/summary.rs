@@ -6,14 +6,14 @@ use std::fmt;
 /// How our decision in a round compares with the recorded one.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Agreement {
-    /// The same as recorded.
+    /// Our decision equals the recorded one.
     Exact,
     /// A decision that Pulsar also makes when its hash maps are in another order, with the kind of
     /// difference.
     Alternative(&'static str),
-    /// Not comparable, with the reason.
+    /// The round cannot be compared, for the given reason.
     NotComparable(&'static str),
-    /// Different, with a description.
+    /// Our decision differs from the recorded one, as the text describes.
     Different(String),
 }
 

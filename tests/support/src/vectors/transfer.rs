@@ -31,7 +31,7 @@ pub struct RecordedSettings {
     pub delay_s: u64,
     #[serde(rename = "loadBalancerBrokerLoadDataTTLInSeconds")]
     pub ttl_s: u64,
-    /// Percent.
+    /// The usage above which a broker is overloaded, in percent.
     #[serde(rename = "loadBalancerBrokerOverloadedThresholdPercentage")]
     pub overloaded: f64,
     #[serde(rename = "loadBalancerDebugModeEnabled")]
@@ -74,7 +74,7 @@ impl RecordedSettings {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Broker {
-    /// None: it has not reported.
+    /// The broker's smoothed usage, or `None` if it has not reported.
     pub load: Option<f64>,
     /// Bytes in and out, per second.
     pub thr: [f64; 2],
@@ -82,7 +82,8 @@ pub struct Broker {
     pub thr_ema: f64,
     pub age_s: f64,
     pub since_unload_s: Option<f64>,
-    /// Bundles with bytes in and out, in the order of the report; none: no such report.
+    /// The broker's top bundles with their bytes in and out per second, in the order of the report.
+    /// `None` if it has not reported them.
     pub top: Option<Vec<(String, f64, f64)>>,
 }
 
@@ -94,7 +95,7 @@ pub struct RoundInput {
     pub recent: Vec<String>,
 }
 
-/// Source, bundle, destination if there is one, reason.
+/// A move or unload: the source, the bundle, the destination if there is one, and the reason.
 pub type Decision = (String, String, Option<String>, String);
 
 /// Our decisions in a round.
@@ -122,7 +123,7 @@ struct Recorded {
     recent_brokers_left: Option<BTreeSet<String>>,
 }
 
-/// Whether a scenario is one of this strategy.
+/// Returns whether a scenario was recorded with the transfer strategy.
 pub(super) fn fits(line: &Line) -> bool {
     line.has_setting("loadBalancerBrokerLoadTargetStd")
 }
@@ -147,7 +148,7 @@ impl Scene {
         })
     }
 
-    /// One round.
+    /// Plans one round, and returns its decisions under Pulsar's names.
     pub fn decide(&mut self, shown: &RoundInput) -> Result<Decided, InvalidLine> {
         let load = self.load(shown)?;
         let plan = self.shedder.plan(&load, &Constraints::default());

@@ -28,10 +28,11 @@ const EQUAL: Weights = Weights {
 pub struct ThresholdSettings {
     #[serde(rename = "loadBalancerBrokerThresholdShedderPercentage")]
     pub threshold: f64,
-    /// A ratio, despite its name.
+    /// The weight of history in the smoothed usage. It is a ratio, although Pulsar calls it a
+    /// percentage.
     #[serde(rename = "loadBalancerHistoryResourcePercentage")]
     pub history: f64,
-    /// MiB per second.
+    /// The least throughput that is worth unloading, in MiB per second.
     #[serde(rename = "loadBalancerBundleUnloadMinThroughputThreshold")]
     pub min_throughput: f64,
     #[serde(rename = "lowerBoundarySheddingEnabled")]
@@ -96,19 +97,20 @@ impl From<OverloadSettings> for Settings {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(default)]
 pub struct UniformSettings {
-    /// Percent.
+    /// The difference between brokers' message rates above which bundles are unloaded, in percent.
     #[serde(rename = "loadBalancerMsgRateDifferenceShedderThreshold")]
     pub rate_difference: f64,
     #[serde(rename = "loadBalancerMsgThroughputMultiplierDifferenceShedderThreshold")]
     pub throughput_factor: f64,
-    /// A ratio, despite its name.
+    /// The share of the difference in traffic to unload. It is a ratio, although Pulsar calls it a
+    /// percentage.
     #[serde(rename = "maxUnloadPercentage")]
     pub max_unload_ratio: f64,
     #[serde(rename = "minUnloadMessage")]
     pub min_messages: f64,
     #[serde(rename = "minUnloadMessageThroughput")]
     pub min_throughput: f64,
-    /// -1: no limit.
+    /// The most bundles to unload in a round, or -1 for no limit.
     #[serde(rename = "maxUnloadBundleNumPerShedding")]
     pub max_bundles: i64,
 }
@@ -188,7 +190,7 @@ impl Scene {
         })
     }
 
-    /// One round of shedding.
+    /// Plans one round of shedding.
     pub fn shed(&mut self, shown: RoundInput) -> Result<Shed, InvalidLine> {
         self.cluster.show(shown);
         let load = self.names.load(&self.cluster)?;
