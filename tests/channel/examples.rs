@@ -6,7 +6,7 @@ use kv::{Fences, Load, Report};
 use std::collections::BTreeMap;
 use std::env;
 
-// Its `main` is `pub(crate)` for this module.
+// The example's `main` is `pub(crate)` for this module.
 #[path = "../../examples/hello.rs"]
 mod hello;
 #[path = "../../examples/kv/mod.rs"]
@@ -16,7 +16,7 @@ mod test_your_hooks;
 #[path = "../../examples/tour.rs"]
 mod tour;
 
-/// Makes this test program run the example.
+/// The environment variable that makes this test program run the example `hello`.
 const RUN_EXAMPLE: &str = "DEEDBOOK_RUN_HELLO";
 
 /// The example runs in a process of its own, so that all it prints can be read.
@@ -59,7 +59,8 @@ impl Step {
     }
 }
 
-/// Which bundles move depends on when the load reports arrive. This checks what holds in any run.
+/// Checks what holds for the output of any run of the tour. Which bundles move depends on when the
+/// load reports arrive.
 fn check_tour(output: &str) {
     let steps = ["assign", "balance", "transfer", "split"].map(|name| Step::parse(output, name));
     for step in &steps {

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The same cluster, for a broker that reads nothing while the test holds `gate`.
+/// Wraps `cluster` for a broker that cannot read the log while the test holds `gate`.
 pub(crate) fn gated(cluster: &Cluster, clock: Arc<ManualClock>, gate: &Arc<Mutex<()>>) -> Cluster {
     let log = FaultyLog::new(Arc::clone(cluster.log()), Gate(Arc::clone(gate)));
     Cluster::on(log, Arc::clone(cluster.registry()), clock)
@@ -25,7 +25,7 @@ pub(crate) fn compact(cluster: &Cluster, leader: &Channel) {
         .unwrap();
 }
 
-/// Nothing is read while the test holds the lock.
+/// Blocks reads of the log while the test holds the lock.
 #[derive(Debug)]
 struct Gate(Arc<Mutex<()>>);
 

@@ -11,7 +11,7 @@ use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::runtime::Runtime;
 
-/// Ends a wait that hangs. It must cover one event, never a long series of them.
+/// The timeout of a wait that hangs. It must cover one event, never a long series of them.
 pub(crate) const LIMIT: Duration = Duration::from_secs(30);
 
 pub(crate) fn name(name: &str) -> BrokerId {
@@ -27,7 +27,7 @@ pub(crate) fn manual_cluster() -> (Cluster, Arc<ManualClock>) {
     manual_cluster_with(Duration::from_secs(365 * 24 * 3600))
 }
 
-/// Like [`manual_cluster`], with the given session TTL.
+/// Returns a cluster with the given session TTL, and its clock, which the test advances.
 pub(crate) fn manual_cluster_with(ttl: Duration) -> (Cluster, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::default());
     let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));

@@ -17,7 +17,7 @@ pub(crate) struct Hooks(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// Such as `b prepare`.
+    /// The calls so far, each as a broker and a hook, such as `b prepare`.
     calls: Vec<String>,
     origins: Vec<(BundleId, Origin)>,
     /// Calls with this suffix are held; all others are done at once.
@@ -26,7 +26,8 @@ struct State {
 }
 
 impl Hooks {
-    /// Under protocol version 2, with one bundle for each of `owners`.
+    /// Starts a cluster under protocol version 2, with one bundle for each of `owners`. Returns it
+    /// with its hooks.
     pub(crate) fn cluster(owners: &[&str]) -> (SimulatedCluster, Self) {
         Self::cluster_with(SimulatedCluster::builder(1).rules(2), owners)
     }
@@ -53,7 +54,7 @@ impl Hooks {
         self.0.lock().holds = Some(calls);
     }
 
-    /// Takes out the hooks that are held.
+    /// Removes and returns the completions of the held hooks. Dropping one fails its hook.
     pub(crate) fn held(&self) -> Vec<Completion> {
         std::mem::take(&mut self.0.lock().held)
     }

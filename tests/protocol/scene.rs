@@ -66,7 +66,8 @@ pub(crate) fn cluster_with(mut builder: Builder, brokers: &[&str]) -> SimulatedC
     cluster
 }
 
-/// As [`cluster`], with the namespace in one bundle for each of `owners`, which owns it.
+/// Starts `brokers`, and divides the namespace into one bundle for each item of `owners`, which
+/// names that bundle's owner.
 pub(crate) fn owned_by(brokers: &[&str], owners: &[&str]) -> SimulatedCluster {
     own(cluster(brokers), owners)
 }
@@ -106,7 +107,7 @@ pub(crate) fn transfer(destination: &str) -> Action {
     Action::Transfer { destination }
 }
 
-/// A request for the namespace as one bundle.
+/// Returns a request to create the namespace as one bundle.
 pub(crate) fn create_whole() -> Request {
     Request::CreateNamespace {
         namespace: namespace(),
@@ -225,7 +226,8 @@ pub(crate) fn lines(cluster: &SimulatedCluster, parts: &[&str]) -> Vec<String> {
     found.map(without_time).collect()
 }
 
-/// The hooks that ran for the bundle, in order: `broker acquire`, with the fence.
+/// Returns the hooks that ran for the bundle, in order. Each is a text such as `a acquire`, with
+/// its fence.
 pub(crate) fn hooks(cluster: &SimulatedCluster, bundle: &BundleId) -> Vec<(String, Fence)> {
     let lines = lines(cluster, &["> hook", &format!(" {bundle} fence")]);
     let parse = |line: &String| {
@@ -258,7 +260,7 @@ pub(crate) fn holder(name: &str, session: u64) -> Holder {
     Holder::new(broker(name), SessionToken::new(session))
 }
 
-/// Appends a change in the name of a broker outside the cluster.
+/// Appends a change directly to the log in the name of `author`, bypassing every broker's protocol.
 pub(crate) fn write(
     cluster: &mut SimulatedCluster,
     author: Holder,
@@ -336,7 +338,8 @@ pub(crate) fn avoided_by(
         .collect()
 }
 
-/// Three brokers have served 60 bundles, and all of them have stopped.
+/// Returns a cluster whose three brokers served 60 bundles, and then all closed (`is_graceful`) or
+/// crashed.
 pub(crate) fn stopped_cluster(is_graceful: bool) -> SimulatedCluster {
     let mut cluster = owned_by(&NAMES, &NAMES.repeat(20));
     for name in NAMES {

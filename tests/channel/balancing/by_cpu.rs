@@ -16,7 +16,7 @@ use std::sync::mpsc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// Loads are compared in whole units, which is far above the error of a measurement.
+/// The unit of CPU time in which loads are compared. It is far above the error of a measurement.
 const UNIT: Duration = Duration::from_millis(40);
 
 impl TestCluster {
@@ -48,7 +48,8 @@ impl Measured {
         }
     }
 
-    /// Ends an interval, and returns the units of each bundle in the last two.
+    /// Ends a measurement interval, and returns each bundle's CPU time in the last two intervals,
+    /// in multiples of [`UNIT`].
     fn units(&self) -> [u32; 2] {
         self.cluster.measure_after(INTERVAL, [&self.broker]);
         let profile = &self.cluster.cluster.loads().profiles()[&name("a")];
@@ -58,7 +59,7 @@ impl Measured {
         })
     }
 
-    /// The messages in the last report.
+    /// Returns how many messages the last report counts in the two intervals that it covers.
     fn messages(&self) -> u32 {
         let load = self.cluster.last_report(&self.broker).unwrap().load;
         (load.traffic.messages() * (2 * INTERVAL).as_secs_f64()).round() as u32
@@ -268,7 +269,8 @@ fn broker_that_has_never_finished_a_request_takes_the_cost_from_the_others() {
     assert_eq!(measured.units(), [1, 0]);
 }
 
-/// A broker is full if it works this long in each interval.
+/// Returns a report by which a broker is fully loaded if it uses this much CPU time in each
+/// interval.
 fn limit(time: Duration) -> LoadReport {
     LoadReport::new().limit("cpu", time.div_duration_f64(INTERVAL))
 }
@@ -294,7 +296,8 @@ fn payback_separates_costly_bundles() {
     assert_costly_bundles_are_separated(|builder| builder.balance(Strategy::Payback));
 }
 
-/// Two of the 24 bundles have one request each and nearly all the work.
+/// Checks that balancing separates two of 24 bundles, which have one request each but nearly all
+/// the work.
 fn assert_costly_bundles_are_separated(strategy: fn(Builder) -> Builder) {
     let cluster = TestCluster::new();
     let a = cluster.start_by_cpu(strategy(cluster.join("a")));
@@ -381,7 +384,7 @@ fn routing_without_measuring_is_a_problem() {
     assert!(!is_listed());
 }
 
-/// This is also the report of a system without CPU clocks for threads.
+/// A system without CPU clocks for threads also reports its load by requests.
 #[test]
 fn limit_of_the_message_rate_scores_by_requests() {
     let measured = Measured::start();

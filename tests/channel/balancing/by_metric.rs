@@ -65,7 +65,7 @@ fn spread(brokers: &[Channel<f64>; 3]) -> [usize; 3] {
 #[test]
 fn avg_evens_out_40_connections_on_one_of_three_brokers() {
     let (brokers, clock) = skewed(|builder| builder.balance(balancer(Strategy::Avg, Mode::Safe)));
-    // Another metric does not distract it.
+    // An unrelated metric does not affect balancing.
     brokers[0].report(LoadReport::new().limit("disk", 100.0));
     advance_until(&clock, &brokers.each_ref(), || {
         spread(&brokers) == [13, 13, 14]

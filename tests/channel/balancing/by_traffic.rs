@@ -405,7 +405,8 @@ fn oversized_bundle_without_a_topic_count_is_a_problem() {
     }
 }
 
-/// The first bundle has most of the traffic, but far less than the limit for splits.
+/// Returns the broker's first bundle, and a report in which it has all the traffic, though far less
+/// than the limit for splits.
 fn report_with_costly_bundle(broker: &Channel, cpu_percent: f64) -> (BundleId, LoadReport) {
     let mut report = manual_report(broker, cpu_percent, 0.0);
     let (bundle, load) = report.load.bundles.iter_mut().next().unwrap();

@@ -19,7 +19,7 @@ use std::sync::{Arc, Barrier};
 use std::thread;
 use std::time::Duration;
 
-/// A session that outlives every pause of a busy machine.
+/// A session TTL that outlasts every pause of a busy machine.
 const LONG: Duration = Duration::from_secs(20);
 
 fn broker(name: &str) -> BrokerId {
@@ -63,7 +63,8 @@ fn start_balancing(
     channel
 }
 
-/// Repeats the check until it holds. The test runner ends a test that never does.
+/// Polls the balancer's status until it satisfies `wanted`, and returns it. Only the test runner
+/// ends a wait that hangs.
 fn until(channel: &Channel, wanted: impl Fn(&Balancing) -> bool) -> Balancing {
     loop {
         let found = channel.status().balancing.unwrap();
@@ -262,7 +263,7 @@ fn deploy_without_load_reports_moves_each_bundle_once() {
     }
 }
 
-/// Has a verdict only for the drained brokers.
+/// A strategy whose plans have a verdict only for the drained brokers.
 #[derive(Clone, Debug)]
 struct ListsDrainedBrokers;
 
@@ -330,7 +331,7 @@ impl Shedder for MoveToB {
     }
 }
 
-/// `a` owns the one bundle and leads, and both report it.
+/// Starts `a`, which leads and owns the only bundle, and an empty `b`. Both report their load.
 fn two_brokers(cluster: &Cluster, handler: impl OwnershipHandler) -> (Channel, Channel) {
     let a = start_balancing("a:1", cluster, MoveToB, handler);
     let namespace = whole().namespace().clone();

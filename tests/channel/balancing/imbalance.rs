@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 enum Setup {
     Movable,
     Pinned,
-    /// Also, `mail-0` may take the bundles of both services.
+    /// The bundles are pinned, and `mail-0` may serve the namespaces of both services.
     PinnedAndOverlapping,
 }
 

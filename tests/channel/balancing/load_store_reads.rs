@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
-/// Each read waits for the test's answer.
+/// A load store in which each read waits for the test's answer.
 #[derive(Debug)]
 struct ManualStore(Sender<Sender<Vec<Reported>>>);
 
@@ -21,8 +21,8 @@ impl LoadStore for ManualStore {
         self.collect_uncached().unwrap_or_default()
     }
 
-    /// A read that is not answered fails. An empty result could reach the broker after it has
-    /// skipped later reads, and would then count as fresh.
+    /// Waits for the test to supply the reports. A read that is not answered fails. An empty result
+    /// could reach the broker after it has skipped later reads, and would then count as fresh.
     fn collect_uncached(&self) -> Option<Vec<Reported>> {
         let (sender, answer) = mpsc::channel();
         let _ = self.0.send(sender);

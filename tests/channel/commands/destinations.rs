@@ -45,7 +45,8 @@ fn carts() -> Namespace {
     "shop/carts".parse().unwrap()
 }
 
-/// The clock may run ahead of a busy machine.
+/// Sets the constraints, and timeouts of a year, because the manual clock may run ahead of a busy
+/// machine.
 fn configure(builder: Builder, constraints: &Constraints) -> Builder {
     let mut config = Config::default();
     config.hook_limit = YEAR;
@@ -294,7 +295,7 @@ fn drained_broker_takes_a_bundle_that_returns_after_it_was_declined() {
     let join = |broker| start(Channel::join(cluster.clone(), name(broker)).placement(OnlyGpus));
     let [plain, drained, owner] = ["plain", "gpu-1", "gpu-2"].map(join);
     drained.drain(&name("gpu-1")).wait_result().unwrap();
-    // That signal tells the others that it is a last resort.
+    // Wait for the signal that tells the others that the drained broker is a last resort.
     until(|| owner.read(|table| table.signals().next().is_some()));
     let bundle = whole();
     let created = owner.ensure_namespace(bundle.namespace(), None);

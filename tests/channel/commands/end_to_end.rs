@@ -21,10 +21,10 @@ use std::time::Duration;
 /// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// A session that outlives every pause of a busy machine.
+/// A session TTL that outlasts every pause of a busy machine.
 const LONG: Duration = Duration::from_secs(20);
 
-/// A session that expires soon, but outlives a pause of a second.
+/// A session TTL that expires soon, but outlasts a pause of a second.
 const SHORT: Duration = Duration::from_secs(2);
 
 /// Sends each call of a hook to the test.
@@ -299,7 +299,7 @@ fn close_hands_over_and_the_last_broker_leaves_the_bundles_wanted() {
     for bundle in &bundles {
         a.on(bundle).assign(broker("a")).wait().unwrap().unwrap();
     }
-    // It hands bundles over only to a broker that it knows.
+    // A closing broker hands bundles over only to a broker that it knows.
     while a.members().session_of(&broker("b")).is_none() {
         pause();
     }
@@ -469,7 +469,7 @@ fn leader_balances_by_the_reports_of_all_brokers() {
     b.report_load(BrokerLoad::default());
 
     let plan = loop {
-        // Until `a` knows `b`.
+        // The plan is empty until `a` knows `b`.
         let plan = a.dry_run_balancing().unwrap();
         if !plan.moves.is_empty() {
             break plan;

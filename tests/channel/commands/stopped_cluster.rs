@@ -127,7 +127,8 @@ fn resume_withdraws_a_suspension_that_no_broker_has_seen() {
     advance_until(&clock, &[&a], || a.served().len() == 1);
 }
 
-/// Otherwise the order would stop the bundle at some later takeover, long after it was given.
+/// A pending suspension must end when an older broker ignores it. Otherwise it would stop the
+/// bundle at some later takeover, long after it was requested.
 #[test]
 fn order_ends_when_an_older_broker_reclaims_the_bundle() {
     let (cluster, clock) = stopped_cluster(Exit::Crash);

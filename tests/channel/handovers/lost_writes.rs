@@ -22,7 +22,7 @@ impl OwnershipHandler for FailingFlush {
     }
 }
 
-/// The `release` of one bundle never ends.
+/// A handler whose `release` of one bundle never ends.
 struct HangingFlush {
     bundle: BundleId,
     kept: Mutex<Vec<Completion>>,
@@ -80,7 +80,8 @@ fn release_that_fails_in_an_ordinary_move_is_a_problem_for_ten_minutes() {
     assert_eq!(a.close(LIMIT).wait().unwrap().into_result(), Ok(()));
 }
 
-/// Its value may flush when it is dropped, so the missing `release` proves nothing.
+/// A handler that has no `release`, and does not declare whether it caches writes. Its value might
+/// flush when it is dropped.
 struct Undeclared;
 
 impl AsyncHandler for Undeclared {

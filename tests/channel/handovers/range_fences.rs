@@ -1,4 +1,5 @@
-//! `RangeFences` against a fence for each key, and against the suite for storage.
+//! Compares `RangeFences` with a model that has a fence for each key, and runs the conformance
+//! suite for storage on it.
 
 use deedbook::testing::conformance::{FencedStorage, check_storage};
 use deedbook::{BundleId, Fence, KeyRange, Namespace, RangeFences};

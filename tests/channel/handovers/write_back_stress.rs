@@ -24,7 +24,7 @@ const BROKERS: [&str; 3] = ["a", "b", "c"];
 const BUNDLES: u32 = 8;
 const STEPS: usize = 60;
 const REQUESTS_PER_STEP: usize = 16;
-/// A command that takes longer continues during the next steps.
+/// How long a step waits for its command. A slower command continues during the next steps.
 const COMMAND_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The durable counters, and what the checks need. Processes are numbered.
@@ -106,7 +106,7 @@ impl World {
         self.brokers.insert(broker, (self.processes, channel));
     }
 
-    /// Sends a request to every broker. Its owner takes a while to handle it.
+    /// Sends a request to every broker. The owner of its key takes a while to handle it.
     fn request(&mut self) -> Vec<tokio::task::JoinHandle<()>> {
         let key = self.rng.next_u32() & 0xf000_0000;
         let delay = self.rng.next_u32() % 64;

@@ -36,7 +36,7 @@ impl Drop for Shard {
     }
 }
 
-/// No hook ends before all bundles are being opened.
+/// A handler whose `acquire` calls do not end before all bundles are being opened.
 struct ConcurrentHooks {
     live_count: Arc<AtomicUsize>,
     count: usize,
@@ -107,7 +107,7 @@ fn route_returns_the_value_from_acquire() {
     }
 }
 
-/// Each way in which a hook can fail.
+/// A handler whose `acquire` fails in a different way for each half of the namespace.
 struct Failing;
 
 #[derive(Debug, thiserror::Error)]
@@ -216,8 +216,8 @@ fn release_receives_the_value_and_the_destination() {
     });
 }
 
-/// Its value lists the hooks that produced it. A preparation holds a clone of `is_warm` while it
-/// runs.
+/// A handler whose value lists the hooks that produced it. A preparation holds a clone of `is_warm`
+/// while it runs.
 struct Warming {
     is_warm: Arc<AtomicBool>,
 }

@@ -64,7 +64,7 @@ fn read_may_wait_for_another_channel() {
     placed.unwrap();
 }
 
-/// Calls its own channel once it has one, and panics before that.
+/// A placement that calls its own channel once the test has supplied it, and panics before that.
 #[derive(Debug, Default)]
 struct FaultyPlacement(Arc<OnceLock<Channel>>);
 

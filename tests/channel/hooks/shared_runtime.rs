@@ -166,7 +166,7 @@ fn channel_api_does_not_block_the_runtime() {
     }
 }
 
-/// Its threads wait for tasks that cannot run before the handle is dropped.
+/// The broker's threads wait for tasks that cannot run before the handle is dropped.
 #[test]
 fn broker_that_is_not_ready_can_be_dropped() {
     for kind in RUNTIME_KINDS {

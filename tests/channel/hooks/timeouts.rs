@@ -13,7 +13,7 @@ use std::sync::mpsc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-/// Each `release` blocks the thread that calls hooks until the test lets it return.
+/// A handler whose `release` blocks the thread that calls hooks until the test lets it return.
 struct Blocking(mpsc::Sender<mpsc::Sender<()>>);
 
 impl OwnershipHandler for Blocking {

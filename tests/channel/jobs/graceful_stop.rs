@@ -13,7 +13,7 @@ use tokio::runtime::Runtime;
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// An item that a task has begun. It takes until the test finishes it.
+/// An item that a task has begun. It runs until the test finishes it.
 struct Item {
     served: Served,
     finish: Completer<()>,

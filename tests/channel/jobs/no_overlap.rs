@@ -22,7 +22,7 @@ struct Workers {
 }
 
 impl Workers {
-    /// The task on the first worker is in the middle of an item.
+    /// Starts the workers, and leaves the task of the first in the middle of an item.
     fn start() -> Self {
         let (cluster, clock) = manual_cluster();
         let tasks: Arc<Mutex<Vec<HookTask>>> = Arc::default();

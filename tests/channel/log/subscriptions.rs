@@ -36,7 +36,7 @@ fn namespace(index: usize) -> Namespace {
     format!("t/n{index}").parse().unwrap()
 }
 
-/// Namespaces of sixteen bundles each; the first one is deleted again.
+/// Creates four namespaces of sixteen bundles each, and deletes the first one again.
 fn change_table(channel: &Channel) {
     for index in 0..4 {
         let cuts = Cuts::even(KeyRange::FULL, 16);

@@ -254,7 +254,7 @@ fn closed_broker_redirects_to_the_new_owner() {
         .wait_result()
         .unwrap();
     a.on(&whole()).assign(broker("a")).wait_result().unwrap();
-    // It hands the bundle over only to a broker that it knows.
+    // A closing broker hands the bundle over only to a broker that it knows.
     while a.members().session_of(&broker("b")).is_none() {
         pause();
     }

@@ -146,7 +146,8 @@ fn lost_session_causes_one_registration() {
 fn silent_outage_leaves_no_backlog() {
     let calls = Fixture::blocking(&[Call::Renew, Call::List]).recover();
 
-    // Sixty of each were due. One was blocked and one has waited; the new session needs a few more.
+    // Sixty calls of each kind were due. One was blocked and one was queued, and the new session
+    // needs a few more.
     assert!(count(&calls, Call::Renew) < 20, "{calls:?}");
     assert!(count(&calls, Call::List) < 20, "{calls:?}");
     assert_eq!(count(&calls, Call::Register), 1, "{calls:?}");

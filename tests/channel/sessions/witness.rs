@@ -90,7 +90,7 @@ impl Host {
         broker
     }
 
-    /// Starts a broker, and closes it.
+    /// Starts and closes a broker, which examines the witnesses of this host when it starts.
     fn examine(&self) {
         let broker = self.start_in(self.directory.path());
         assert_eq!(broker.status().problems, [""; 0]);
@@ -193,7 +193,8 @@ fn brake_lasts_six_ttls() {
     assert!(host.has_expired(&second));
 }
 
-/// So the brake stays on for as long as brokers keep dying.
+/// An ordinary expiry also suspends fast failover, which therefore stays off for as long as brokers
+/// keep dying.
 #[test]
 fn lease_that_runs_out_applies_the_brake() {
     let host = Host::new();
@@ -287,7 +288,8 @@ fn unusable_directory_is_a_problem_that_names_the_cause() {
         (host.path("link/"), "symbolic link"),
         (host.path("file/below"), "Not a directory"),
         (foreign, "another user"),
-        // It is private to the user, but like NFS, procfs is not among the trusted file systems.
+        // This directory is private to the user, but like NFS, procfs is not among the trusted file
+        // systems.
         (PathBuf::from("/proc/self/fd"), "file system must be"),
     ] {
         let problems = host.start_in(&directory).status().problems.concat();

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use tokio::runtime::Handle;
 
-/// Its `release` fails if it has an error.
+/// A handler whose `release` fails with the given error, or succeeds if that is `None`.
 struct Flush(Option<&'static str>);
 
 impl AsyncHandler for Flush {
@@ -59,7 +59,7 @@ fn close_reports_a_failed_release_to_every_caller() {
     }
 }
 
-/// Panics once it is broken, on the thread that steps the protocol.
+/// A clock that panics on the thread that steps the protocol, once `is_broken` is set.
 #[derive(Debug, Default)]
 struct BreakingClock {
     time: ManualClock,

@@ -1,6 +1,6 @@
-//! Bundles that stay too big are split by the strategy, each split ends in a report, and a split
-//! that fails is tried again: the scenarios of Apache Pulsar's own tests of its split manager and
-//! scheduler, from data, and others beside them.
+//! Splits that a strategy plans. A bundle that stays too big is split, each split ends in a report,
+//! and a failed split is retried. Some scenarios follow those of Apache Pulsar's tests of its split
+//! manager and scheduler.
 
 use super::scene::*;
 use deedbook::balance::{
@@ -49,7 +49,7 @@ fn round(splitter: &mut Splitter, cluster: &SimulatedCluster, rate: f64) -> Spli
     splitter.round(cluster.table(), load(cluster, rate), Topics::new())
 }
 
-/// Runs what is due through the protocol of `a`, and returns how each ended.
+/// Sends the due splits through broker `a`, and returns the report of each.
 fn execute(splitter: &mut Splitter, cluster: &mut SimulatedCluster) -> Vec<SplitReport> {
     let due = splitter.due();
     let asked: Vec<_> = due
@@ -90,7 +90,7 @@ fn oversized_bundle_is_split_until_it_fits() {
     };
     assert_eq!(cut("a"), ["0x00000000_0x40000000", "0x40000000_0x80000000"]);
     assert_eq!(cut("b"), ["0x80000000_0xbfffffff", "0xbfffffff_0xffffffff"]);
-    // Each has half of the load: neither is too big, and nothing is remembered.
+    // Each child has half of the load, so none is too big, and the plan is empty.
     for _ in 0..9 {
         let plan = round(&mut splitter, &cluster, 25_000.0);
         assert_eq!(plan, SplitPlan::default());
@@ -98,7 +98,7 @@ fn oversized_bundle_is_split_until_it_fits() {
     assert_eq!(splitter.under_way().count(), 0);
 }
 
-/// The reports are older than the table: the parent is in them, and is deleted.
+/// The reports are older than the table, so they still list the deleted parent.
 #[test]
 fn stale_report_does_not_split_a_bundle_twice() {
     let mut cluster = owned_by(&["a", "b"], &["a"]);
@@ -128,7 +128,7 @@ fn planned_split_is_skipped_if_the_bundle_changed() {
     assert_eq!(owner(&cluster, &bundle(0, 1)).as_deref(), Some("a"));
 }
 
-/// Checks a split that ends with this answer. Afterwards none is in flight, and it counted once.
+/// Checks that a split which fails with `answer` is reported once, and can be planned again.
 fn check_failed_split(answer: Answer) {
     let cluster = owned_by(&["a", "b"], &["a"]);
     let mut splitter = splitter(0);
@@ -140,7 +140,7 @@ fn check_failed_split(answer: Answer) {
     assert!(!is_done(&report));
     assert_eq!(splitter.under_way().count(), 0);
     assert!(splitter.on_answer(parent, Answer::Closed).is_none(), "once");
-    // Once it is too big for long enough again, it is tried again.
+    // The bundle is still too big, so the next round retries the split.
     assert_eq!(round(&mut splitter, &cluster, 50_000.0).splits.len(), 1);
 }
 
@@ -275,7 +275,8 @@ fn leader_splits_in_its_rounds() {
     rounds.lead(cluster.now(), Some(Epoch::new(1)));
     let mut reported = load(&cluster, 10_000.0);
     let hot = reported.brokers.get_mut(&broker("a")).unwrap();
-    // One is too big, and all together are too many: without the split the biggest would move.
+    // One bundle is too big, and the broker is overloaded. Without the split, that bundle would
+    // move.
     for (index, rate) in [50_000.0, 10_000.0, 10_000.0].into_iter().enumerate() {
         let entry = hot.bundles.get_mut(&bundle(index, 3)).unwrap();
         entry.as_mut().unwrap().short_term.message_rate_in = rate;

@@ -31,7 +31,7 @@ impl Scene {
         scene
     }
 
-    /// Runs the balancer once a second, and returns the moves that it starts.
+    /// Runs the balancer once a second for `time` seconds, and returns the moves that it starts.
     fn run(&mut self, time: u64) -> Vec<Transfer> {
         let leader = broker("a");
         let mut moves = Vec::new();
@@ -78,7 +78,8 @@ impl Scene {
         self.held(name).count()
     }
 
-    /// Creates a second namespace, assigns its bundles to a broker, and returns all its keys.
+    /// Creates a second namespace, assigns its bundles to a broker, and returns a bundle ID that
+    /// covers the whole namespace.
     fn add_namespace(&mut self, parts: u32, owner: &str) -> BundleId {
         let namespace: Namespace = "acme/new".parse().unwrap();
         let cuts = Cuts::even(KeyRange::FULL, parts).unwrap();
@@ -162,7 +163,8 @@ fn slow_deploy_moves_a_tenth_of_the_bundles_only_once() {
     assert_eq!(counts, [40; 3]);
 }
 
-/// One more broker may be the surge of a deploy. Two more, to three, are too many for that.
+/// One new broker may be the surge of a deploy. Two new brokers in a cluster of three are too many
+/// for a surge.
 #[test]
 fn scale_out_waits_for_one_pause_unless_it_is_large() {
     for (added, expected) in [(&["d"][..], [12, 30]), (&["d", "e"], [24, 24])] {
@@ -209,8 +211,8 @@ fn crash_loop_does_not_keep_a_new_broker_empty() {
     assert_eq!(scene.count("new"), 4);
 }
 
-/// Its sessions last about 30 s with the lease, so it gets nothing for a minute, and its whole
-/// share after three.
+/// The flaky broker's sessions lasted about 30 s, including the lease. So it gets nothing for a
+/// minute, and has its whole share after three.
 #[test]
 fn broker_that_kept_crashing_earns_its_share_gradually() {
     let mut scene = Scene::new(&["b"], &["a", "b"].repeat(12), by_count_every(10));
@@ -302,7 +304,8 @@ fn every_strategy_returns_bundles_from_a_secondary_once_a_primary_is_back() {
     }
 }
 
-/// Four brokers serve 32 bundles. Then storage fails to open any, and four more brokers join.
+/// Returns a cluster in which four brokers serve 32 bundles, every further `acquire` has this
+/// fault, and four more brokers have just joined.
 fn storage_outage(fault: HookFault) -> Scene {
     let owners = ["a", "b", "c", "d"].repeat(8);
     let mut scene = Scene::new(&["b", "c", "d"], &owners, ByCount::default());

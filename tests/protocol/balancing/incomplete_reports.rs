@@ -8,7 +8,8 @@ use deedbook::ids::{BundleId, KeyRange, Namespace};
 use deedbook::planner::{BrokerLoad, BundleLoad, Resource, Strategy};
 use deedbook::protocol::Request;
 
-/// The brokers of `listing` report their bundles, which are equal. The others seem empty.
+/// Returns a report for each broker. Those in `listing` report their bundles with equal loads, and
+/// the others seem empty.
 fn reports(owners: &[&str], listing: &[&str]) -> Vec<Reported> {
     let mut each = BundleLoad::default();
     each.short_term.message_rate_in = 1_000.0;
@@ -29,8 +30,9 @@ fn reports(owners: &[&str], listing: &[&str]) -> Vec<Reported> {
     }))
 }
 
-/// After the leader's first round, each broker gets eight equal bundles. Only the reports of
-/// `listing` ever show them. Returns the moves and the compared brokers of the next rounds.
+/// Gives each broker eight equal bundles after the leader's first round, and runs `count` more
+/// rounds. Only the brokers in `listing` report their bundles. Returns the numbers of moves and of
+/// compared brokers in each round.
 fn rounds(listing: &[&str], count: usize) -> Vec<(usize, usize)> {
     let mut cluster = cluster(&NAMES);
     let mut balancer = LeaderBalancer::from(Strategy::Payback);
@@ -64,7 +66,7 @@ fn application_that_lists_no_bundles_misses_no_round() {
     assert_eq!(rounds(&[], 2), [(0, 3); 2]);
 }
 
-/// As the emptiest broker, it gets every new bundle. Each is deleted before a report lists it.
+/// The emptiest broker gets every new bundle, and each is deleted before a report lists it.
 #[test]
 fn empty_broker_that_gets_short_lived_bundles_is_filled() {
     for strategy in [Strategy::Avg, Strategy::Payback] {

@@ -6,7 +6,7 @@ use crate::leader_loop::round;
 use deedbook::balance::{ByCount, LeaderBalancer};
 use deedbook::sim::SimulatedCluster;
 
-/// Runs the loop every second, and returns the number of moves.
+/// Runs the balancer once a second for `time` seconds, and returns the number of moves.
 fn moves_within(cluster: &mut SimulatedCluster, balancer: &mut LeaderBalancer, time: u64) -> usize {
     let second = |_| {
         cluster.advance(seconds(1)).unwrap();
@@ -19,7 +19,8 @@ fn counts(cluster: &SimulatedCluster) -> [usize; 3] {
     ["a", "b", "c"].map(|name| cluster.protocol(&broker(name)).unwrap().held().count())
 }
 
-/// The first restart may be the only one, so it is made up for at once.
+/// After a single restart, the balancer refills the broker immediately, because no other restart
+/// may follow.
 #[test]
 fn balancer_pauses_from_the_second_restart_and_then_evens_out() {
     let (mut cluster, _) = Hooks::cluster(&["a", "b", "c"].repeat(4));
@@ -75,7 +76,7 @@ fn refused_drain_backs_off_and_pauses_the_balancer() {
         assert_eq!(round(&mut cluster, &mut balancer, Vec::new()), 0);
     }
     // The drain retries at least every 30 s, which makes 7 offers in 200 s. The five shorter waits
-    // of the backoff (1, 2, 4, 8 and 16 s) add at most one each. Without backoff there would be 200.
+    // of the backoff (1, 2, 4, 8 and 16 s) add at most one each. A retry every second makes 200.
     let offers = hooks.origins().len();
     assert!((7..=12).contains(&offers), "{offers} offers");
     assert!(cluster.is_mine(&broker("a"), &bundle(0, 5)).is_some());

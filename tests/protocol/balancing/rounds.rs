@@ -66,7 +66,7 @@ fn scene(count: usize) -> SimulatedCluster {
     own(cluster(&BROKERS), &vec!["a:1"; count])
 }
 
-/// Returns the reports of all brokers, by the table.
+/// Returns a report for each broker, which lists the bundles that it holds in the table.
 fn reports(cluster: &SimulatedCluster) -> Vec<Reported> {
     let report = |name: &&str| {
         let rows = cluster.table().rows();
@@ -201,7 +201,7 @@ fn moves_obey_the_round_cluster_and_broker_limits() {
     lead(&mut rounds, &cluster, 1);
     let plan = round(&mut rounds, &cluster, reports(&cluster));
     assert_eq!(plan.moves.len(), 8);
-    // All of them leave `a`.
+    // All moves have the same source, `a`.
     let due = rounds.due();
     assert_eq!(due.len(), 3);
     assert_eq!(rounds.due(), []);
@@ -282,7 +282,7 @@ fn planned_move_is_refused_if_the_bundle_changed() {
     let stale = |answer: &Answer| matches!(answer, Answer::Refused(Refused::StaleVersion { .. }));
     assert!(stale(&report.answer), "{report:?}");
     assert_eq!(owner(&cluster, &bundle(0, 1)).as_deref(), Some("a:1"));
-    // It did not move, so it may move at once.
+    // The planned move did not happen, so the bundle has no cool-down.
     let plan = round(&mut rounds, &cluster, reports(&cluster));
     assert_eq!(bundles(&plan), [bundle(0, 1)].into());
 }
@@ -332,7 +332,7 @@ fn pause_keeps_the_plan_and_switch_off_drops_it() {
 fn dry_run_plans_like_the_next_round_and_changes_nothing() {
     let cluster = scene(3);
     let mut rounds = rounds(|_| {});
-    // A broker that does not lead can do it, too.
+    // A broker that does not lead can make a dry run too.
     let view = rounds.look(cluster.now(), cluster.table(), reports(&cluster), |_| true);
     let free = Constraints::default();
     let dry_run = rounds.rehearse(&view, &free);

@@ -19,7 +19,7 @@ struct Scene {
 }
 
 impl Scene {
-    /// The brokers `a`, `b`, ... have these numbers of bundles.
+    /// Starts the brokers `a`, `b`, ... with `counts` bundles each.
     fn new(counts: &[usize], limits: Config) -> Self {
         Self::with_config(config(), counts, limits)
     }
@@ -182,7 +182,7 @@ fn offer_is_not_withdrawn_for_a_move_that_cannot_start() {
     }
 }
 
-/// The two waiting transfers are all that the leader accepts.
+/// The two stalled transfers reach the leader's `waiting_max`, so it refuses further commands.
 #[test]
 fn refused_withdrawal_is_repeated_only_in_the_next_round() {
     let mut config = config();

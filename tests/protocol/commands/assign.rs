@@ -169,7 +169,8 @@ fn assignment_to_an_earlier_session_is_passed_on() {
     assert!(hooks[0].1.get() >= assigned_at.get());
 }
 
-/// There is no other broker, so it assigns the bundle to itself again, with a new fence.
+/// The restarted broker is the only one, so it assigns the bundle to itself again, with a new
+/// fence.
 #[test]
 fn assignment_to_an_earlier_session_is_renewed_without_other_brokers() {
     let mut cluster = cluster(&["a"]);

@@ -114,7 +114,8 @@ fn batches_stay_within_the_entry_size_limit() {
     codec::encode(&Payload::Entry(entry)).unwrap();
 }
 
-/// At 20 ms an entry, one for each step would keep renewals waiting for 40 s.
+/// The engine takes 20 ms for an entry. Without batching, the 2,000 steps would keep heartbeats
+/// waiting for 40 s.
 #[test]
 fn slow_engine_causes_no_session_loss() {
     let builder = SimulatedCluster::builder(1)
@@ -165,7 +166,7 @@ fn lookup_without_a_valid_lease_is_assigned_later() {
     assert_eq!(count(cluster.table(), State::Free), 3);
 }
 
-/// Each end of a namespace outdates the creations and deletions that are in flight.
+/// Each completed deletion makes the creations and deletions in flight stale.
 #[test]
 fn many_namespaces_can_be_created_and_deleted_concurrently() {
     let mut cluster = cluster(&["a", "b"]);

@@ -8,7 +8,7 @@ use deedbook::protocol::{Answer, Config, Refused, Request};
 use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 
-/// The namespace may use one broker only.
+/// Returns constraints that allow the namespace only on the named broker.
 fn only(name: &str) -> Constraints {
     let mut constraints = Constraints::default();
     let primary = [broker(name)].into();
@@ -82,7 +82,7 @@ fn dead_or_leaving_destination_is_refused_without_an_append() {
     let mut cluster = owned_by(&["a", "b", "c", "d"], &["a", "a"]);
     let [owned, free] = [0, 1].map(|index| bundle(index, 2));
     change(&mut cluster, "a", &free, deedbook::protocol::Action::Unload);
-    // One of them is dead. The other one is drained.
+    // Broker `b` dies, and `c` is drained.
     cluster.crash(&broker("b"));
     let drained = Request::Drain {
         broker: broker("c"),
@@ -100,8 +100,8 @@ fn dead_or_leaving_destination_is_refused_without_an_append() {
     assert_eq!(cluster.end(), end);
 }
 
-/// A filter removes one broker, so the other one gets all bundles, also after it has died and come
-/// back. Until then no broker may have them.
+/// The constraints allow only `b`, so it gets all bundles. While it is down they stay unassigned,
+/// until it returns.
 #[test]
 fn placement_obeys_constraints() {
     let mut cluster = only_b();
@@ -187,7 +187,7 @@ fn command_for_an_unknown_destination_times_out_without_the_registry() {
     assert_eq!(answer, Answer::TimedOut { last_seen });
 }
 
-/// The command does not outlast the broker that was asked either.
+/// A command that waits for the member list ends when its own broker closes.
 #[test]
 fn command_for_an_unknown_destination_ends_on_close() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);

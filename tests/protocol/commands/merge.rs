@@ -116,8 +116,9 @@ fn invalid_merge_is_refused_with_the_reason() {
     assert_eq!(reason(1, 1), Refused::OlderRules { needed: 2 });
 }
 
-/// How many of 16 scattered bundles are left after each round of 100 s. `rate` gives the messages
-/// a second of a sixteenth in a round. Bundles must be small for 450 s, and two are to be left.
+/// Returns how many of 16 scattered bundles are left after each round of 100 s. `rate` maps a round
+/// to the messages a second of each original bundle. Bundles are merged after being small for 450
+/// s, down to a minimum of two.
 fn bundle_counts(rate: impl Fn(usize) -> f64) -> Vec<usize> {
     bundle_counts_within(Config::default(), 40, rate)
 }

@@ -36,7 +36,8 @@ fn concurrent_creations_have_one_winner() {
     assert_eq!(answers.iter().filter(lost).count(), 1, "{answers:?}");
 }
 
-/// Bundles that are owned, free, assigned, in transit or splitting: all of them end, and soon.
+/// Deleting a namespace promptly removes its bundles, whether they are owned, free, moving or
+/// splitting.
 #[test]
 fn deletion_completes_in_every_bundle_state() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "b", "b", "c"]);

@@ -97,7 +97,7 @@ fn broker_that_has_just_started_knows_of_an_earlier_undrain() {
         done(&mut cluster, drain("a"));
         undrain(&mut cluster, "a");
         cluster.advance(seconds(1)).unwrap();
-        // Its first member list arrives before it has read the log.
+        // The new broker's first member list arrives before it has read the log.
         cluster.add_broker(&broker("c"));
         cluster.slow_tail(&broker("c"), seconds(1));
         let is_ready = |cluster: &SimulatedCluster| cluster.is_ready(&broker("c"));

@@ -74,7 +74,7 @@ fn split_resumes_after_a_restart() {
     ask(&mut cluster, "b", &parent, split(&parent));
     until(&mut cluster, seconds(1), &parent, State::Splitting);
     cluster.restart(&broker("a"));
-    // The end of its session ended what it did. Other cuts do not count.
+    // The restart has interrupted the split. A request with other cuts cannot replace it.
     let other = Action::Split {
         cuts: deedbook::ids::Cuts::even(parent.range(), 3).unwrap(),
     };

@@ -98,7 +98,7 @@ fn dead_destination_is_replaced() {
     until(&mut cluster, seconds(1), &bundle, State::Releasing);
     cluster.crash(&broker("b"));
     until(&mut cluster, seconds(10), &bundle, State::Assigning);
-    // The rest of the dead session, and the way there.
+    // Allow for the rest of the dead broker's lease, a cleanup round and the delays of messages.
     let limit = config().session_ttl + config().monitor_interval + seconds(5);
     until(&mut cluster, limit, &bundle, State::Owned);
     assert_ne!(owner(&cluster, &bundle).unwrap(), "b");

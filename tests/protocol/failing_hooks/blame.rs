@@ -1,4 +1,4 @@
-//! Blame needs evidence, and expires within minutes.
+//! A failure counts against a broker only with evidence, and expires within minutes.
 
 use super::scene::*;
 use crate::support::cases::selected;
@@ -66,7 +66,8 @@ fn restarted_brokers_do_not_quarantine_what_was_assigned_while_they_were_down() 
     assert_eq!(served.iter().sum::<usize>(), 20);
 }
 
-/// `a` owns 60 bundles. Three have failed on `c`, whose fault lasts for this long.
+/// Returns a cluster in which `a` was given 60 bundles, and three transfers to `c` have failed. The
+/// `acquire` of `c` fails for the time `lasting`.
 fn after_failures_on_c(lasting: Duration) -> SimulatedCluster {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"; 60]);
     break_acquire(&mut cluster, "c", HookFault::fails().lasting(lasting));
@@ -115,7 +116,7 @@ fn failures_do_not_expire_during_a_probe() {
 #[test]
 fn drain_ends_within_three_minutes_of_a_repair() {
     for fault in [HookFault::fails(), HookFault::crashes()] {
-        // A single bundle is every probe, so its own backoff grows too.
+        // A lone bundle is used for every probe, so its own backoff grows too.
         for count in selected([1, 6]) {
             let mut cluster = owned_by(&["a", "b"], &vec!["a"; count]);
             break_acquire(&mut cluster, "b", fault.clone().lasting(seconds(1_500)));
@@ -143,7 +144,7 @@ fn crash_loop_is_over_after_ten_minutes_of_uptime() {
     assert!(served_by(&cluster, "b") >= 10);
 }
 
-/// These outages are about as long as a lease, so some sessions survive them and others do not.
+/// Each outage is about as long as a lease, so some sessions survive them and others do not.
 #[test]
 fn outages_of_the_store_are_no_crash_loop() {
     let names = ["a", "b", "c", "d"];

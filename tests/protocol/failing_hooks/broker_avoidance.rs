@@ -7,7 +7,8 @@ use deedbook::protocol::{Action, Answer};
 use deedbook::sim::SimulatedCluster;
 use std::time::Duration;
 
-/// Why `observer` avoids `c`, and in how many whole seconds, rounded up, it would probe it.
+/// Returns why `observer` avoids `c`, and the seconds until its next probe, rounded up. Returns
+/// `None` if `c` is not avoided.
 fn verdict(cluster: &SimulatedCluster, observer: &str) -> Option<(AvoidReason, Option<u64>)> {
     let observer = broker(observer);
     let now = cluster.clock_of(&observer).unwrap();
@@ -135,8 +136,8 @@ fn drain_redirects_stalled_offers() {
     }
 }
 
-/// Where all prepares take five minutes, the drain restarts one of them, after one and three
-/// minutes, to find that out.
+/// Every `prepare` takes five minutes. To find that out, the drain redirects one offer after one
+/// minute, and again after three.
 #[test]
 fn drain_does_not_redirect_slow_prepares() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"; 6]);

@@ -34,7 +34,7 @@ fn break_bundle(cluster: &mut SimulatedCluster, (index, parts): (usize, u32), to
     ask(cluster, "a", &bundle, transfer(to));
 }
 
-/// Makes a hook of `c` fail for this many seconds, and transfers three bundles to it.
+/// Makes a hook of `c` fail for `lasting` seconds, and transfers three bundles to it.
 fn break_c(cluster: &mut SimulatedCluster, hook: HookKind, lasting: u64, parts: u32) {
     let fault = HookFault::fails().in_hook(hook).on_broker(broker("c"));
     cluster.break_hooks(fault.lasting(seconds(lasting)));
@@ -175,7 +175,7 @@ fn drain_backs_off_from_a_prepare_that_kills_its_process() {
         cluster.advance(seconds(1)).unwrap();
         sessions.extend(cluster.members().session_of(&broker("c")));
     }
-    // Waits from 10 s that double allow six offers. Each may kill a second process too.
+    // A backoff that doubles from 10 s allows six offers. Each may kill a second process too.
     assert!(sessions.len() <= 1 + 2 * 6, "{}", sessions.len());
 }
 

@@ -1,4 +1,5 @@
-//! Brokers get bundles as fast as is safe, and all of them agree on what is safe.
+//! A broker's window limits how many bundles it gets at once after failures. Brokers get bundles as
+//! fast as is safe, and all of them agree on each other's windows.
 
 use super::scene::*;
 use crate::support::cases::{quick_or_full, selected};
@@ -139,7 +140,7 @@ fn late_broker_avoids_the_same_brokers_with_or_without_a_snapshot() {
     }
 }
 
-/// Owners confirm early from 15 s on.
+/// A new owner confirms its assignment early if `acquire` takes 15 s or more.
 #[test]
 fn slow_acquire_that_succeeds_is_no_failure() {
     for takes in [14, 15, 40] {
@@ -291,7 +292,8 @@ fn failing_tasks_close_the_window_of_a_worker_until_one_keeps_running() {
     }
 }
 
-/// Serves 24 of 25 bundles, and then runs a release that dies in every `acquire`.
+/// Returns a cluster that served 24 of 25 bundles, then ran a faulty version that crashes in every
+/// `acquire` for `lasts` seconds, and has just been rolled back.
 fn after_bad_release(names: &[&str], lasts: u64) -> SimulatedCluster {
     let mut cluster = cluster(names);
     create(&mut cluster, 25);
@@ -384,7 +386,7 @@ fn recovery_of_the_store_does_not_pile_up_partitions() {
     );
 }
 
-/// `deedbook log compact` and programs for 0.3.0 compact like this.
+/// The test runs an `Attempt` directly, as `deedbook log compact` and programs for 0.3.0 do.
 #[test]
 fn compactor_keeps_the_attempts_in_a_format_that_release_0_3_reads() {
     let mut cluster = owned_by(&["a", "b"], &["a"; 4]);
@@ -407,7 +409,7 @@ fn compactor_keeps_the_attempts_in_a_format_that_release_0_3_reads() {
     assert_eq!(loaded.attempts(), cluster.table().attempts());
 }
 
-/// For example, a firewall drops the worker's connection attempts.
+/// The tasks fail only after a timeout, as when a firewall drops the worker's connection attempts.
 #[test]
 fn worker_whose_tasks_fail_slowly_loses_its_partitions_and_stays_avoided() {
     let timeouts = Arc::new(tokio::sync::Notify::new());
@@ -462,7 +464,7 @@ fn follower_does_not_repeat_its_request_while_the_leader_is_slow() {
     assert!((1..=3).contains(&entries), "{entries}");
 }
 
-/// The last to die held all bundles, as when one broker after the other runs out of memory.
+/// The last broker to die held all bundles, as when one broker after the other runs out of memory.
 #[test]
 fn restart_after_a_cascade_of_crashes_spreads_the_bundles() {
     let mut cluster = owned_by(&NAMES, &NAMES.repeat(8));

@@ -182,8 +182,8 @@ fn drain_has_a_trial_although_the_destination_has_an_old_member_list() {
     assert_eq!(served.count(), 11);
 }
 
-/// A cluster in which the drain of `a` has moved the only bundle to the returned broker. The last
-/// name is that of the third broker.
+/// Drains `a`, which has the only bundle. Returns the cluster, the bundle's new owner and the third
+/// broker.
 fn after_a_drain() -> (SimulatedCluster, &'static str, &'static str) {
     let mut cluster = owned_by(&["a", "b", "c"], &["a"]);
     let drained = drain(&mut cluster, "a");

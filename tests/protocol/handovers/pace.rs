@@ -38,7 +38,8 @@ fn bundles() -> impl Iterator<Item = BundleId> {
 }
 
 impl Emptying {
-    /// Commands go to `c`, so their deadline has to reach the other brokers through the log.
+    /// Starts to empty broker `a` in the given way. Commands go to `c`, so their deadline has to
+    /// reach the other brokers through the log.
     fn begin(way: Way, fault: HookFault, timeout: Duration) -> Self {
         let brokers: &[&str] = match way {
             Way::CloseAlone => &["a"],
@@ -72,7 +73,7 @@ impl Emptying {
         }
     }
 
-    /// How many bundles `a` no longer serves after this time.
+    /// Advances the clock by `time`, and returns how many bundles `a` no longer serves.
     fn stopped_after(&mut self, time: Duration) -> usize {
         self.cluster.advance(time).unwrap();
         let has_stopped = |bundle: &BundleId| self.cluster.is_mine(&broker("a"), bundle).is_none();
@@ -141,7 +142,7 @@ fn slow_hooks_meet_a_deadline_that_they_can_only_meet_together() {
 #[test]
 fn one_hung_release_holds_up_no_other_bundle() {
     for way in WAYS {
-        // With a name in the middle, it is not the probe of a drain.
+        // A bundle from the middle of the namespace is not the probe of a drain.
         let fault = HookFault::hangs()
             .in_hook(HookKind::Release)
             .for_keys_of(bundle(30, BUNDLES));
@@ -154,7 +155,8 @@ fn one_hung_release_holds_up_no_other_bundle() {
     }
 }
 
-/// With this timeout the closing broker asks for nothing, like one of release 0.4.0.
+/// With such a long timeout, the closing broker never asks its destinations to hurry, like a broker
+/// of release 0.4.0.
 #[test]
 fn destinations_do_not_rely_on_a_closing_broker_to_announce_its_deadline() {
     if PREPARES {

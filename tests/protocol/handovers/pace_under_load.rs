@@ -20,7 +20,8 @@ const POOL: HookPool = HookPool {
     release: Span::millis(300, 300),
 };
 
-/// A few flushes may be ahead of a bundle's own, but not a queue of seconds.
+/// The longest acceptable pause of a bundle. A few flushes may be ahead of a bundle's own, but not
+/// a queue of seconds.
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -292,7 +293,7 @@ fn last_broker_serves_again_after_it_was_unhealthy() {
     assert_eq!(loaded.served_by("a"), 256);
 }
 
-/// The flushes need 7.7 s.
+/// The flushes need 7.7 s, but the timeout is 3 s.
 #[test]
 fn close_without_enough_time_reports_what_it_loses() {
     let mut loaded = Loaded::new(&["a", "b"]);

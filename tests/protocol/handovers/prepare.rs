@@ -7,7 +7,8 @@ use deedbook::protocol::{Action, Request, Ticket};
 use deedbook::sim::{SimulatedCluster, Span};
 use std::time::Duration;
 
-/// b prepares the only bundle, which a owns; c has asked for that.
+/// Starts a transfer of the only bundle from `a` to `b`, through `c`, and holds the `prepare` of
+/// `b`.
 fn preparing() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");
@@ -18,7 +19,8 @@ fn preparing() -> (SimulatedCluster, Hooks, Ticket) {
     (cluster, hooks, ticket)
 }
 
-/// The command ends within the time, and a serves with the same fence all along.
+/// Checks that `a` keeps serving with the same fence for `time`, and that the command ends as
+/// superseded.
 fn assert_owner_unchanged(cluster: &mut SimulatedCluster, ticket: Ticket, time: Duration) {
     let whole = bundle(0, 1);
     let fence = row(cluster, &whole).fence;
@@ -129,7 +131,8 @@ fn drain_tries_another_broker_if_prepare_fails() {
     assert_eq!(outcome(&mut cluster, ticket), "done");
 }
 
-/// Of 42 s two are the reserve, and three quarters of the rest are 30.
+/// `close` reserves 2 s of its timeout of 42 s, and waits for `prepare` for three quarters of the
+/// rest, which is 30 s.
 #[test]
 fn close_waits_for_prepares_as_long_as_possible() {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
@@ -142,7 +145,7 @@ fn close_waits_for_prepares_as_long_as_possible() {
     assert!(owner(&cluster, &bundle(0, 1)).is_some());
 }
 
-/// a prepares the halves of the only bundle.
+/// Starts a split of the only bundle on `a`, and holds the `prepare` of both halves.
 fn splitting() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["a"]);
     hooks.hold("prepare");

@@ -1,4 +1,4 @@
-//! One slow hook costs one bundle.
+//! A slow or hung hook affects only its own bundle, and commands wait for it.
 
 use super::scene::*;
 use crate::held_hooks::Hooks;
@@ -16,7 +16,7 @@ fn overdue(cluster: &SimulatedCluster, name: &str) -> Vec<&'static str> {
     hooks.iter().map(|hook| hook.kind).collect()
 }
 
-/// a keeps its session and serves its first bundle, while a hook of its second one hangs.
+/// Broker `a` keeps its session and serves its first bundle, while a hook of its second one hangs.
 #[test]
 fn hung_hook_affects_only_its_bundle() {
     let cases = [("a acquire", "b", "a"), ("a release", "a", "b")];
@@ -110,7 +110,8 @@ fn is_done(cluster: &SimulatedCluster, ticket: Ticket) -> bool {
     )
 }
 
-/// `c` asks for a transfer to `a`, which confirms it while its `acquire` is still running.
+/// Starts a transfer to `a` through `c`, and waits until `a` has confirmed it while its `acquire`
+/// is still running.
 fn confirmed_early() -> (SimulatedCluster, Hooks, Ticket) {
     let (mut cluster, hooks) = Hooks::cluster(&["b"]);
     hooks.hold("a acquire");

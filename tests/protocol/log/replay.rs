@@ -5,7 +5,7 @@ use deedbook::protocol::{Action, Answer};
 use deedbook::sim::SimulatedCluster;
 use deedbook::state::State;
 
-/// Of these brokers, the one that does not lead.
+/// Returns the last of `names` that is not the leader.
 fn follower(cluster: &SimulatedCluster, names: &[&'static str]) -> &'static str {
     let leads = leader(cluster).unwrap();
     names.iter().copied().rfind(|name| *name != leads).unwrap()
@@ -23,7 +23,7 @@ fn hooks_run_once_after_a_jump_to_a_snapshot() {
     let bundle = bundle(index, 3);
     let others: Vec<_> = names.into_iter().filter(|name| *name != slow).collect();
     let before = hooks(&cluster, &bundle).len();
-    // It is paused long enough to lose its session, and its bundles with it.
+    // The broker is paused long enough to lose its session, and its bundles with it.
     cluster.pause(&broker(slow), seconds(120));
     let taken =
         |cluster: &SimulatedCluster| owner(cluster, &bundle).is_some_and(|name| name != slow);

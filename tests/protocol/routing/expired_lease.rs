@@ -41,12 +41,12 @@ fn partitioned_broker_does_not_name_itself() {
             panic!("{answer:?}");
         };
         assert_eq!(row.record.holder().unwrap().broker, broker("a"));
-        // By its own clock, which may be slow.
+        // The broker measures the timeout by its own clock, which may be slow.
         assert!(cluster.now().since(asked) <= seconds(4));
     }
 }
 
-/// The broker `a`, which owns the only bundle, and the first moment when it is in doubt.
+/// Returns broker `a`, its only bundle, and the first moment at which its lease is in doubt.
 fn owner_with_lease_deadline() -> (ManualBroker, BundleId, Tick) {
     let mut own = ManualBroker::new(Box::new(AtRandom::default()), &["b"]);
     let created = own.ask(1, create_whole());
@@ -74,7 +74,8 @@ fn answers(effects: Vec<Effect>) -> Vec<(u64, Answer)> {
     answers.collect()
 }
 
-/// The renewal came late, but the session lived on: all that waited are answered in that step.
+/// The heartbeat is late, but the session has survived. All waiting lookups are answered in the
+/// step that renews the lease.
 #[test]
 fn lookups_resume_when_the_lease_is_valid_again() {
     let (mut own, bundle, expired) = owner_with_lease_deadline();
@@ -106,7 +107,7 @@ fn lookups_resume_when_the_lease_is_valid_again() {
 fn new_session_does_not_serve_the_bundles_of_the_previous_one() {
     let (mut own, bundle, _) = owner_with_lease_deadline();
     let before = own.protocol.session().unwrap().session;
-    // No member list comes, so the last one still has the session before.
+    // No new member list arrives, so the last one still has the previous session.
     let registered = RegistryAnswer::Registered {
         sent_at: Tick::ZERO,
         result: Ok(SessionToken::new(before.get() + 10)),

@@ -85,7 +85,7 @@ fn lookup_times_out_without_a_takeover() {
         panic!("{answer:?}");
     };
     assert_eq!(row.record.holder().unwrap().broker, broker("b"));
-    // By its own clock, which may be slow.
+    // The broker measures the timeout by its own clock, which may be slow.
     assert!(cluster.now().since(asked) <= seconds(4));
 }
 
@@ -206,7 +206,7 @@ fn lookup_reports_absent_bundles_and_namespaces() {
     assert_eq!(answer(&mut cluster, "a", request), Answer::Refused(unknown));
 }
 
-/// No lookup depends on the end of another one: each begins what it needs itself.
+/// A lookup starts its own assignment, and still completes if a concurrent assignment wins.
 #[test]
 fn lookup_that_loses_the_assignment_names_the_winner() {
     let mut cluster = cluster(&["a", "b", "c"]);
@@ -238,8 +238,8 @@ fn lookup_creates_a_namespace_on_demand() {
     }
     cluster.advance(seconds(1)).unwrap();
     assert_eq!(cluster.table().row_count(), 4);
-    // Each broker appends once for the namespace and once for each bundle; four brokers take
-    // theirs.
+    // Each broker appends once for the namespace and once for each bundle; the owners confirm the
+    // four assignments.
     let written = cluster.end().get() - end.get();
     assert!(written <= 2 * (1 + 4) + 4, "{written} entries");
 }
@@ -289,7 +289,7 @@ fn lookup_does_not_name_a_destination_that_cannot_append() {
         let asked = cluster.now();
         let [at_a, at_b] = ["a", "b"].map(|name| locate(&mut cluster, name, &bundle));
         if let Answer::Served { broker, .. } = wait(&mut cluster, at_a) {
-            // It reads what it wrote.
+            // The owner reads its own confirmation.
             cluster.advance(seconds(1)).unwrap();
             assert!(cluster.is_mine(&broker, &bundle).is_some());
         }
@@ -369,7 +369,7 @@ fn all_kinds_of_lookup_agree() {
     }
 }
 
-/// In each state: a broker that splits a bundle still serves it, one that releases it does not.
+/// A broker that splits a bundle still serves it, but one that releases it does not.
 #[test]
 fn is_mine_holds_on_at_most_one_broker_in_every_state() {
     let mut cluster = cluster(&["a", "b"]);

@@ -96,7 +96,7 @@ fn arrivals_extend_the_wait_to_ten_seconds_at_most() {
     let mut cluster = stopped_cluster(true);
     let names = ["p", "q", "r", "s", "t", "u"];
     for (arrived, name) in names.into_iter().enumerate() {
-        // Up to second 8. Without further arrivals, the wait would end after 3 s.
+        // This covers the first 8 s. Without further arrivals, the wait would end after 3 s.
         if (1..=4).contains(&arrived) {
             assert_eq!(served_by(&cluster, "p"), 0, "before {name} arrives");
         }
@@ -126,7 +126,7 @@ fn takeover_by_a_broker_that_has_just_joined_does_not_wait() {
 fn offers_that_a_closing_broker_refused_do_not_count_after_its_restart() {
     let names = ["a", "b"];
     let mut cluster = owned_by(&names, &["a"; 60]);
-    // So `b` has not answered the offers of `a` when it closes too.
+    // With `prepare` hanging, `b` has not answered the offers of `a` when it closes too.
     let slow = HookFault::hangs().in_hook(HookKind::Prepare);
     cluster.break_hooks(slow.lasting(seconds(5)));
     for name in names {

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 const BROKERS: [&str; 3] = ["a", "b", "c"];
 
-/// Each broker serves one bundle, and has cached writes.
+/// Returns a cluster in which each broker serves one bundle, and has cached writes.
 fn write_back_cluster(builder: Builder) -> SimulatedCluster {
     let mut cluster = own(cluster_with(builder, &BROKERS), &BROKERS);
     let mut service = SimulatedService::new(&mut cluster);
@@ -94,7 +94,7 @@ fn leader_does_not_wait_for_an_owner_whose_exit_any_broker_has_proved() {
             SimulatedService::new(&mut cluster).set_host(&broker(name), 0);
         }
         disconnect(&mut cluster, &BROKERS, 30);
-        // The expiries of the outage turn the proofs off for a minute.
+        // The sessions that expired in the outage turn fast failover off for a minute.
         cluster.advance(seconds(120)).unwrap();
         cluster.crash(&broker("a"));
         assert!(

@@ -22,7 +22,7 @@ fn bundles_of_a_dead_broker_are_taken_over() {
     let moved =
         |cluster: &SimulatedCluster| owner(cluster, &first).is_some_and(|owner| owner != "b");
     assert!(cluster.advance_until(healed(), moved).unwrap());
-    // Not before its lease is over, which began with its last renewal.
+    // The takeover waits for the dead broker's lease, which began with its last heartbeat.
     let waited = cluster.now().since(crashed);
     assert!(
         waited >= config().session_ttl - config().renew_interval(),
@@ -216,8 +216,8 @@ fn former_leader_is_rejected_and_its_successor_acts() {
     assert_eq!(started.len(), 2, "{started:?}");
 }
 
-/// All brokers but one are dead, and it takes everything. Then it dies too, and the next one takes
-/// over.
+/// All brokers but one die, and the survivor takes every bundle. Then it dies too, and a new broker
+/// takes over.
 #[test]
 fn last_live_broker_takes_over_everything() {
     let mut cluster = owned_by(&["a", "b", "c"], &["a", "b", "c", "b", "a"]);
@@ -236,7 +236,7 @@ fn last_live_broker_takes_over_everything() {
     }
 }
 
-/// The answer to a campaign is lost: the registry knows a leader that does not know it.
+/// The response to a campaign is lost, so the elected broker does not know that it leads.
 #[test]
 fn leader_recovers_from_a_lost_election_result() {
     for seed in 0..20 {

@@ -55,8 +55,8 @@ fn requests_end_as_unknown_when_the_session_is_lost() {
     );
 }
 
-/// A process with the name of a dead one is not the same: it owns nothing by the old record, and
-/// waits until the other one certainly serves nothing.
+/// A restarted process does not inherit the bundles of its predecessor. It reclaims them once the
+/// old process has certainly stopped serving.
 #[test]
 fn restarted_broker_reclaims_after_the_delay_with_a_new_fence() {
     let mut cluster = owned_by(&["a"], &["a"]);
@@ -107,8 +107,8 @@ fn restarted_broker_finishes_its_predecessors_release() {
     until_owned(&mut cluster, limit, &bundle, "a");
 }
 
-/// A paused process wakes up beside its replacement. Storage and the checker of one owner do the
-/// rest.
+/// A paused process wakes up after its bundle was taken over. The simulator checks that the two
+/// owners never serve at the same time.
 #[test]
 fn replaced_process_does_not_serve() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
@@ -125,8 +125,8 @@ fn replaced_process_does_not_serve() {
     assert_eq!(last.0, "b release", "{hooks:?}");
 }
 
-/// Two processes of one name live. The newer one has the name; the other one waits, so that they do
-/// not keep ending each other's sessions, and takes over when the newer one is gone.
+/// Two processes run under the same name. The newer one has the name; the other one waits, so that
+/// they do not keep ending each other's sessions, and takes over when the newer one is gone.
 #[test]
 fn two_processes_of_one_name_do_not_keep_replacing_each_other() {
     let mut cluster = owned_by(&["a", "b"], &["b"]);
@@ -254,7 +254,7 @@ fn backlog_of_membership_records_causes_one_request() {
     assert_eq!(answer(again[0]), [0; 0]);
 }
 
-/// The member lists that are asked for.
+/// Returns the request IDs of the `ListMembers` effects.
 fn requests(effects: &[Effect]) -> Vec<u64> {
     let lists = effects.iter().filter_map(|effect| match effect {
         Effect::ListMembers { request } => Some(*request),
@@ -263,8 +263,8 @@ fn requests(effects: &[Effect]) -> Vec<u64> {
     lists.collect()
 }
 
-/// What an earlier session of this very process held needs no delay: the next session has the
-/// bundle at once, with a fence of its own.
+/// A process knows that its own earlier session has stopped serving. So its next session reclaims
+/// the bundle at once, with a new fence.
 #[test]
 fn process_reclaims_the_bundles_of_its_last_session_immediately() {
     let mut own = ManualBroker::new(Box::new(AtRandom::default()), &[]);

@@ -22,7 +22,8 @@ fn own_system(cluster: &mut SimulatedCluster, name: &str) {
     assert!(matches!(answer, Answer::Done { .. }), "{answer:?}");
 }
 
-/// When each bundle left its owner: the version of the first row that names another broker.
+/// Waits until the bundles have left the broker `from`. Returns, for each, the version of its first
+/// row without that holder.
 fn versions_when_left(
     cluster: &mut SimulatedCluster,
     from: &str,
@@ -73,7 +74,7 @@ fn system_bundles_are_taken_over_last() {
 }
 
 /// A broker takes the assigned system bundle and dies, while the leader takes over its other ones.
-/// The leader's change follows on the row as it is.
+/// The leader must base its change on the current row.
 #[test]
 fn system_bundle_is_checked_again_before_its_takeover() {
     let mut cluster = cluster(&["a", "b"]);
@@ -82,7 +83,7 @@ fn system_bundle_is_checked_again_before_its_takeover() {
     own_system(&mut cluster, &leads);
     change(&mut cluster, &leads, &system(), Action::Unload);
     cluster = own(cluster, &[dies; 25]);
-    // It takes the assigned bundle, and dies before the other broker reads that.
+    // The follower takes the assigned bundle, and dies before the other broker reads that.
     ask(&mut cluster, &leads, &system(), assign(dies));
     until(&mut cluster, seconds(5), &system(), State::Owned);
     cluster.crash(&broker(dies));

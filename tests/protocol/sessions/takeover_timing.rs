@@ -100,7 +100,8 @@ fn takeover_never_overlaps_the_former_owner_within_the_drift_bound() {
     }
 }
 
-/// Whenever it dies between two renewals, and whether it leads or not.
+/// The bound holds at whichever moment between two heartbeats the owner dies, and whether or not it
+/// leads.
 #[test]
 fn takeover_completes_within_the_lease_and_a_second() {
     for seed in selected(0..30) {

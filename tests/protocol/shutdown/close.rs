@@ -43,8 +43,8 @@ fn close_hands_over_all_bundles() {
         assert_ne!(owner, first);
         assert!(cluster.is_mine(&broker(&owner), bundle).is_some());
     }
-    // All members know first that it leaves. Then it releases its bundles, resigns, and ends its
-    // session.
+    // The broker first tells all members that it is leaving. Then it releases its bundles, resigns,
+    // and ends its session.
     let done = |what: &str| {
         let all: Vec<String> = cluster.trace().lines().map(str::to_owned).collect();
         let of_broker = |line: &String| line.contains(&format!(" {first}.")) && line.contains(what);
@@ -94,7 +94,7 @@ fn close_keeps_its_deadline_with_bundles_left() {
     assert!(took <= seconds(10), "{took:?}");
     assert_eq!(cluster.close_report(&broker("b")).unwrap().left.len(), 2);
     cluster.advance(seconds(1)).unwrap();
-    // Its releases still run, so nobody may take over before its lease expires.
+    // The closed broker's releases still run, so nobody may take over before its lease expires.
     assert_eq!(cluster.members().sessions().len(), 2);
     let limit = config().takeover_delay() + config().monitor_interval;
     for index in 0..2 {
@@ -133,7 +133,7 @@ fn lookups_never_name_a_closing_broker() {
     assert!(matches!(answer, Answer::Refused(_)), "{answer:?}");
 }
 
-/// Most of its appends get lost. It tries again for as long as it has time.
+/// Most appends of the closing broker are lost, and it retries them within its timeout.
 #[test]
 fn close_retries_failed_appends() {
     let mut cluster = owned_by(&["a", "b"], &["b", "b", "b"]);
@@ -175,7 +175,7 @@ fn last_broker_does_not_wait_for_a_destination_that_has_closed() {
     slow_hooks(&mut cluster, "a", 5_000);
     cluster.close(&broker("a"), seconds(60));
     cluster.advance(seconds(1)).unwrap();
-    // It leads, so nobody is left to assign the bundle again.
+    // Broker `b` leads, so nobody is left to assign the bundle again.
     cluster.close(&broker("b"), seconds(60));
     assert!(cluster.advance_until(seconds(10), has_closed("a")).unwrap());
     assert_eq!(cluster.close_report(&broker("a")).unwrap().left, []);

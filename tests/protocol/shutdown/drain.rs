@@ -14,7 +14,7 @@ fn drain(name: &str) -> Request {
     }
 }
 
-/// A rolling restart relies on this.
+/// A rolling restart relies on the bundles being served again before it stops the next broker.
 #[test]
 fn drain_and_close_end_when_other_brokers_serve() {
     for closes in [false, true] {
@@ -76,7 +76,7 @@ fn drain_completes_when_the_broker_is_empty() {
         assert_ne!(owner, "a");
         assert!(cluster.is_mine(&broker(&owner), &bundle).is_some());
     }
-    // It remains a member, and accepts commands.
+    // The drained broker remains a member, and accepts commands.
     let refused = change(&mut cluster, "a", &bundle(0, 4), transfer("a"));
     let expected_refusal = Answer::Refused(Refused::NotADestination {
         broker: broker("a"),
@@ -84,7 +84,8 @@ fn drain_completes_when_the_broker_is_empty() {
     assert_eq!(refused, expected_refusal);
 }
 
-/// The member list marks the broker before the log has shown what it got.
+/// The asked broker sees the drain in the member list before it has read that the drained broker
+/// got a bundle.
 #[test]
 fn lagging_reader_does_not_complete_a_drain() {
     let mut cluster = owned_by(&["a", "b", "c"], &["c"]);

@@ -101,7 +101,7 @@ fn status_lists_pending_takeovers() {
             .is_empty()
     );
     cluster.crash(&broker(dies));
-    // This kind of end does not prove that it has stopped serving.
+    // This kind of end does not prove that the broker has stopped serving.
     cluster.end_session(&broker(dies));
     let waits = |cluster: &SimulatedCluster| cluster.protocol(&broker(&leads)).unwrap().waits();
     let seen = cluster.advance_until(seconds(60), |cluster| !waits(cluster).is_empty());
@@ -109,7 +109,7 @@ fn status_lists_pending_takeovers() {
     let wait = waits(&cluster).remove(0);
     assert_eq!((wait.holder, wait.bundles), (holder, 1));
     let seen = cluster.now();
-    // By the leader's own clock, which has another origin.
+    // These times are on the leader's own clock, which has another origin.
     assert_eq!(wait.until, wait.since.after(config().takeover_delay()));
 
     // The leader takes nothing before the session is certainly over, however fast its clock is, and
