@@ -12,7 +12,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use std::sync::Arc;
 
-/// Every seventh one has a guard that does not hold.
+/// Returns an append of the entry with this counter. Every seventh has a guard that does not hold.
 fn append(counter: u64) -> Append {
     let guard = match counter % 7 {
         6 => Guard::Session(SessionToken::new(9)),

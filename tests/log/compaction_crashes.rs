@@ -22,7 +22,7 @@ use proptest_state_machine::{ReferenceStateMachine, StateMachineTest, prop_state
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An event.
+/// One step of a random history.
 #[derive(Clone, Debug)]
 enum Event {
     /// An entry is appended.
@@ -42,7 +42,8 @@ enum Event {
     Crash { operations: u64, kept: u64 },
 }
 
-/// Any event can happen at any time. The state of the log decides what it does.
+/// The generator of events. Any event can happen at any time. The state of the log decides what it
+/// does.
 struct Events;
 
 impl ReferenceStateMachine for Events {

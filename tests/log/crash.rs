@@ -13,7 +13,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first segment.
 const FIRST_SEGMENT: &str = "00000000000000000001.log";
 
 /// How a run appends entries.
@@ -25,7 +24,7 @@ struct Workload {
     count: u64,
 }
 
-/// Several entries in a sector, and several in a segment.
+/// A workload of small entries, so that a sector and a segment each hold several.
 const NARROW: Workload = Workload {
     durability: Durability::Always,
     segment_bytes: files::SEGMENT_BYTES,
@@ -33,7 +32,7 @@ const NARROW: Workload = Workload {
     count: 30,
 };
 
-/// Several sectors in an entry, and several entries in a segment.
+/// A workload of entries that take several sectors each. A segment still holds several.
 const WIDE: Workload = Workload {
     durability: Durability::Always,
     segment_bytes: 4 << 10,
@@ -238,11 +237,11 @@ fn failed_sync_refuses_appends_until_reopened() {
         path: Path::new("memory").join(FIRST_SEGMENT),
         kind: std::io::ErrorKind::Other,
     }));
-    // It takes several sectors, so that later writes do not sync them by chance.
+    // This entry takes several sectors, so that later writes do not sync them by chance.
     let doubtful = wide_entry(2, 2);
     assert_eq!(append_now(&log, &doubtful), unknown);
     assert_eq!(append_now(&log, &entry(2, 3)), poisoned);
-    // It may be in the log. Only a certain outcome is reported.
+    // The entry may be in the log. Only a certain outcome is reported.
     assert_eq!(append_now(&log, &doubtful), unknown);
     assert!(append_now(&log, &entry(2, 1)).unwrap().already);
     assert_eq!(entries(&log, Position::ZERO).unwrap().len(), 1);

@@ -403,7 +403,7 @@ fn any_io_error_at_any_operation_loses_nothing() {
     }
 }
 
-/// Appends report each error distinguishably, and continue afterwards.
+/// Each kind of disk error gives an append a distinct error, and later appends succeed.
 #[test]
 fn disk_errors_have_a_cause_a_path_and_advice() {
     let advice = [
@@ -437,7 +437,7 @@ fn disk_errors_have_a_cause_a_path_and_advice() {
             "the log continues"
         );
         drop(log);
-        // Opening does the same, at each of its operations.
+        // Opening the log reports these errors in the same way.
         let opened = storage.operation_count();
         storage.fail_at_with(opened + 1, kind);
         let error = open(&storage).unwrap_err();

@@ -149,8 +149,6 @@ fn reopening_ends_sessions_and_still_deduplicates() {
     );
 }
 
-/// A process that only reads follows through rotations, sees whole frames only, and notices if it
-/// fell behind.
 #[test]
 fn full_queue_refuses_appends_without_writing() {
     let storage = MemoryStorage::new();

@@ -12,7 +12,7 @@ use deedbook_test_support::until;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No read of these tests really waits.
+/// The timeout that is passed to each read. The simulated server never really waits.
 const TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A log with ten entries, of which the last five do not arrive. Also returns its end.
@@ -29,7 +29,8 @@ fn interrupted(then: ReadResult) -> (Arc<FaultyLog<Remote>>, Position) {
     (FaultyLog::new(Arc::new(log), remote), end)
 }
 
-/// A table is represented by its next position and its digest.
+/// Reads all available items of a feed as text. A table is represented by its next position and its
+/// digest.
 fn describe_items(mut feed: Feed) -> Vec<String> {
     let items = std::iter::from_fn(|| feed.wait(TIMEOUT).unwrap());
     Vec::from_iter(items.map(|item| match item {

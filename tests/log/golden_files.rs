@@ -23,7 +23,8 @@ const GOLDEN: [(&str, &[u8]); 3] = [
     ),
 ];
 
-/// Two sessions and a leader, entries in groups of three, and a snapshot with one block.
+/// Writes the log of the golden files: a leader, entries in groups of three, and a snapshot with
+/// one block. Returns its storage and its records.
 fn write() -> (MemoryStorage, Vec<(Position, Payload)>) {
     let storage = MemoryStorage::new();
     let log = open(&storage).unwrap();

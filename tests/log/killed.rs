@@ -36,14 +36,15 @@ const THREADS: u64 = 6;
 const BUNDLES: usize = 4;
 /// How many appends the last thread has in progress. The others wait for each append.
 const WINDOW: usize = 8;
-/// Small, so that a process fills many segments.
+/// A small segment size, so that a process fills many segments.
 const SEGMENT_BYTES: u64 = 4 << 10;
 
-/// Tells a process to write to the log in this directory until it is killed.
+/// The environment variable that tells a process to write to the log in this directory until it is
+/// killed.
 const DIR: &str = "DEEDBOOK_KILLED_DIR";
-/// Whether it writes with direct I/O.
+/// The environment variable that says whether the child process writes with direct I/O.
 const DIRECT: &str = "DEEDBOOK_KILLED_DIRECT";
-/// How many snapshots the log keeps.
+/// The environment variable that says how many snapshots the child's log keeps.
 const KEPT: &str = "DEEDBOOK_KILLED_KEPT";
 
 /// What each thread does: it creates its own namespace, then changes its bundles in turn.
@@ -70,7 +71,8 @@ impl Script {
         Some(usize::try_from(index).unwrap() % BUNDLES)
     }
 
-    /// The number of the entry that the one with this number follows. None for the first entry.
+    /// Returns the counter of the entry on whose position entry `counter` is based, or `None` for
+    /// the first entry.
     fn predecessor(counter: u64) -> Option<u64> {
         let last_round = counter.saturating_sub(BUNDLES as u64);
         (counter > 1).then_some(if last_round > 1 { last_round } else { 1 })
@@ -297,7 +299,7 @@ fn run_and_kill(dir: &Path, kept: usize, lines: u64, output: &mut ChildOutput) {
 struct LogContent {
     /// The first retained position.
     first: Position,
-    /// All entries from that position on.
+    /// All entries from the first retained position on.
     entries: Vec<(Position, Arc<Entry>)>,
     by_id: BTreeMap<EntryId, Position>,
 }
@@ -370,8 +372,8 @@ fn check(dir: &Path, kept: usize, output: &ChildOutput, case: &str) -> usize {
     found.entries.len()
 }
 
-/// The entries of a thread are those of its script, in order. The last acknowledged one is followed
-/// only by those that were in flight. All of them are accepted.
+/// Checks that the entries of a thread are those of its script, in order. The last acknowledged one
+/// is followed only by those that were in flight. All of them are accepted.
 fn check_thread(
     mut script: Script,
     thread: u64,

@@ -1,5 +1,5 @@
-//! The path of an open log comes to lead to another log. The writer leaves that one alone, and its
-//! own directory has all that it has acknowledged (I8).
+//! The path of an open log is redirected to another log. The writer leaves the other log alone, and
+//! its own directory has all that it has acknowledged (I8).
 
 use crate::support::files::{SEGMENT_BYTES, append_now, entries, entry, lead, put_snapshot};
 use deedbook::ids::Epoch;
@@ -37,8 +37,9 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
         .collect()
 }
 
-/// Opens a log at `path`, which `redirect` then points at an empty directory. That gets a copy of
-/// the log, which itself is in `own`. Returns whether a trim, all appends and a snapshot succeed.
+/// Opens a log at `path`, calls `redirect` to point that path at an empty directory, and copies the
+/// log there. The original is then in `own`. Returns whether a trim, all appends and a snapshot
+/// succeed, in this order.
 fn write_after(path: &Path, own: &Path, redirect: impl FnOnce()) -> [bool; 3] {
     let (log, epoch) = create(path);
     let horizon = log.end();

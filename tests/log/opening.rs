@@ -70,7 +70,8 @@ fn opening_reads_only_the_last_segment() {
         let mut reads = storage.take_reads();
         assert_only_headers_read(&mut reads, sealed);
         let of_last: usize = reads.remove(last).unwrap().iter().sum();
-        // Its header twice, its frames, the bytes after them, and what has to be written again.
+        // Opening reads the last segment's header twice, its frames, the bytes after them, and what
+        // has to be written again.
         let bytes_max = 2 * HEADER_BYTES + 3 * usize::try_from(files::SEGMENT_BYTES).unwrap();
         assert!(of_last <= bytes_max, "{of_last} bytes");
         assert_eq!(reads, Reads::new(), "no snapshot, and nothing else");

@@ -171,7 +171,8 @@ fn removed_log_is_detected_by_the_next_snapshot_or_segment() {
     assert_eq!(refused, Some(AppendError::Refused(gone)));
 }
 
-/// A wait with a limit never writes, just like a task or a broker.
+/// A caller that waits with a timeout does not write the log itself, and neither does a task or a
+/// broker.
 #[test]
 fn awaited_appends_continue_during_an_interval_sync() {
     let place = tempfile::tempdir().unwrap();

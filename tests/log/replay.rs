@@ -296,7 +296,7 @@ fn gathered_feed_yields_the_table_then_membership_records() {
     assert!(matches!(next(&mut feed), FeedItem::Tail(next) if next == item));
 }
 
-/// The reader must stop there and report why.
+/// The reader must stop at an unknown protocol version, and report why.
 #[test]
 fn bulk_replay_stops_before_an_unsupported_entry() {
     let storage = MemoryStorage::new();

@@ -13,7 +13,8 @@ use deedbook_test_support::until;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Larger than the segments that are taken from the reserve, as the default is.
+/// The size of the first segment. Like the default, it is larger than the segments that are taken
+/// from the reserve.
 const FIRST_BYTES: u64 = 8192;
 
 fn log_on_volume(capacity: u64) -> (MemoryStorage, OwnershipLog, Vec<BundleId>) {

@@ -45,7 +45,7 @@ fn bundles(table: &Table) -> Vec<BundleId> {
     table.rows().map(|(bundle, _)| bundle.clone()).collect()
 }
 
-/// Has a bundle in each state in which brokers can leave one.
+/// Returns a table with a bundle in each state in which brokers can leave one.
 fn backup() -> Table {
     let mut table = Table::default();
     write(&mut table, Some(1), Body::RaiseRules { version: 2 });
@@ -240,7 +240,7 @@ fn backup_before_the_first_opening_does_not_hide_the_restore() {
     }
 }
 
-/// The name and the empty content are stored; see docs/format.md.
+/// The marker's name and empty content are part of the stored format; see docs/format.md.
 #[test]
 fn marker_replaces_the_first_segment_and_means_nothing_in_another_log() {
     let marker = ("00000000000001000000.restored".to_owned(), Vec::new());
@@ -258,7 +258,7 @@ fn marker_replaces_the_first_segment_and_means_nothing_in_another_log() {
     assert_eq!(open(&other).view().digest(), digest);
 }
 
-/// The command has restored this log, and then compacted it twice.
+/// The command has restored the golden log, and then compacted it twice.
 #[test]
 fn golden_log_with_a_marker_is_renewed() {
     let storage = MemoryStorage::new();
@@ -335,7 +335,8 @@ fn log_on_a_full_volume_opens_and_writes_nothing_before_its_renewal() {
     }
 }
 
-/// The rules allow no new assignment there, and the old one could be confirmed with its old token.
+/// The rules allow no new assignment during a deletion, and the old one could be confirmed with its
+/// old token.
 #[test]
 fn assignment_in_a_namespace_that_is_being_deleted_is_withdrawn() {
     let mut backup = backup();

@@ -66,7 +66,7 @@ fn log_that_ends_inside_a_later_frame_can_only_be_read() {
             assert_eq!(back_up(&storage).err(), Some(CopyError::Open(refusal)));
             assert_eq!(files_of(&storage), before);
 
-            // A restore needs these two.
+            // A restore needs both `stat` and a read-only opening to work.
             assert!(inspect::stat(&storage).unwrap().cut.is_some());
             let log = files::builder(&storage).open_read_only().unwrap();
             assert_eq!(read_all(&log, Position::ZERO).unwrap().len(), frames);

@@ -58,8 +58,8 @@ fn split_continues_after_compaction() {
     book.write("c5", None, Body::Changes(vec![unload])); // 7
 }
 
-/// A parent that was split. `a5` owned it before, with version 3, which delayed commands have seen.
-/// Compacted after every step.
+/// Returns a log in which `a5` has split the lower half, with a compaction after every step.
+/// Delayed commands name version 3, when `a5` still owned that parent.
 fn split_parent() -> TestLog {
     let mut book = TestLog::with_owner();
     book.compact();
@@ -122,7 +122,7 @@ fn transfer_after_a_split_is_rejected() {
     let mut book = split_parent();
     let late = book.expect_rejection("c5", None, changes(3, Some(releasing("a5", Some("b")))));
     assert_eq!(late.name(), "stale_version");
-    // Not even an author that knows the last version of the parent can do it, nor the leader.
+    // Not even an author that knows the last version of the parent can transfer it, nor the leader.
     for epoch in [None, Some(9)] {
         for next in [
             releasing("a5", Some("b")),

@@ -86,7 +86,8 @@ fn move_compact_and_balance(log: &mut OwnershipLog) -> TestResult {
     Ok(())
 }
 
-/// Each bundle receives 5,000 messages a second, and takes 10 % of its owner's CPU.
+/// Returns a load in which each bundle receives 5,000 messages a second, and takes 10 % of its
+/// owner's CPU.
 fn measure(view: &TableView, brokers: &[&BrokerId]) -> ClusterLoad {
     let mut busy = BundleLoad::default();
     busy.short_term.message_rate_in = 5_000.0;

@@ -20,7 +20,8 @@ fn apply(table: &mut Table, written: &Written) -> Result<Vec<RowChange>, Rejecti
     applied.expect("each position is new to the table").outcome
 }
 
-/// Keeps failures beside this file, and tries them first.
+/// Returns the settings for proptest, which saves failing seeds beside this file and tries them
+/// first.
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {
@@ -94,7 +95,7 @@ proptest! {
             apply(&mut table, &world.write(step)).ok();
         }
         let mut newcomer = compacted(&table);
-        // Far away, so that no invented version is correct by chance.
+        // The position is far ahead, so that no invented version is correct by chance.
         let far_position = table.next().get() + 1000;
         let mut changed = BTreeSet::new();
         for (position, step) in (far_position..).zip(competing) {
@@ -146,7 +147,7 @@ impl Coverage {
     }
 }
 
-/// The histories above are only useful if they reach every transition and every rejection.
+/// Random histories are only useful if they reach every transition and every rejection.
 #[test]
 fn generated_histories_cover_every_transition_and_rejection() {
     let mut runner = TestRunner::deterministic();

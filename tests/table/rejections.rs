@@ -309,7 +309,7 @@ fn protocol_version_must_increase() {
     assert_eq!(rejection.name(), "rules_not_newer");
 }
 
-/// In addition: a reader stops at a newer protocol version, and does not skip the entry.
+/// A reader stops at a newer protocol version, and does not skip the entry.
 #[test]
 fn reader_stops_before_an_unsupported_protocol_version() {
     let mut book = TestLog::with_owner();

@@ -78,9 +78,9 @@ const CURRENT_RECORDS: [&str; 10] = [
 ];
 const AUTHORS: [&str; 5] = ["a4", "a5", "a6", "b5", "c5"];
 const PHASES: [Phase; 2] = [Phase::Live, Phase::BeingDeleted];
-/// The highest epoch so far is 10.
+/// The epochs that an entry may carry. The highest one in the table is 10.
 const EPOCHS: [Option<u64>; 4] = [None, Some(9), Some(10), Some(11)];
-/// If there is a row, it was last changed at 50.
+/// The versions that a change may expect. If the bundle has a row, its version is 50.
 const EXPECTED: [u64; 4] = [0, 49, 50, 51];
 
 const VERSION: u64 = 50;
@@ -175,7 +175,7 @@ fn patterns() -> Vec<Pattern<'static>> {
 /// The index of the pattern that shows a case, or why none does.
 type Shown = Result<usize, BTreeSet<&'static str>>;
 
-/// One case.
+/// One combination of a current record and a requested change.
 #[derive(Debug)]
 struct Case<'a> {
     current: &'a str,
@@ -222,7 +222,8 @@ impl Case<'_> {
         found
     }
 
-    /// The result does not depend on the expected version, and of the epoch only on the mode.
+    /// Returns the index of the pattern that allows this case, or the reasons why none does. The
+    /// expected version is ignored, and the epoch only decides whether the change is forced.
     fn find_pattern<'p>(&self, patterns: &'p [Pattern<'p>]) -> Shown {
         let same_states = |pattern: &&Pattern<'_>| {
             pattern.mode == self.mode()

@@ -11,18 +11,19 @@ use std::sync::{Arc, Barrier};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-/// The suite gives an engine the benefit of the real time that passes. With this TTL, that is too
-/// little to hide a fault.
+/// The session TTL. The suite allows for the real time that passes during a check, and with such a
+/// long TTL that allowance cannot hide a fault.
 pub(super) const TTL: Duration = Duration::from_secs(86_400);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     Correct,
-    /// It is correct, but has no guards, membership records, versions, metadata, ends or `expire`.
+    /// The engine is correct, but has no guards, membership records, versions, metadata, ends of
+    /// sessions or `expire`.
     LacksOptionalParts,
-    /// It is correct, and skips a position before each entry.
+    /// The engine is correct, and skips a position before each entry.
     HasGaps,
-    /// It is correct, because takeovers wait for the leases of these sessions.
+    /// A restart ends all sessions. That is correct, because takeovers still wait for their leases.
     EndsSessionsAtRestart,
     CountsFromZero,
     RestartsPositionsAfterTrim,
@@ -140,7 +141,8 @@ pub(super) struct Engine {
     pub(super) log: MemoryLog,
     pub(super) registry: Arc<LogRegistry>,
     pub(super) notes: Arc<Mutex<Notes>>,
-    /// Calls from other threads are concurrent, and can meet at `race`.
+    /// The thread that runs the test. Calls from other threads are concurrent, and can meet at
+    /// `race`.
     pub(super) test_thread: ThreadId,
     pub(super) race: Arc<Barrier>,
 }

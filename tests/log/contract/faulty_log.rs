@@ -75,7 +75,7 @@ impl Engine {
         if self.fault == DropsEntryWithLowerCounter {
             let mut notes = self.notes.lock();
             let highest = notes.counters.entry(entry.author.session).or_default();
-            // It remembers the ids of a window below the highest counter.
+            // This engine remembers only the ids of a window below the highest counter.
             if entry.counter + 1_000 < *highest {
                 return Ok(Appended {
                     position: self.log.end().previous(),

@@ -143,7 +143,7 @@ impl Reader {
         }
     }
 
-    /// Returns the position at which the feed has caught up.
+    /// Reads to the end of the log, and returns the table's next position.
     fn catch_up(&mut self) -> Result<u64, Error> {
         if matches!(self.mode, Mode::Replay | Mode::Batches) {
             let end = Position::new(u64::MAX);

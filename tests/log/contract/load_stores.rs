@@ -19,7 +19,7 @@ fn blames_the_store(broker: &Channel) -> bool {
         .contains("the load store drops")
 }
 
-/// It has only the required methods.
+/// A load store that implements only the required methods.
 #[derive(Debug)]
 struct Minimal(MemoryLoadStore);
 

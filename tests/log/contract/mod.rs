@@ -55,7 +55,7 @@ mod in_files {
     });
 }
 
-/// A log, and how to make it work.
+/// A log, and a function that makes it write its pending appends.
 struct TestLog {
     log: Arc<dyn MemberLog>,
     drive: Box<dyn Fn()>,

@@ -85,7 +85,7 @@ fn for_each_halt(
     }
 }
 
-/// After a crash before any operation, the log opens with what the oracle expects.
+/// Checks that after a crash before any operation, the log opens with what the oracle expects.
 fn assert_all_programs_recover(config: LogConfig, length: usize, choices: std::ops::Range<u64>) {
     for_each_halt(config, length, choices, |storage, oracle, choice, case| {
         let storage = &storage.crash(crash_filter(choice));
@@ -207,7 +207,8 @@ fn read_without_opening(storage: &MemoryStorage) -> Vec<(Position, Payload)> {
     read_all(&log, stat.first()).unwrap()
 }
 
-/// Many crashes, with failed operations, failed syncs, dropped pages and full disks in between.
+/// Runs a seeded program with many crashes, and with failed operations, failed syncs, dropped pages
+/// and full disks in between.
 fn run_long_program(seed: u64) {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut random_below = |out_of: u32| random.next_u32() % out_of;
@@ -293,7 +294,8 @@ fn inject_fault(storage: &MemoryStorage, config: LogConfig, fault: u32, number: 
     }
 }
 
-/// After a bit has flipped, a reader gets what was written, or a part of it, or an error.
+/// Flips one bit of a file, and checks that a reader gets what was written, a part of it, or an
+/// error.
 fn flip_and_read(files: &[(String, Vec<u8>)], name: &str, bit: usize, oracle: &Oracle, case: &str) {
     let storage = files::storage_of(files);
     if !storage.flip(name, bit) {

@@ -116,7 +116,8 @@ impl Oracle {
 pub(crate) struct LogConfig {
     pub(crate) durability: Durability,
     pub(crate) sector_bytes: usize,
-    /// If it is below `files::SEGMENT_BYTES`, segments grow to that size.
+    /// The size of the first segment. If it is below `files::SEGMENT_BYTES`, segments grow to that
+    /// size.
     pub(crate) first_segment_bytes: u64,
 }
 

@@ -36,13 +36,13 @@ struct Scale {
     changes: u64,
 }
 
-/// A reader has a whole segment in its buffer.
+/// Sizes at which a whole segment fits into a reader's buffer.
 const SMALL: Scale = Scale {
     segment_bytes: files::SEGMENT_BYTES,
     changes: 1,
 };
 
-/// A reader has a part of a segment in its buffer, and returns for the rest.
+/// Sizes at which a reader buffers only a part of a segment, and reads the rest later.
 const LARGE: Scale = Scale {
     segment_bytes: 300 << 10,
     changes: 900,

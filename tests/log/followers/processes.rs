@@ -18,9 +18,9 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Tells a process to follow the log in this directory.
+/// The environment variable that tells a process to follow the log in this directory.
 const DIR: &str = "DEEDBOOK_FOLLOWED_DIR";
-/// Small, so that many segments are filled.
+/// A small segment size, so that many segments are filled.
 const SEGMENT_BYTES: u64 = 1 << 10;
 const BUNDLES: u32 = 8;
 /// How often the log is compacted.
@@ -207,7 +207,8 @@ impl Follower {
         let _ = stdin.write_all("\n".repeat(count).as_bytes());
     }
 
-    /// Waits until it has reported this many reads, or has ended.
+    /// Waits until the follower has reported `count` reads, or has exited. Returns how many it
+    /// reported.
     fn wait_for_reports(&mut self, count: usize) -> usize {
         let mut report_count = 0;
         let mut line = String::new();
@@ -234,7 +235,7 @@ fn follower_processes_match_the_writer_across_trims() {
     let mut slow = Follower::start(dir.path());
     for _ in 0..ROUNDS {
         (0..ENTRIES_PER_ROUND).for_each(|_| writer.advance_oldest_bundle());
-        // The log is compacted and trimmed while it reads these.
+        // The log is compacted and trimmed while the followers read.
         free.allow(2 * ENTRIES_PER_ROUND);
         slow.allow(3);
         writer.compact();

@@ -307,7 +307,7 @@ fn readers_agree_after_a_crash_at_any_step() {
         cluster.remove("t/gone");
         cluster.create("t/new", 2);
         let before = cluster.horizon();
-        // A snapshot, five entries, and the end.
+        // One reader stops at each point of the log: a snapshot, five entries, and the end.
         let mut readers: Vec<CheckedReader> = (0..8)
             .map(|events| {
                 let mut reader = CheckedReader::new(cluster.dyn_log());

@@ -27,14 +27,14 @@ pub(crate) struct Cluster {
     pub(crate) log: MemoryLog,
     /// Everything that was ever appended, trimmed or not.
     history: Vec<(Position, Payload)>,
-    /// The fold of all of it.
+    /// The table that results from the whole history.
     pub(crate) table: Table,
     pub(crate) epoch: Epoch,
     counter: u64,
 }
 
 impl Cluster {
-    /// Three brokers. The first one leads.
+    /// Creates a log with three registered brokers, of which the first leads.
     pub(crate) fn new() -> Self {
         let mut cluster = Self {
             log: MemoryLog::new(LogId::new(1), Arc::new(ManualClock::default())),
@@ -128,7 +128,7 @@ impl Cluster {
         self.accept(broker_index, None, Body::Changes(vec![change]));
     }
 
-    /// The fold of everything below a position.
+    /// Returns the table that results from all entries below a position.
     pub(crate) fn table_below(&self, below: Position) -> Table {
         let mut table = Table::default();
         for (position, payload) in &self.history {

@@ -17,7 +17,8 @@ const NAMESPACES: [&str; 3] = ["t/x", "t/y", "u/z"];
 const ATTEMPTS: usize = 2;
 const READERS: usize = 3;
 
-/// An operation. Its numbers choose among the existing things.
+/// One step of a random history. Its numbers select among the existing bundles, brokers, attempts
+/// and readers.
 #[derive(Clone, Debug)]
 enum Op {
     /// Moves a bundle to one of its next states.
@@ -26,7 +27,7 @@ enum Op {
         variant: usize,
         broker_index: usize,
     },
-    /// The same by an author that has a wrong version.
+    /// Tries to move a bundle to one of its next states, but names a wrong version.
     Stale {
         bundle: usize,
         variant: usize,
@@ -60,7 +61,7 @@ enum Op {
         attempt: usize,
         steps: usize,
     },
-    /// A complete attempt.
+    /// Runs a compaction from start to end.
     Compact,
     Read {
         reader: usize,
@@ -257,8 +258,8 @@ impl World {
                     return;
                 }
                 Ok(_) => {}
-                // It was overtaken by another attempt or another leader. There is no other way to
-                // fail here.
+                // The attempt was overtaken by another attempt or another leader. There is no other
+                // way to fail here.
                 Err(Error::Publish(SnapshotError::Stale { .. } | SnapshotError::Fenced)) => {
                     self.attempts[attempt] = None;
                     return;
@@ -268,7 +269,8 @@ impl World {
         }
     }
 
-    /// The horizon only grows, and the snapshot holds exactly what is below it.
+    /// Checks that the horizon never moves back, and that the snapshot holds exactly what is below
+    /// it.
     fn check_horizon(&mut self) {
         let horizon = self.cluster.horizon();
         assert!(horizon >= self.horizon, "the horizon moved back");
@@ -323,7 +325,8 @@ fn holder(broker_index: usize) -> Holder {
     Holder::new(broker(BROKERS[broker_index]), session(broker_index))
 }
 
-/// A next state, and the author that may set it.
+/// Chooses a valid change. Returns the bundle, its version, its next record, and the index of a
+/// broker that may write it.
 fn next_state(
     cluster: &Cluster,
     bundle: usize,

@@ -10,8 +10,7 @@ use deedbook::table::{Reader, ReaderEvent};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A table from the whole log and one from the compacted log agree on every key, for logs in which
-/// three in ten entries are rejected. Of two competing assignments the first one is kept.
+/// Of two competing assignments the first one is kept, in the whole log and in the compacted one.
 #[test]
 fn compaction_keeps_the_winner_of_a_conflict() {
     let mut cluster = Cluster::new();
@@ -31,7 +30,7 @@ fn compaction_keeps_the_winner_of_a_conflict() {
         .record
         .clone();
     assert_eq!(kept, assigning("b"));
-    // The whole log is the fold that is kept beside it. Random logs are tested in `histories`.
+    // This compares with the table of the whole log. Random logs are tested in `histories`.
     CheckedReader::new(cluster.dyn_log()).check(&cluster);
 }
 
@@ -183,8 +182,8 @@ fn removed_keys_leave_nothing_in_the_snapshot() {
     assert_eq!(keys.to_key_values(&view.changes), [("a".to_owned(), None)]);
 }
 
-/// Records without a key are distinguished by their kind, not by a key that they would share.
-/// Compaction keeps the facts about leaders and sessions, and does not confuse them.
+/// Entries about leaders and sessions name no bundle. Compaction still keeps the newest epoch, and
+/// the newest session of each broker.
 #[test]
 fn compaction_keeps_epochs_and_sessions() {
     let mut cluster = Cluster::new();
@@ -291,12 +290,12 @@ fn follower_opens_only_one_reader() {
     }
     assert_same(reader.table(), &keys.cluster.table);
     drop(reader);
-    // Dropping it releases its part of the log.
+    // Dropping the reader releases its part of the log.
     assert_eq!(keys.cluster.compact().rows_after, 1);
 }
 
-/// The positions in a snapshot count, not the place of its bytes. After loading it, the versions
-/// and the next position are those at the time of the compaction, and the tail continues there.
+/// A table that is loaded from a snapshot has the versions and the next position of the time of the
+/// compaction, and the tail continues from there.
 #[test]
 fn loaded_snapshot_keeps_versions_and_position() {
     let mut keys = Keys::new();

@@ -32,7 +32,7 @@ pub(crate) enum Fault {
     NoTrim,
     /// Snapshots accept no block.
     NoWrite,
-    /// There is no tail.
+    /// Opening a tail of the log fails.
     Unreadable,
     Panic,
 }
@@ -98,7 +98,7 @@ impl Faults for Repairable {
     }
 }
 
-/// Accepts no block.
+/// A snapshot sink that refuses every block.
 #[derive(Debug)]
 struct FullSink;
 
@@ -192,7 +192,7 @@ fn gap_between_snapshot_and_log_is_an_error() {
         attempt(log.clone(), &cluster).run(),
         Err(Error::Replay(behind))
     );
-    // Once they are restored, the same reader continues.
+    // Once the snapshot is back, the same reader continues.
     log.faults.repair();
     while reader.poll().unwrap().is_some() {}
     super::cluster::assert_same(reader.table(), &cluster.table);

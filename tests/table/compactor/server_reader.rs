@@ -10,13 +10,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No read really waits.
+/// The timeout that is passed to each read. The simulated server never really waits.
 const TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(crate) struct ServerReader {
     log: Arc<FaultyLog<Remote>>,
     feed: Feed,
-    /// `None` until the existing entries have arrived.
+    /// The reader's table, or `None` until the existing entries have arrived.
     table: Option<Table>,
     /// The membership records that the first table covers, and that must still follow it.
     members_due: BTreeSet<Position>,

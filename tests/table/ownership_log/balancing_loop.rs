@@ -10,8 +10,8 @@ use std::time::Duration;
 const BROKERS: [&str; 4] = ["a", "b", "c", "d"];
 const MINUTES: u32 = 40;
 
-/// There are 64 topics with evenly spaced keys. Eight neighbours take 10 % of a broker each, and the
-/// others 0.5 %. The hot spot moves halfway through the run.
+/// Returns the load of 64 topics with evenly spaced keys. Eight neighbours take 10 % of a broker
+/// each, and the others 0.5 %. The hot spot moves halfway through the run.
 fn measure(view: &TableView, minute: u32) -> ClusterLoad {
     let hot = if minute < MINUTES / 2 { 0..8 } else { 40..48 };
     let mut cluster = ClusterLoad::default();

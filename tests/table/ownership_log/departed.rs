@@ -88,7 +88,8 @@ fn old_holders_keep_their_rows_and_verdicts() {
     assert_eq!(changes[0].before.as_ref(), before.get(releasing));
 }
 
-/// Returns one more bundle, which is free.
+/// Creates a namespace, and assigns one bundle to each of `owners`. Returns one further bundle,
+/// which is free.
 fn give_one_bundle_each(log: &mut OwnershipLog, owners: &[BrokerId]) -> BundleId {
     let cuts = Cuts::bundles(owners.len() as u32 + 1);
     let mut bundles = log.ensure_namespace(&namespace("t/n"), cuts).unwrap();

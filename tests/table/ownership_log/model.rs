@@ -26,14 +26,15 @@ const BROKERS: &[&str] = &["a", "b", "c"];
 enum Store {
     Memory,
     Files,
-    /// Brokers have raised the protocol version, so there are offers.
+    /// A file log whose protocol version brokers have raised, so that it accepts offers.
     FilesOfBrokers,
 }
 
 #[derive(Clone, Debug)]
 enum Action {
     Write(Draft),
-    /// Each step may be based on the row as it was this many changes ago.
+    /// Appends several steps at once. A step with a number is based on its row as it was that many
+    /// changes ago.
     Batch(Vec<(Draft, Option<usize>)>),
     Operate(Operation, Draft),
     SplitPlan(Vec<Draft>),
@@ -64,12 +65,12 @@ const OPERATIONS: &[Operation] = &[
 #[derive(Clone, Debug)]
 struct Draft {
     bundle: Index,
-    /// `None` is the leader.
+    /// The author of the change, or `None` for a change that the leader forces.
     author: Option<BrokerId>,
     state: State,
     to: BrokerId,
     is_unload: bool,
-    /// Most random transitions are invalid, so some are replaced by the usual next step.
+    /// Whether the draft is replaced by the usual next step. Most random transitions are invalid.
     is_guided: bool,
 }
 
@@ -106,7 +107,7 @@ impl Draft {
         self.author = (self.state != State::Init).then_some(author);
     }
 
-    /// The transition for the log.
+    /// Returns this transition as an argument for the `OwnershipLog`.
     fn next_state<'a>(&'a self, at: &'a Cuts) -> NextState<'a> {
         let to = &self.to;
         match self.state {
@@ -122,7 +123,7 @@ impl Draft {
         }
     }
 
-    /// The same transition for the model.
+    /// Returns this transition as a record for the model, or `None` if it removes the row.
     fn record(&self, author: &str, source: &str, at: &Cuts) -> Option<Record> {
         let to = self.to.as_str();
         Some(match self.state {
@@ -141,7 +142,7 @@ fn halves(id: &BundleId) -> Cuts {
     Cuts::even(id.range(), 2).unwrap()
 }
 
-/// In the model, every broker has session 1.
+/// Returns the log's rows in the form of the model, in which every broker has session 1.
 fn rows(log: &OwnershipLog) -> BTreeMap<BundleId, Bundle> {
     let mut bundles = Model::from_table(log.view()).bundles;
     for (_, session) in bundles.values_mut().flat_map(|bundle| &mut bundle.holder) {
@@ -164,7 +165,7 @@ struct Checker {
 }
 
 impl Checker {
-    /// Each token that the last action has issued must exceed all earlier ones.
+    /// Checks that each fencing token of the last action exceeds all earlier ones.
     fn check_fences(&mut self, log: &OwnershipLog) {
         let earlier = std::mem::take(&mut self.fences);
         let highest = self.highest_fence;
@@ -290,7 +291,8 @@ impl Checker {
         }
     }
 
-    /// A guided draft splits an owned bundle in the name of its owner. Most others make the plan stale.
+    /// Carries out a plan of splits on the log and the model. A guided draft splits an owned bundle
+    /// in the name of its owner. Most others make the plan stale.
     fn carry_out_splits(&mut self, log: &mut OwnershipLog, drafts: Vec<Draft>) {
         let owned = self
             .model
