@@ -26,7 +26,7 @@ use std::time::Duration;
 use tracing::field::{Field, Visit};
 use tracing::span;
 
-/// Far more than any step takes; reaching it is a failure.
+/// A generous timeout; reaching it fails the test.
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// An event: its name, and its fields as they are shown.
@@ -128,7 +128,8 @@ fn start(name: &str, cluster: &Cluster) -> Channel {
     channel
 }
 
-/// A recorder keeps the last value of a gauge, so the end of a session must reset its age.
+/// Checks that the end of a session resets the gauge of its age, because a recorder keeps a gauge's
+/// last value.
 fn check_session_age(mut status: Status) {
     let numbers = Numbers::default();
     for (age, expected) in [(Some(Duration::from_secs(7)), 7.0), (None, 0.0)] {
@@ -139,7 +140,8 @@ fn check_session_age(mut status: Status) {
     }
 }
 
-/// What a recorder gets of the status of `b:1`, which holds two bundles and has read one rejection.
+/// Checks the metrics that a recorder gets from the status of `b:1`, which holds two bundles and
+/// has read one rejection.
 fn compare_with_metrics(status: &Status) {
     check_session_age(status.clone());
     let numbers = Numbers::default();
@@ -174,7 +176,8 @@ fn compare_with_metrics(status: &Status) {
     }
 }
 
-/// The rules reject every notice, but it is no conflict.
+/// Appends a notice, and returns its position. The rules reject every notice, but it must not count
+/// as a conflict.
 fn append_notice(cluster: &Cluster, bundle: &BundleId) -> Position {
     let guest = BrokerId::new("gateway:1").unwrap();
     let notice = Notice::Requested.to_change(bundle, &guest, Position::ZERO);

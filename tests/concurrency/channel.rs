@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// How many schedules of each kind are tried: each has thousands of steps.
 const SCHEDULES: usize = 150;
-/// No time passes, so that any value will do.
+/// The timeout of waits. Its value does not matter, because the clock is stopped.
 const LIMIT: Duration = Duration::from_secs(5);
 /// How often a thread asks who owns the bundle.
 const LOOKUPS: usize = 12;
@@ -151,7 +151,7 @@ fn listener_may_drop_the_last_handle() {
     );
 }
 
-/// Its acquire hook for one namespace blocks until the test releases it.
+/// A handler whose `acquire` for one namespace blocks until the test releases it.
 struct BlockingHandler(Mutex<mpsc::Receiver<()>>);
 
 impl OwnershipHandler for BlockingHandler {
@@ -239,7 +239,7 @@ fn append_result_does_not_wait_for_a_later_one() {
             });
             *log.faults.held.lock().unwrap() = Some(Vec::new());
             let on_their_way = || log.faults.held.lock().unwrap().as_ref().map_or(0, Vec::len);
-            // One after the other, or they may share an entry.
+            // Start the commands one after the other, so that they do not share an entry.
             let [first, second] = bundles.map(|bundle| {
                 let before = on_their_way();
                 let assigned = a.on(&bundle).assign(name("a"));

@@ -29,11 +29,12 @@ use support::files;
 const SCHEDULES: usize = 2_000;
 /// How many changes of priority a PCT schedule has.
 const DEPTH: usize = 3;
-/// An eighth of a thread's stack. The checker's default is too small for the unoptimised decoder.
+/// The stack size under shuttle, an eighth of a real thread's. Shuttle's default is too small for
+/// the unoptimised decoder.
 const STACK_BYTES: usize = 256 << 10;
-/// What each thread appends.
+/// How many entries each thread appends.
 const COUNT: u64 = 2;
-/// Large enough that no second segment is made, because its syncs would count, too.
+/// A segment size large enough that no second segment is made, because its syncs would count, too.
 const SEGMENT_BYTES: u64 = 16 << 10;
 
 /// Runs a test with many schedules. Each run must end, with no thread left waiting.
@@ -41,7 +42,8 @@ fn explore(test: fn()) {
     explore_with(test, SCHEDULES);
 }
 
-/// The same with another number of schedules, for tests with many steps.
+/// Runs a test under `default_schedules` schedules of each kind, unless the environment variable
+/// `SCHEDULES` gives another number.
 fn explore_with(test: fn(), default_schedules: usize) {
     let wanted = std::env::var("SCHEDULES").ok();
     let count = wanted.and_then(|count| count.parse().ok());

@@ -203,7 +203,7 @@ fn cancelled_wait_loses_no_wakeup() {
                 // Polls it once, then drops it.
                 std::future::poll_fn(|context| {
                     let _ = take.as_mut().poll(context).map(|item| {
-                        // It came at once, so put it back for others.
+                        // The item came at once, so put it back for others.
                         gives_up.force(item.unwrap()).unwrap();
                     });
                     std::task::Poll::Ready(())

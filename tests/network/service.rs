@@ -17,7 +17,8 @@ use tokio::{net::TcpListener, runtime::Handle, time::sleep};
 
 const BUNDLES: u32 = 12;
 
-/// All transactions of a bundle need this row, so one that is abandoned blocks the others.
+/// The statement that locks a bundle's row. All transactions of a bundle need this row, so one that
+/// is abandoned blocks the others.
 const LOCK: &str = "insert into bundles values ($1) on conflict (name) do update set name = $1";
 const SAVE: &str = "insert into writes select unnest($1) on conflict do nothing";
 
@@ -37,7 +38,7 @@ struct Cache {
 #[derive(Default)]
 struct Shard {
     cache: Mutex<Cache>,
-    /// Held until the commit of a flush.
+    /// The lock that a flush holds until its commit.
     flushing: tokio::sync::Mutex<()>,
 }
 

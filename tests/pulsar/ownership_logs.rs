@@ -30,7 +30,7 @@ fn through_json(event: &Event) -> Event {
     again
 }
 
-/// What is compared: state, holder, destination.
+/// The parts of a row that are compared: its state, holder and destination.
 type Summary = (State, Option<String>, Option<String>);
 
 fn of_audit_row(row: &AuditRow) -> Summary {
@@ -180,7 +180,8 @@ fn events(lines: &[(&str, &str, &str, &str, i64)]) -> Vec<Event> {
     lines.iter().map(event).collect()
 }
 
-/// The dropped events by number, each with its reason.
+/// Applies the events under a rule set. Returns the audit, and the number and reason of each
+/// dropped event.
 fn replay(rules: RuleSet, events: &[Event]) -> (Audit, Vec<(u64, &'static str)>) {
     let mut audit = Audit::new(rules);
     let mut dropped = Vec::new();
@@ -216,7 +217,7 @@ fn transfer_is_accepted_only_by_the_rules_of_its_release() {
         assert_eq!(row.observed.record.holder(), Some("b"));
         assert_eq!(row.number, 5);
     }
-    // Those rules assign first, so they drop a release without an assignment.
+    // The rules of PIP-192 assign first, so they drop a release without an assignment.
     let (_, dropped) = replay(RuleSet::Pip192, &today);
     assert_eq!(dropped[0], (3, "term_broken"));
 

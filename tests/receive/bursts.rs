@@ -23,7 +23,8 @@ fn burst(queue: &Queue<usize>) {
     }
 }
 
-/// However full the limit is, each queue has room for two items, and for half of its fair share.
+/// Checks that queues which all fill up stay within the limit plus their guarantees. However full
+/// the limit is, each queue has room for two items, and for half of its fair share.
 fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
     for count in [3, 20, 100] {
         let limit = MemoryLimit::new(LIMIT as u64);

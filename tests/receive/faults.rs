@@ -33,7 +33,8 @@ fn queue_never_exceeds_size_max() {
     assert_eq!(sizes, [1, 2, 4, 5, 5, 5]);
 }
 
-/// A message that leaves room comes between "full" and "found empty". So the queue is large enough.
+/// After the queue was full, a later put leaves room before the consumer finds it empty. That shows
+/// that the queue is large enough.
 #[test]
 fn put_that_leaves_space_clears_the_growth_hint() {
     let queue = builder().size_max(100).build();
@@ -228,7 +229,7 @@ fn skipped_messages_return_their_permits() {
     }
 }
 
-/// A function that is called with each message takes only the one that it is working on.
+/// A listener takes only the message that it is working on.
 #[test]
 fn busy_listener_leaves_items_to_other_consumers() {
     let queue = builder().size_min(4).build();
@@ -271,7 +272,7 @@ fn waiting_put_is_not_refused_under_memory_pressure() {
     drop(held);
 }
 
-/// The hint is set at the moment of the put, before any thread can look.
+/// The put itself records that the queue was full, so an immediate take cannot hide that.
 #[test]
 fn put_sets_the_growth_hint_before_any_take() {
     let queue = builder().remote(|_| {}).build();

@@ -28,7 +28,8 @@ fn lasting_usage(limit: &MemoryLimit, queues: &[Queue<usize>], item_bytes: usize
     usages.into_iter().skip(100).max().unwrap()
 }
 
-/// The put that exceeds the limit has a permit, so each queue may add one item.
+/// Checks that adapted queues exceed the limit by at most one item each. The put that crosses the
+/// limit already has its permit.
 fn assert_limit_holds(build: fn(&MemoryLimit) -> Queue<usize>) {
     for count in [1, 4, 30] {
         for item_bytes in [MIB / 16, MIB / 3, MIB] {

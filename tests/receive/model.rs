@@ -64,7 +64,7 @@ fn op() -> impl Strategy<Value = Op> {
     ]
 }
 
-/// Some steps. After them one queue may be finished, and another one closed.
+/// Generates a sequence of operations, in which up to two finish or close a queue.
 fn history() -> impl Strategy<Value = Vec<Op>> {
     let end = prop_oneof![
         (0..QUEUES).prop_map(Op::Finish),
@@ -305,7 +305,7 @@ impl World {
         }
     }
 
-    /// The waits that got their memory must be those that the model served.
+    /// Checks that exactly those waiting reservations have their memory that the model has served.
     fn serve(&mut self) {
         let served = std::mem::take(&mut self.model_limit.served);
         let mut waits = VecDeque::new();
@@ -365,7 +365,8 @@ impl World {
     }
 }
 
-/// Keeps failures beside this file, and tries them first.
+/// Returns the settings for proptest, which saves failing seeds beside this file and tries them
+/// first.
 fn config() -> ProptestConfig {
     let persistence = FileFailurePersistence::WithSource("regressions");
     ProptestConfig {

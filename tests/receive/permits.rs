@@ -21,7 +21,7 @@ fn queue_with_grant_counter(size: usize) -> (Queue<usize>, Arc<AtomicUsize>) {
     (queue, granted)
 }
 
-/// The number of permits is exactly the size, whichever comes first.
+/// The permits add up to the queue's size, whether `skip` or `restart` comes first.
 #[test]
 fn permit_returned_during_reconnect_counts_once() {
     let (queue, granted) = queue_with_grant_counter(4);

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 /// The limit, in bytes.
 pub(crate) const LIMIT: usize = 1_000;
-/// How many queues share it.
+/// How many queues share the memory limit.
 pub(crate) const QUEUES: usize = 3;
 /// The share of each queue in the 75 % into which queues may grow.
 const SHARE: usize = LIMIT / QUEUES * 75 / 100;
@@ -13,7 +13,7 @@ const SHARE: usize = LIMIT / QUEUES * 75 / 100;
 pub(crate) const BATCH_COUNT: usize = 3;
 pub(crate) const BATCH_BYTES: usize = 400;
 
-/// The rules of the limit.
+/// The model of a memory limit.
 #[derive(Default)]
 pub(crate) struct ModelLimit {
     pub(crate) used: usize,
@@ -53,7 +53,7 @@ impl ModelLimit {
     }
 }
 
-/// The rules of a queue.
+/// The model of a queue.
 pub(crate) struct ModelQueue {
     pub(crate) size: usize,
     pub(crate) min: usize,
@@ -61,7 +61,7 @@ pub(crate) struct ModelQueue {
     pub(crate) max: usize,
     pub(crate) remote: bool,
     pub(crate) items: VecDeque<usize>,
-    /// The permits of the producer, and the returned ones that were not granted again.
+    /// The permits that the producer holds.
     pub(crate) producer_permits: usize,
     pub(crate) withheld_permits: usize,
     pub(crate) was_full: bool,

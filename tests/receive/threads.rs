@@ -10,7 +10,8 @@ use std::time::Duration;
 
 const PER_PRODUCER: usize = 2_000;
 
-/// Takes items until the end, in one of the forms.
+/// Takes items until the queue ends. `form` selects the method: 0 is `take`, 1 is `take_for`, and
+/// any other is `take_batch`.
 fn consume(queue: &Queue<usize>, form: usize) -> Vec<usize> {
     let mut received = Vec::new();
     match form {

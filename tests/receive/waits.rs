@@ -51,7 +51,7 @@ fn cancelled_take_passes_its_wakeup_on() {
     assert_eq!(queue.status().takers, 0);
 }
 
-/// The same for permits.
+/// A task was woken for a permit and is dropped before using it. The next task is woken.
 #[test]
 fn cancelled_put_passes_its_wakeup_on() {
     let queue = builder().build();

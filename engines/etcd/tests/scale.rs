@@ -108,7 +108,7 @@ fn catch_up_and_follow_throughput_is_measured() {
     println!("| compacting and trimming them | {compacted:.2} s |");
     assert!(report.entries_read >= 100_000);
 
-    // As many as the brokers of a large cluster, on a few connections.
+    // There are as many followers as a large cluster has brokers, on a few connections.
     let connections: Vec<_> = (0..4).map(|_| etcd.connect(options())).collect();
     let followers = connections.iter().cycle().take(FOLLOWERS);
     let followers: Vec<_> = followers
@@ -259,7 +259,7 @@ fn keys_and_history_stay_bounded() {
     assert!(last.2 < 1.5 * first.2, "traffic: {sizes:?}");
 }
 
-/// From the next change of the table until `count` bundles have become owned, in seconds.
+/// Measures the seconds from the next change of the table until `count` bundles have become owned.
 fn until_owned(watcher: &Channel, mut count: usize) -> Pending<f64> {
     let (completer, pending) = pending::channel();
     let mut completer = Some(completer);
@@ -274,7 +274,7 @@ fn until_owned(watcher: &Channel, mut count: usize) -> Pending<f64> {
     pending
 }
 
-/// For how long each bundle is between two owners from here on, as this broker reads it.
+/// Measures, from now on, how long each bundle is between two owners in the table of `watcher`.
 fn pauses(watcher: &Channel) -> std::sync::mpsc::Receiver<Duration> {
     let ((sender, pauses), mut since) = (std::sync::mpsc::channel(), HashMap::new());
     watcher.listen(move |bundle, row| {

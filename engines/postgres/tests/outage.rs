@@ -40,8 +40,9 @@ fn broker_that_serves_while_it_is_cut_off_loses_no_stored_write() {
     outage::cut_off_one(server, SHORT_TTL, &network, url(&[network.port()]));
 }
 
-/// The primary crashes, and its standby is promoted after `outage`. The address of one broker keeps
-/// leading to the old primary for another `delay`, as with a cached DNS record.
+/// Crashes the primary, promotes its standby after `outage`, and checks that no bundle moves and no
+/// write is lost. The address of one broker keeps leading to the old primary for another `delay`,
+/// as with a cached DNS record.
 fn promote(ttl: Duration, outage: Duration, late_broker: usize, delay: Duration) {
     let primary = Postgres::start();
     primary.connect(options());

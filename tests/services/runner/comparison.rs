@@ -7,7 +7,7 @@ use deedbook_services::{Outcome, Scenario};
 use std::thread;
 
 pub(crate) struct Comparison {
-    /// For each program, at least one run.
+    /// The outcomes of each program, which has at least one.
     pub(crate) runs: Vec<Vec<Outcome>>,
 }
 

@@ -23,7 +23,7 @@ impl Program {
         Ok(Self { name, path })
     }
 
-    /// Each run has a server of its own, because it may restart it.
+    /// Runs a scenario on a server of its own, because the scenario may restart that server.
     pub(crate) fn run(&self, scenario: &Scenario) -> Result<Outcome> {
         let server = Postgres::start();
         // The server trusts this role, which saves hashing a password for each connection.

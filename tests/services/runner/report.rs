@@ -25,7 +25,8 @@ pub(crate) struct Report {
 
 struct Column {
     program: String,
-    /// Only seeds that look worse are repeated, so later runs would bias the totals.
+    /// The first run of each seed. Only seeds that look worse are repeated, so later runs would
+    /// bias the totals.
     first_runs: Vec<Outcome>,
 }
 
@@ -149,7 +150,7 @@ impl Column {
     }
 }
 
-/// The list has the form of `--seeds`.
+/// Prints the seeds, if there are any, in the form that `--seeds` accepts.
 fn print_seeds(what: &str, seeds: &[u64]) {
     let mut seeds = seeds.to_vec();
     seeds.sort_unstable();

@@ -25,7 +25,7 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(3);
 pub(crate) struct Cluster {
     pub(crate) url: String,
     pub(crate) scenario: Scenario,
-    /// False during the setup, when hooks take no time.
+    /// Whether the setup is over. During the setup, hooks take no time.
     pub(crate) is_running: AtomicBool,
     pub(crate) failed_timer_flushes: AtomicU32,
     brokers: Mutex<BTreeMap<&'static str, Broker>>,
@@ -40,7 +40,7 @@ struct Broker {
 pub(crate) struct Instance {
     pub(crate) name: &'static str,
     pub(crate) storage: Storage,
-    /// A real process would be gone, so no flush may start any more.
+    /// Whether the broker has exited. A real process would be gone, so no flush may start any more.
     pub(crate) has_exited: AtomicBool,
 }
 
@@ -126,7 +126,8 @@ impl Cluster {
             .collect()
     }
 
-    /// These flushes are short. Only that of `release` also writes a snapshot.
+    /// Periodically flushes the caches of the named broker. These flushes are short. Only that of
+    /// `release` also writes a snapshot.
     async fn flush_on_timer(self: Arc<Self>, name: &str) {
         loop {
             sleep(FLUSH_INTERVAL).await;

@@ -27,7 +27,8 @@ pub(crate) async fn set_up(cluster: &Arc<Cluster>) -> Result {
     until_served(cluster, 1).await
 }
 
-/// Returns the operator's part of the outcome, once all bundles are served again.
+/// Carries out the scenario's event. Returns the operator's part of the outcome, once all bundles
+/// are served again.
 pub(crate) async fn run(cluster: &Arc<Cluster>) -> Result<Outcome> {
     let started = Instant::now();
     let limit = Duration::from_secs(cluster.scenario.seconds.into());
@@ -82,7 +83,7 @@ async fn drain(cluster: &Cluster, limit: Duration) -> Result {
     Ok(())
 }
 
-/// Returns whether the report was clean.
+/// Closes the first broker, and returns whether its report was clean.
 async fn close(cluster: &Cluster, limit: Duration) -> Result<bool> {
     let report = cluster.broker(FIRST)?.close(limit).await?;
     cluster.exit(FIRST);

@@ -18,7 +18,8 @@ pub(crate) struct Hooks {
 }
 
 impl Hooks {
-    /// Relative to the mean. A bundle has the same size in every run of a seed.
+    /// Returns the size of a bundle, relative to the mean. A bundle has the same size in every run
+    /// of a seed.
     fn size(&self, bundle: &BundleId) -> f64 {
         Random((self.cluster.scenario.seed << 32) | u64::from(bundle.range().lower())).skewed()
     }

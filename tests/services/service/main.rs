@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 
 type Result<T = ()> = std::result::Result<T, HookError>;
 
-/// Only ends a hang. It is longer than any event may take.
+/// The timeout of a whole run. It is longer than any event may take, and only ends a hang.
 const RUN_TIMEOUT: Duration = Duration::from_secs(450);
 
 #[tokio::main(worker_threads = 1)]

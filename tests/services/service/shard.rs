@@ -58,7 +58,7 @@ pub(crate) async fn write_through(shard: &Served<Shard>, write: i64, work: f64) 
     Ok(())
 }
 
-/// Keeps each write in the cache until it is committed.
+/// Saves the cached writes. Each stays in the cache until it is committed.
 pub(crate) async fn flush(shard: &Served<Shard>, work: f64) -> Result {
     let writes = || {
         if shard.instance.has_exited.load(Relaxed) {

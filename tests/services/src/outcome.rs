@@ -14,15 +14,15 @@ pub struct Outcome {
     /// Requests that gave up waiting for their bundle to be served.
     pub unserved: u32,
     pub failed_timer_flushes: u32,
-    /// The report of `close` listed a bundle.
+    /// Whether the report of `close` listed a bundle.
     pub is_unclean: bool,
-    /// The event's command failed or timed out, or some bundle was not served again.
+    /// Whether the event's command failed or timed out, or some bundle was not served again.
     pub is_unfinished: bool,
-    /// The 99th percentile of the latency of acknowledged requests.
+    /// The 99th percentile of the latency of acknowledged requests, in seconds.
     pub p99: f64,
-    /// From the start of the event until all bundles were served.
+    /// The seconds from the start of the event until all bundles were served.
     pub duration: f64,
-    /// The longest delay of a client's timer, which shows a busy machine.
+    /// The longest delay of a client's timer, in seconds. A long one shows a busy machine.
     pub timer_lag: f64,
 }
 
@@ -42,7 +42,8 @@ pub enum Figure {
 /// A line of the service's standard output, as JSON.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Message {
-    /// The runner answers with an empty line once the server is back.
+    /// Asks the runner to restart the database. It answers with an empty line once the server is
+    /// back.
     RestartDatabase,
     Done(Outcome),
 }

@@ -1,11 +1,11 @@
 //! Seeded random numbers.
 
-/// SplitMix64. It costs nothing to seed, so each bundle can have its own.
+/// A SplitMix64 generator. It costs nothing to seed, so each bundle can have its own.
 #[derive(Debug)]
 pub struct Random(pub u64);
 
 impl Random {
-    /// At least 0, and less than 1.
+    /// Draws a uniformly distributed number of at least 0 and less than 1.
     pub fn uniform(&mut self) -> f64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let bits = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -13,7 +13,7 @@ impl Random {
         ((bits ^ (bits >> 31)) >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Exponential with a mean of about 1, and at most 5.
+    /// Draws an exponentially distributed number with a mean of about 1, capped at 5.
     pub fn skewed(&mut self) -> f64 {
         (-(1.0 - self.uniform()).ln()).min(5.0)
     }

@@ -11,18 +11,18 @@ pub struct Scenario {
     pub event: Event,
     /// The timeout of the event's command, or the length of the outage.
     pub seconds: u32,
-    /// Without a cache, each request commits its write.
+    /// The service's write-back cache. With `None`, each request commits its write.
     pub cache: Option<Cache>,
     pub prepares: bool,
     /// The percentage of one pool that all requests together need. With 0 they only use the cache.
     pub load: u32,
-    /// The same load consists of more and shorter requests.
+    /// Whether the load consists of more and shorter requests.
     pub fast_requests: bool,
     pub connections: u16,
-    /// If set, statements use the application's own pool, which refuses after this wait.
+    /// If set, statements use the application's own pool, which refuses after this many seconds.
     pub own_pool_timeout: Option<f64>,
     pub bundles: u32,
-    /// The mean time for which opening a bundle holds a connection.
+    /// The mean time, in seconds, for which opening a bundle holds a connection.
     pub open_time: f64,
 }
 
@@ -30,7 +30,7 @@ pub struct Scenario {
 pub enum Event {
     /// The broker that owns all bundles closes.
     Close,
-    /// It is drained, and then closes.
+    /// The broker that owns all bundles is drained, and then closes.
     Drain,
     /// A second broker joins, and gets half of the bundles.
     Join,
@@ -45,12 +45,12 @@ pub enum Event {
 /// How a write-back service treats its cache.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Cache {
-    /// `release` closes the cache before it flushes.
+    /// Whether `release` closes the cache before it flushes.
     pub closes: bool,
-    /// `release` repeats its flush until it succeeds or is fenced.
+    /// Whether `release` repeats its flush until it succeeds or is fenced.
     pub retries: bool,
     pub flushes_on_timer: bool,
-    /// The mean time for which the flush of `release` holds a connection.
+    /// The mean time, in seconds, for which the flush of `release` holds a connection.
     pub flush_time: f64,
 }
 
@@ -97,7 +97,7 @@ impl Scenario {
         }
     }
 
-    /// The same service, but its cache follows both rules.
+    /// Makes `release` close the cache and retry its flush, if the service has a cache.
     pub fn with_safe_cache(mut self) -> Self {
         if let Some(cache) = &mut self.cache {
             cache.closes = true;
@@ -121,7 +121,7 @@ impl Scenario {
         }
     }
 
-    /// The mean time for which a request holds a connection.
+    /// Returns the mean time, in seconds, for which a request holds a connection.
     pub fn request_time(&self) -> f64 {
         f64::from(self.load) / 100.0 * f64::from(self.connections) / self.request_rate()
     }

@@ -13,7 +13,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Far longer than it takes to detect the fault.
+/// A timeout that is far longer than it takes to detect a fault.
 const LONG_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The error of a connection attempt that must fail.
@@ -84,7 +84,7 @@ fn login_may_outlast_the_attempt_timeout() {
     assert!(cluster.registry().members().unwrap().sessions().is_empty());
 }
 
-/// So brokers can be given their user before authentication is switched on.
+/// Operators can give brokers their user before authentication is switched on.
 #[test]
 fn user_is_accepted_while_auth_is_disabled() {
     let etcd = Etcd::one();

@@ -1,7 +1,7 @@
 //! The HTTP service in `examples/tokio_axum.rs`: two processes give the same responses, and either
 //! may leave at any time.
 
-// Its `main` is `pub(crate)` for this test.
+// The example's `main` is `pub(crate)` for this test.
 #[path = "../../examples/tokio_axum.rs"]
 mod service;
 
@@ -52,7 +52,7 @@ fn count(first_address: &str, name: &str) -> (u64, String) {
         } else if let Some((next, _)) = target.and_then(|target| target.split_once('/')) {
             address = next.to_owned();
         } else {
-            // The broker that it was sent to may have left.
+            // The broker that the client was sent to may have left.
             address = first_address.to_owned();
             sleep(Duration::from_millis(10));
         }

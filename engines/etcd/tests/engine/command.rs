@@ -126,7 +126,7 @@ fn log_commands_work_beside_a_running_broker() {
     assert_eq!(rest["records"][0]["position"], owned.position.get());
 }
 
-/// The same scenario with files and with etcd: the brokers decide alike.
+/// Brokers make the same decisions in a scenario, whether its log is in files or in etcd.
 #[test]
 fn scenario_gives_the_same_moves_on_etcd() {
     let etcd = Etcd::one();
@@ -253,7 +253,8 @@ fn cluster_commands_inspect_and_control_a_running_cluster() {
     drop(b);
 }
 
-/// A broker that is drained gives its bundles to the only other one.
+/// Drains `b:1`, and checks that it gives its bundles to the only other broker and accepts none
+/// back.
 fn assert_drains(address: &str, bundle: &str) {
     let drained = run_ok(&["cluster", address, "drain", "b:1"]);
     assert_eq!(

@@ -48,7 +48,7 @@ fn run(args: &[&str], expected: Status) -> Value {
     found
 }
 
-/// Runs a command that is not done, and checks its reason.
+/// Runs a command that must not complete, and checks the reason that it gives.
 fn assert_not_done(args: &[&str], reason: &str) {
     let found = run(args, Status::False);
     assert!(

@@ -27,7 +27,7 @@ fn unchanged_member_list_is_not_sent_again() {
     members::assert_unchanged_list_is_not_sent_again(&*writer, &*reader, &proxy);
 }
 
-/// One finds the session's lease, and one renews it.
+/// One request finds the session's lease, and another renews it.
 #[test]
 fn renewal_takes_two_round_trips_while_members_change() {
     let server = Etcd::one();
@@ -55,7 +55,8 @@ fn only_brokers_are_listed_as_expired() {
     members::assert_only_brokers_are_listed_as_expired(brokers);
 }
 
-/// Each request of HTTP/2 begins with a HEADERS frame. A frame starts with its length and its type.
+/// Counts the requests in HTTP/2 frames. Each request begins with a HEADERS frame. A frame starts
+/// with its length and its type.
 fn requests_in(mut frames: &[u8]) -> usize {
     const HEADERS: u8 = 1;
     const FRAME_HEADER_BYTES: usize = 9;

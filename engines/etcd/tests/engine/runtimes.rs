@@ -25,7 +25,8 @@ async fn serve(address: Address) -> Result<(), HookError> {
     let route = broker.route_within(&topic, TIMEOUT).await;
     assert!(matches!(route, Route::Here(_)), "{route:?}");
     broker.close(TIMEOUT).await?;
-    // Their threads wait for tasks that cannot run before they are dropped.
+    // The threads of this broker and follower wait for tasks that cannot run before they are
+    // dropped.
     drop(Channel::join(cluster.clone(), "b:1".parse()?).start()?);
     drop(Follower::open(&cluster.into())?);
     Ok(())

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 struct Files(TempDir);
 
 impl Files {
-    /// At first, only `old` is in use.
+    /// Creates both authorities, and puts only `old` in use.
     fn new() -> Self {
         let files = Self(tempfile::tempdir().unwrap());
         for authority in ["old", "new"] {
@@ -94,7 +94,7 @@ fn sessions_survive_replacing_the_authority_and_all_certificates_at_once() {
     assert_eq!(brokers.lost_sessions(), 0);
 }
 
-/// The steps in docs/etcd.md.
+/// This test follows the steps for replacing an authority in docs/etcd.md.
 #[test]
 fn sessions_survive_replacing_the_authority_in_steps() {
     let files = Files::new();

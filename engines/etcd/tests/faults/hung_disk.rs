@@ -27,7 +27,8 @@ fn readers_leave_the_leading_server() {
     readers_leave(&etcd, etcd.leader());
 }
 
-/// Brokers, a follower and the command all use the server, and a broker crashes as its disk hangs.
+/// Checks that brokers, a follower and the command all leave the server `hung` when its disk hangs.
+/// One broker crashes at that moment.
 fn readers_leave(etcd: &Etcd, hung: usize) {
     let ports = [0, 1, 2].map(|offset| etcd.port((hung + offset) % 3));
     let endpoints = ports.map(endpoint).to_vec();

@@ -31,7 +31,7 @@ pub(crate) fn session_seconds() -> u64 {
     if is_for_figures() { 3 } else { 10 }
 }
 
-/// Far more time than any step takes. Reaching it is a failure. The tests print the real times.
+/// A generous timeout; reaching it fails the test. The tests print the real times.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How many writers count their acknowledged appends.
@@ -85,7 +85,8 @@ impl Workload {
         Self::beside(cluster, MonitoredStorage::new(), brokers, names)
     }
 
-    /// The same beside brokers in other processes that share the storage.
+    /// Starts `brokers` of a cluster's `names` brokers in this process. Brokers in other processes
+    /// may share `storage`.
     pub(crate) fn beside(
         cluster: ProcessCluster<Etcd>,
         storage: Arc<MonitoredStorage>,
@@ -98,7 +99,7 @@ impl Workload {
         Self::with(cluster, &watched, clusters, names, storage)
     }
 
-    /// The same with existing connections.
+    /// Starts the workload with one broker for each of the existing connections in `clusters`.
     pub(crate) fn with(
         cluster: ProcessCluster<Etcd>,
         watched: &EtcdCluster,

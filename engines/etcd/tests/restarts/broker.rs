@@ -135,7 +135,7 @@ impl Server {
         Ok(())
     }
 
-    /// The status with further headers, and the body.
+    /// Handles a request. Returns the HTTP status with any further headers, and the body.
     fn answer(&self, path: &str) -> (String, String) {
         if path == "/drain" {
             self.channel.drain(&self.name).wait().unwrap().unwrap();

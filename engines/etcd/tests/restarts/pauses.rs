@@ -14,7 +14,7 @@ const KILLS: u32 = 3;
 #[derive(Default)]
 struct Pauses {
     affected: Vec<Duration>,
-    /// Of the topics that stayed where they were: the noise of the machine.
+    /// The pauses of the topics that did not move, which show the noise of the machine.
     others: Vec<Duration>,
 }
 
@@ -126,7 +126,8 @@ enum Victim {
     Restarted,
 }
 
-/// Only the first kill can end a session early. The brake makes the others wait for the lease.
+/// Kills a broker repeatedly, with a session TTL of `seconds`, and measures the pauses. Only the
+/// first kill can end a session early, because it suspends fast failover for the others.
 fn kill(program: Program, seconds: u64, victim: Victim) {
     let session = Duration::from_secs(seconds);
     let mut topics = Topics::start(Settings {
@@ -197,7 +198,8 @@ fn upgrade(leader: Program) {
     afterwards.print(Current, "planned transfer after the upgrade");
 }
 
-/// A new broker ends the session of a killed one, and the old leader reassigns its bundles.
+/// Measures a crash in a mixed cluster. A new broker ends the session of a killed one, and the old
+/// leader reassigns its bundles.
 fn crash_during_upgrade() {
     let mut topics = Topics::start(Settings::for_program(Released));
     let leader = topics.service.leader();

@@ -4,10 +4,11 @@ use crate::process::{Program, Settings};
 use crate::topics::Topics;
 use std::time::Duration;
 
-/// Longer than any test waits.
+/// A timeout that is longer than any test waits.
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// No session expires here, so whatever is served again was handed over or taken back.
+/// Returns settings with which no session expires, so whatever is served again was handed over or
+/// taken back.
 fn settings() -> Settings {
     Settings {
         session: HOUR,
@@ -41,7 +42,8 @@ fn broker_exits_although_no_other_is_ready() {
     topics.settings.open = HOUR;
     topics.start_broker(1);
     topics.start_broker(2);
-    // It hands over unprepared, and reports that no successor has opened the bundles.
+    // The closing broker hands over unprepared, and reports that no successor has opened the
+    // bundles.
     assert_eq!(topics.service.end(0, "TERM").code(), Some(1));
 }
 

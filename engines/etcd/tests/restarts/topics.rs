@@ -80,7 +80,7 @@ impl Topics {
         self.wait_served();
     }
 
-    /// Returns when the broker has no bundle left.
+    /// Drains a broker, and returns when it has no bundle left.
     pub(crate) fn drain(&self, index: usize) {
         let mut connection = Connection::open(&self.service.names[index]).unwrap();
         assert_eq!(connection.post("/drain").unwrap(), Response::Value(0));
@@ -99,7 +99,7 @@ impl Topics {
     /// Checks that all topics are served, and that no increment was lost or repeated.
     pub(crate) fn check(self) {
         self.wait_served();
-        // That service forgets its counts with each move.
+        // The axum example forgets its counts with each move.
         if self.settings.program != Program::Axum {
             assert_eq!(self.storage.violations(), 0);
             for counter in &self.service.counters {

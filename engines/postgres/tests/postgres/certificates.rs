@@ -10,7 +10,8 @@ use deedbook_test_support::{LOOPBACK, output};
 use std::fs;
 use std::process::Command;
 
-/// Never resolved, because every address has a `hostaddr`.
+/// The host name that certificates are checked against. It is never resolved, because every address
+/// has a `hostaddr`.
 const HOST: &str = "db.shop.test";
 const NAME: &str = "subjectAltName=DNS:db.shop.test";
 const CA: &str = "basicConstraints=critical,CA:TRUE";

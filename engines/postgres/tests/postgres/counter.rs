@@ -25,7 +25,7 @@ fn service_process() {
 #[derive(Clone, Copy)]
 pub(crate) enum Program {
     Current,
-    /// That of an earlier release, which `scripts/upgrade` builds.
+    /// The example of an earlier release, which `scripts/upgrade` builds.
     Released,
 }
 
@@ -38,7 +38,8 @@ impl Program {
     }
 
     pub(crate) fn start(self, service: &mut CounterService<Postgres>, index: usize) {
-        // It exits if it loses its session while it starts, as can happen on a busy machine.
+        // The service exits if it loses its session while it starts, as can happen on a busy
+        // machine.
         until("the service listens", || {
             service.try_start(index, self.command())
         });
@@ -116,7 +117,8 @@ impl Counters {
         self.progress();
         let destination = &self.service.names[next];
         until("a merge succeeds", || {
-            // The balancer may have separated them, or a merge without an answer has succeeded.
+            // The balancer may have separated the children, or a merge without an answer has
+            // succeeded.
             for child in &children {
                 let _ = self.operator.transfer(child, destination).wait();
             }
@@ -199,7 +201,7 @@ fn unguarded_increments_are_lost_or_duplicated() {
         "create or replace function deedbook.guard(namespace text, first_key bigint,
          last_key bigint, fence bigint) returns void language sql as ''",
     );
-    // It takes a request that is in flight when the process stops.
+    // A violation needs a request that is in flight when the process stops.
     let is_caught = (0..20).any(|_| {
         counters.pause_beyond_the_session();
         !counters.violations().is_empty()

@@ -28,8 +28,9 @@ impl Owner {
         Self::start_in("a/b", url, options)
     }
 
-    /// Each owner has a cluster of its own, so their fences are not ordered. Owners that share a
-    /// database need different namespaces, or the later one may be stale.
+    /// Starts an owner of the only bundle of `namespace`. Each owner has a cluster of its own, so
+    /// their fences are not ordered. Owners that share a database need different namespaces, or the
+    /// later one may be stale.
     pub(crate) fn start_in(namespace: &str, url: &str, options: Options) -> Self {
         let runtime = Runtime::new().unwrap();
         let (_broker, served) = serve(namespace);
@@ -118,7 +119,8 @@ fn indeterminate_commit_ends_before_the_next_transaction() {
     }
 }
 
-/// No broker uses the schema, so only `claim` and `guard` can notice the loss.
+/// Checks that the loss of commits that `lose` causes revokes an owner's claim. No broker uses the
+/// schema, so only `claim` and `guard` can notice the loss.
 fn assert_revoked(server: &Postgres, lose: impl FnOnce()) {
     let owner = Owner::start(&server.url(), options());
     assert!(!owner.is_fenced());

@@ -16,7 +16,8 @@ use std::time::Duration;
 const UPDATE: &str = "update data set value = value + 1";
 const CANCEL_REQUEST: [u8; 8] = [0, 0, 0, 16, 4, 210, 22, 46];
 
-/// It asks for no password. In a debug build on a busy machine, hashing one can outlast a timeout.
+/// Starts a server that asks for no password. In a debug build on a busy machine, hashing one can
+/// outlast a timeout.
 pub(crate) fn start_server() -> Postgres {
     let server = Postgres::start();
     server.write("data/pg_hba.conf", b"host all all all trust\n");
@@ -35,7 +36,7 @@ enum Route {
 
 struct Scene {
     proxy: Proxy,
-    /// The same route, without the faults of the proxy.
+    /// A URL with the same route to the server, but without the faulty proxy.
     healthy_url: String,
     _pooler: Option<Process>,
     server: Postgres,
@@ -238,7 +239,7 @@ fn read_of_the_engine_ends_if_the_server_cannot_send_its_result() {
     }
 }
 
-/// Terminating it would make the entry visible before the standby has it.
+/// Terminating the abandoned backend would make the entry visible before the standby has it.
 #[test]
 fn abandoned_append_keeps_waiting_for_its_standby() {
     let scene = Scene::start(Route::Direct);
@@ -262,7 +263,7 @@ fn abandoned_append_keeps_waiting_for_its_standby() {
 fn abandoned_claim_does_not_block_its_namespace() {
     let scene = Scene::start(Route::Pooler);
     let owner = Owner::start(&scene.url(), options());
-    // As with a stalled disk, neither a timeout nor a cancellation ends it.
+    // As with a stalled disk, neither a timeout nor a cancellation ends this statement.
     scene.server.script(
         "create function stall() returns trigger language plpgsql as $$ begin loop
              begin perform pg_sleep(600); exception when query_canceled then null; end;
@@ -324,7 +325,7 @@ fn slow_connection_is_kept_while_the_server_refuses_a_replacement() {
     until("it is used again", || owner.run(UPDATE).is_ok());
 }
 
-/// PgBouncer 1.18 to 1.20 can crash if such a request is cut off.
+/// PgBouncer 1.18 to 1.20 can crash if a cancel request is cut off.
 #[test]
 fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
     let scene = Scene::start(Route::Direct);
@@ -360,7 +361,8 @@ fn unanswered_cancel_requests_stay_open_but_do_not_pile_up() {
     until("the first request ends", || cut_off() == 2);
 }
 
-/// The first cancel requests are lost, as when several poolers share an address.
+/// Checks that a dropped read occupies its place in the pool until the server has ended it. The
+/// first cancel requests are lost, as when several poolers share an address.
 fn assert_dropped_read_keeps_its_place(scene: &Scene) {
     let owner = Owner::start(&scene.url(), Options::default().connections(1));
     let requests = Cell::new(0);
@@ -429,7 +431,7 @@ fn dropped_read_keeps_its_place_if_backends_may_not_be_terminated() {
     assert_dropped_read_keeps_its_place(&scene);
 }
 
-/// A process of the test's own server that reacts to nothing until this is dropped.
+/// A process of the test's own server that is suspended until this is dropped.
 struct Frozen(String);
 
 impl Frozen {

@@ -82,7 +82,8 @@ impl AsyncHandler for Recorder {
     }
 }
 
-/// Its cluster is in memory, so that faults of the database affect only the store.
+/// A broker with a fenced store. Its cluster is in memory, so that faults of the database affect
+/// only the store.
 struct Service {
     channel: Channel,
     recorder: Recorder,
@@ -392,7 +393,7 @@ fn flush_waits_for_a_stopped_server_while_a_request_fails() {
         service.serve("shop/leaving");
         server.stop();
         service.recorder.queue(|| service.delete("shop/leaving"));
-        // It queues behind the first attempt of the flush.
+        // This request queues behind the first attempt of the flush.
         let request = service.recorder.store.begin(&staying);
         service.runtime.block_on(request).unwrap_err();
         server.run();

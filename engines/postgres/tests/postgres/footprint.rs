@@ -72,7 +72,7 @@ fn guard_is_one_statement_in_the_statistics() {
     let calls = "select calls from pg_stat_statements where query ~* '^(prepare|select|call) '
         and query ~ '\\.guard' order by calls";
     assert_eq!(server.admin(calls), "2");
-    // Through a pooler it is not prepared.
+    // Through a pooler the guard is not prepared.
     let (_pooler, pooled) = server.pooler();
     let store = owner
         .runtime

@@ -6,7 +6,7 @@ use deedbook_postgres::Error;
 use deedbook_test_support::postgres::{Postgres, options};
 use deedbook_test_support::until;
 
-/// Fails unless this many statements are prepared on the connection.
+/// Returns a query that fails unless this many statements are prepared on the connection.
 fn expect_prepared(count: u32) -> String {
     format!("select 1 / (count(*) = {count})::int from pg_prepared_statements")
 }

@@ -246,7 +246,7 @@ fn write_does_not_wait_for_a_backlog_of_reads() {
         assert_eq!(reads_served.get(), 1);
     };
 
-    // They are polled in order, so the connection is returned once all have queued.
+    // The futures are polled in order, so the connection is returned once all have queued.
     let reads = join_all((0..10).map(|_| read()));
     let give_back = async { drop(busy) };
     owner.runtime.block_on(join3(reads, write, give_back));

@@ -4,7 +4,7 @@ use crate::data::Owner;
 use crate::faults::append;
 use deedbook_test_support::postgres::{Postgres, options, url};
 
-/// The server reads these from its socket.
+/// An SQL expression for the keepalive settings, which the server reads from its socket.
 const SETTINGS: &str = "concat_ws(' ', current_setting('tcp_keepalives_idle'),
     current_setting('tcp_keepalives_interval'), current_setting('tcp_keepalives_count'),
     current_setting('tcp_user_timeout'))";

@@ -101,7 +101,8 @@ fn rejection_after_a_takeover_names_no_recovery() {
     assert!(!names_recovery(&owner));
 }
 
-/// The debug output of a store lists all that it keeps.
+/// Returns whether the store keeps anything about `name`, judging by its debug output, which lists
+/// all that it keeps.
 fn remembers(store: &FencedStore, name: &str) -> bool {
     format!("{store:?}").contains(name)
 }

@@ -51,7 +51,7 @@ struct Producer {
 }
 
 impl Producer {
-    /// A worker must have created the tables.
+    /// Starts producing events. A worker must already have created the tables.
     fn start(server: &Postgres) -> Self {
         let runtime = Runtime::new().unwrap();
         let pool = runtime.block_on(PgPool::connect(&server.url())).unwrap();

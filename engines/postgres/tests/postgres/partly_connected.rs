@@ -37,7 +37,7 @@ struct Broker {
     store: FencedStore,
     runtime: Runtime,
     firewall: Proxy,
-    /// The kernel accepts its connections, and nothing ever answers.
+    /// A listener whose connections the kernel accepts, but on which nothing ever answers.
     silent: TcpListener,
 }
 
@@ -130,7 +130,7 @@ impl Broker {
     }
 }
 
-/// It cannot claim either, so the healthy broker gets all bundles.
+/// The leader cannot claim bundles in the store, so the healthy broker gets all bundles.
 #[test]
 fn leader_with_only_its_heartbeats_reassigns_the_bundles_of_a_dead_broker() {
     let server = start_server();
@@ -248,7 +248,7 @@ struct Clients {
 impl Clients {
     const TTL: Duration = Duration::from_secs(1);
 
-    /// From now on the server refuses logins.
+    /// Connects both clients, and then makes the server refuse further logins.
     fn start() -> Self {
         let server = start_server();
         let other = server.connect(options().session_ttl(Self::TTL));

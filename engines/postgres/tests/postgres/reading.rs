@@ -20,7 +20,7 @@ fn read_to_end(tail: &mut dyn Tail) -> Vec<Position> {
 fn own_entry_needs_no_query_unless_another_precedes_it() {
     let server = Postgres::start();
     let [own, other] = [(); 2].map(|()| server.connect(options()));
-    // It does not poll between these calls.
+    // The tail does not poll between these calls.
     let mut tail = own.log().tail(Position::new(1)).unwrap();
     assert_eq!(read_to_end(&mut *tail), []);
 

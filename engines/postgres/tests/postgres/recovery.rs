@@ -15,7 +15,8 @@ use std::time::Duration;
 
 const TTL: Duration = Duration::from_secs(3);
 
-/// Moves all bundles and creates a namespace; `lose` then takes that back.
+/// Moves all bundles and creates a namespace, and calls `lose` to make the server lose those
+/// commits. Checks that the cluster recovers with higher fencing tokens.
 fn survives(brokers: Brokers, url: &str, lose: impl FnOnce()) {
     let follower = Follower::follow(connect(url, options()).log()).unwrap();
     let namespace = "acme/lost".parse().unwrap();
@@ -48,7 +49,7 @@ fn brokers_survive_a_failover_to_a_lagging_standby() {
     let brokers = Brokers::start(&url, TTL);
     primary.back_up_to(&standby);
     survives(brokers, &url, || {
-        // It cannot reach the primary, which so has commits that it lacks.
+        // The standby cannot reach the primary, so it lacks the latest commits.
         standby.write("data/postgresql.auto.conf", b"");
         standby.run();
         primary.crash();
@@ -80,7 +81,8 @@ fn restore_of_a_dump_into_an_identical_server_ends_all_sessions() {
     assert!(!registry.members().unwrap().is_alive(session));
 }
 
-/// This looks like a clean restart, until a broker shows a position that the server lacks.
+/// Restoring the files of a stopped server looks like a clean restart, until a broker shows a
+/// position that the server lacks.
 #[test]
 fn brokers_survive_the_restore_of_a_cold_copy() {
     let server = Postgres::start();
@@ -91,7 +93,7 @@ fn brokers_survive_the_restore_of_a_cold_copy() {
     survives(brokers, &server.url(), || {
         server.stop();
         server.restore_files();
-        // As the documentation demands for this kind of restore.
+        // The manual demands this wait for such a restore.
         sleep(TTL);
         server.run();
     });
@@ -111,7 +113,7 @@ fn registration_waits_for_old_leases_after_data_loss() {
         assert!(refused.to_string().contains("busy"), "{refused}");
     };
     is_refused();
-    // Its own TTL is not enough.
+    // Waiting for the new client's own TTL is not enough.
     sleep(Duration::from_millis(1_100));
     is_refused();
     assert!(!short.registry().members().unwrap().is_alive(session));
@@ -130,7 +132,8 @@ fn first_session_after_a_recovery_has_a_whole_lease() {
     assert!(registry.members().unwrap().is_alive(session));
 }
 
-/// It may have read entries that were lost, so it must not pass the snapshot that replaces them.
+/// The reader may have read entries that were lost, so it must not pass the snapshot that replaces
+/// them.
 #[test]
 fn reader_resuming_from_a_recovery_is_sent_to_the_snapshot() {
     let server = Postgres::start();

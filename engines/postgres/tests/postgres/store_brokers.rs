@@ -66,7 +66,7 @@ fn served_by<T: Send + Sync + 'static>(channel: &Channel<T>) -> Served<T> {
     eventually("it serves the bundle", || channel.served().pop())
 }
 
-/// Its value is the fence that the database held when the hook began.
+/// A handler whose value is the fence that the database held when the hook began.
 struct ReadsClaim(FencedStore);
 
 impl AsyncHandler for ReadsClaim {
@@ -96,7 +96,7 @@ fn claim_commits_before_acquire_and_before_activate() {
     }
 }
 
-/// Blocks on the runtime, which would panic on one of its threads.
+/// A handler that blocks on the runtime, which would panic on one of its threads.
 struct ClaimsByHand(FencedStore, Handle);
 
 impl OwnershipHandler for ClaimsByHand {

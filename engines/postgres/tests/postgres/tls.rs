@@ -144,7 +144,7 @@ fn certificate_of_version_1_is_verified_by_its_authority_its_name_and_its_dates(
         &url(&server, "a.db.test", "prefer", "impostor.crt")
     ));
 
-    // It ends in the second of its creation.
+    // This certificate expires in the second of its creation.
     sign(&server, "expired", "a.db.test", 0);
     serve(&server, "expired", "");
     until("it is refused", || {

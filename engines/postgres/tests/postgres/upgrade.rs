@@ -19,7 +19,8 @@ pub(crate) const VERSION_1: &str = include_str!("../golden/v1.sql");
 pub(crate) const VERSION_2: &str = include_str!("../golden/v2.sql");
 pub(crate) const VERSION_3: &str = include_str!("../golden/v3.sql");
 const VERSION_4: &str = include_str!("../golden/v4.sql");
-/// Never released. It locked out the brokers of version 2.
+/// A dump of a draft of schema version 3, which was never released. It locked out the brokers of
+/// version 2.
 const VERSION_3_DRAFT: &str = include_str!("../golden/v3_draft.sql");
 
 pub(crate) fn version(server: &Postgres) -> String {
@@ -113,7 +114,7 @@ fn upgrade_keeps_claims_and_admits_brokers_of_version_2() {
         server.admin("select deedbook.claim('a/b', 0, 9, 1)");
         server.connect(options());
         server.admin("call deedbook.guarded('a/b', 0, 9, 1)");
-        // They refuse to start on any higher number.
+        // Brokers of schema version 2 refuse to start on any higher number.
         assert_eq!(server.admin("select version from deedbook.head"), "2");
     }
 }
@@ -136,7 +137,7 @@ fn upgrade_keeps_the_sessions_and_claims_of_brokers_with_another_role() {
          grant select, insert, update, delete on all tables in schema deedbook to worker;
          select deedbook.claim('a/b', 0, 9, 1)"
     ));
-    // They may not upgrade the schema, so they use it as it is.
+    // These brokers may not upgrade the schema, so they use it as it is.
     let brokers = Brokers::start(&server.url_as("worker", PASSWORD), LONG);
     assert_eq!(version(&server), "2");
     let sessions = || {
@@ -213,9 +214,10 @@ fn compactions_keep_brokers_in_agreement_with_those_of_an_earlier_release() {
     assert_eq!(counters.violations(), [""; 0]);
 }
 
-/// Each dump is of a cluster in which `a:1` owned the lower and `b:1` the upper half of
-/// `acme/orders`, the first since before the snapshot and the second since after it. Fence 7 has
-/// claimed the lower half. Returns the version of the schema afterwards.
+/// Restores a dump, and checks that its log can be read and written. Each dump is of a cluster in
+/// which `a:1` owned the lower and `b:1` the upper half of `acme/orders`, the first since before
+/// the snapshot and the second since after it. Fence 7 has claimed the lower half. Returns the
+/// version of the schema afterwards.
 fn opens(dump: &str, options: Options) -> String {
     let server = Postgres::start();
     server.script(dump);

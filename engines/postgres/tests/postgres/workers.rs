@@ -17,7 +17,8 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Neither count divides by three or four, so the remainders have to be spread too.
+/// The jobs and their numbers of partitions. Neither count divides by three or four, so the
+/// remainders have to be spread too.
 const JOBS: [(&str, u32); 2] = [("shop/emails", 10), ("shop/videos", 5)];
 const PARTITIONS: usize = 15;
 const BROKEN: &str = "broken";
@@ -29,7 +30,8 @@ const SAVE: &str =
     "insert into checkpoints select $1, $3 from deedbook.guard($1, 0, 4294967295, $2)
     on conflict (part) do update set next = $3";
 
-/// Each item has a side effect outside the database, takes a while, and ends with a checkpoint.
+/// Processes the items of a partition until it is lost. Each item has a side effect outside the
+/// database, takes a while, and ends with a checkpoint.
 async fn work(pool: PgPool, served: Served) -> Result<(), HookError> {
     let worker = env::var("WORKER")?;
     let mut effects = OpenOptions::new().append(true).open(env::var("EFFECTS")?)?;

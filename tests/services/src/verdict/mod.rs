@@ -26,8 +26,9 @@ pub enum Finding {
 }
 
 impl Finding {
-    /// Whether it fails the check. Waiting does not, because it is the price of saving writes and
-    /// answering requests. Nor does what the library never promised, unless it got worse.
+    /// Returns whether this finding fails the check. Waiting does not, because it is the price of
+    /// saving writes and answering requests. Nor does what the library never promised, unless it
+    /// got worse.
     pub fn is_failure(&self) -> bool {
         match self {
             Self::Worse { figure, .. } => {
@@ -84,7 +85,8 @@ fn regressions(scenario: &Scenario, old: &[Outcome], new: &[Outcome]) -> Vec<Fin
     Figure::ALL.into_iter().filter_map(regression).collect()
 }
 
-/// How far a figure may rise from `old`, if it is compared at all.
+/// Returns the highest acceptable value of a figure that was `old` before, or `None` if the figure
+/// is not compared in this scenario.
 fn limit(scenario: &Scenario, figure: Figure, old: u32) -> Option<u32> {
     use Figure::{Duration, FailedTimerFlushes, Lost, P99, Refused, Unclean, Unfinished, Unserved};
 

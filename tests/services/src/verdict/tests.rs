@@ -1,7 +1,7 @@
 use super::*;
 use crate::Cache;
 
-/// Its flushes need 10 of the 30 seconds.
+/// Returns a scenario whose flushes need 10 s of its timeout of 30 s.
 fn service(event: Event) -> Scenario {
     Scenario {
         seed: 0,
