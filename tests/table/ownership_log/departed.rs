@@ -132,7 +132,7 @@ fn crash_while_names_are_removed_loses_no_session_of_an_owner() {
 }
 
 #[test]
-fn names_stay_if_too_many_owners_are_older() {
+fn departed_brokers_are_kept_while_many_older_brokers_own_bundles() {
     for (count, is_forgotten) in [(2_000, true), (2_001, false)] {
         let owners = pods(1_000..1_000 + count);
         let mut log = OwnershipLog::memory();

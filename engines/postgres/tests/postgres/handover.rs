@@ -253,7 +253,7 @@ fn write_does_not_wait_for_a_backlog_of_reads() {
 }
 
 #[test]
-fn queue_that_moves_may_take_longer_than_the_timeout() {
+fn progressing_queue_does_not_time_out() {
     let server = Postgres::start();
     let runtime = Runtime::new().unwrap();
     let store = small_store(&server, &runtime);
