@@ -4,23 +4,60 @@
 //! may also omit bundles for good, such as idle ones. So only those count that have arrived since the
 //! previous round, and a leader's first round takes all reports as they are.
 //!
+//! Short-lived bundles keep arriving, and may be gone before any report lists them. So the arrivals
+//! count only as far as the broker has gained bundles, over the most that its session had in an
+//! earlier round. A comparison with only the previous round would exclude it again for each wave of
+//! such bundles, and `avg` acts only on an imbalance that it sees in consecutive rounds.
+//!
 //! A broker that really is empty gets every new bundle, and must still be filled. So the arrivals must
 //! also exceed half of the usual number of bundles on a broker.
 //!
 //! # Limits
 //!
 //! - A broker that normally has less than that half, such as one of a small service, can seem empty.
-//! - A broker stays out for as long as that many of its bundles are replaced between any two rounds.
+//! - A broker that loses most of its bundles and gets others in the same session can seem empty,
+//!   until its report lists them.
 
 use crate::balance::LoadView;
-use crate::ids::Position;
+use crate::ids::{Holder, Position};
 use crate::table::Table;
+use std::collections::{BTreeMap, BTreeSet};
 
-/// `previous_round` is the table's next position at that round.
+/// What a leader remembers of the earlier rounds of its term, to recognise arrivals.
+#[derive(Debug)]
+pub(super) struct EarlierRounds {
+    /// The table's next position at the previous round.
+    position: Position,
+    /// The most bundles that each session has held in any round.
+    most_held: BTreeMap<Holder, usize>,
+}
+
+impl EarlierRounds {
+    /// Adds a round to the `earlier` ones, and forgets the sessions that have neither bundles nor a
+    /// report in it.
+    pub(super) fn with_round(earlier: Option<Self>, table: &Table, view: &LoadView) -> Self {
+        let earlier = earlier.map(|it| it.most_held).unwrap_or_default();
+        let held = table.holders().map(|holder| {
+            let most = earlier.get(holder).copied().unwrap_or(0);
+            (holder.clone(), most.max(table.held_by(holder).count()))
+        });
+        let mut most_held = BTreeMap::from_iter(held);
+        let holding = BTreeSet::from_iter(table.holders().map(|holder| &holder.broker));
+        most_held.extend(earlier.into_iter().filter(|(Holder { broker, .. }, _)| {
+            !holding.contains(broker) && view.load.brokers.contains_key(broker)
+        }));
+        Self {
+            position: table.next(),
+            most_held,
+        }
+    }
+}
+
+/// Moves the brokers that only seem empty from the load of `view` to its stale brokers.
 pub(super) fn exclude_outdated_reports(
     view: &mut LoadView,
     table: &Table,
-    previous_round: Position,
+    earlier: &EarlierRounds,
 ) {
     let load = &mut view.load;
     if load.brokers.values().all(|it| it.bundles.is_empty()) {
@@ -37,12 +74,13 @@ pub(super) fn exclude_outdated_reports(
         for (bundle, row) in table.held_by(holder) {
             held += 1;
             // The balancer and its strategy already allow for the moves that they know of.
-            let is_omitted = row.chosen_at() >= previous_round
+            let is_omitted = row.chosen_at() >= earlier.position
                 && !report.bundles.contains_key(bundle)
                 && !load.recently_moved.contains(bundle);
             omitted += usize::from(is_omitted);
         }
-        if 2 * omitted > held.max(usual) {
+        let gained = held.saturating_sub(earlier.most_held.get(holder).copied().unwrap_or(0));
+        if 2 * omitted.min(gained) > held.max(usual) {
             load.brokers.remove(&holder.broker);
             view.stale.push(holder.broker.clone());
         }

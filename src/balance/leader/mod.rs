@@ -23,12 +23,13 @@ use super::round::{LoadView, Round};
 use super::splitter::{SplitReport, Splitter};
 use super::transfer::{MoveReport, Transfer};
 use crate::clock::Tick;
-use crate::ids::{BrokerId, BundleId, Epoch, Position};
+use crate::ids::{BrokerId, BundleId, Epoch};
 use crate::planner::split::Topics;
 use crate::planner::{Constraints, Findings, Plan, Profiles, Shedder};
 use crate::protocol::signals::is_balancing_off;
 use crate::protocol::{Answer, Protocol};
 use crate::table::Table;
+use arrivals::EarlierRounds;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -97,8 +98,8 @@ pub struct LeaderBalancer {
     epoch: Option<Epoch>,
     next: Tick,
     last: Option<Round>,
-    /// The table's next position at the last round of this term.
-    last_position: Option<Position>,
+    /// What the brokers held in the rounds of this term, or `None` before the first round.
+    earlier_rounds: Option<EarlierRounds>,
     pub(crate) reports: RecentReports<MoveReport>,
     /// The number of ended moves, by outcome.
     moves: BTreeMap<&'static str, u64>,
@@ -129,7 +130,7 @@ impl LeaderBalancer {
             epoch: None,
             next: Tick::ZERO,
             last: None,
-            last_position: None,
+            earlier_rounds: None,
             reports: RecentReports::default(),
             moves: BTreeMap::new(),
             split_reports: RecentReports::default(),
@@ -258,7 +259,7 @@ impl LeaderBalancer {
             }
             self.balancer.rollout.paused_since = None;
             self.tracked = None;
-            self.last_position = None;
+            self.earlier_rounds = None;
             self.epoch = epoch;
             self.next = now;
         }
@@ -345,6 +346,8 @@ impl LeaderBalancer {
     /// The last step: queues the plan of a round that began at `now`.
     pub fn begin(&mut self, now: Tick, table: &Table, view: LoadView, plan: Plan) {
         let Some(epoch) = self.epoch else { return };
+        let earlier = self.earlier_rounds.take();
+        self.earlier_rounds = Some(EarlierRounds::with_round(earlier, table, &view));
         let splitter = self.splitter.as_mut();
         let profiles = &self.balancer.context().profiles;
         let splits = splitter.map(|one| one.round_with(table, view.load, profiles, Topics::new()));
@@ -358,7 +361,6 @@ impl LeaderBalancer {
         {
             self.next = self.next.min(end);
         }
-        self.last_position = Some(table.next());
         self.last = Some(Round {
             began: now,
             epoch,

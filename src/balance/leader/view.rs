@@ -156,11 +156,11 @@ impl LeaderBalancer {
     fn correct(&mut self, now: Tick, table: &Table, history: &MemberHistory, view: &mut LoadView) {
         let reported = std::mem::take(&mut view.load);
         view.load = self.balancer.correct(now, table, history, reported);
-        if let (BalancedBundles::Cluster, Some(position)) = (&self.scope, self.last_position)
+        if let (BalancedBundles::Cluster, Some(earlier)) = (&self.scope, &self.earlier_rounds)
             && !self.shedder().is_reference()
             && !self.shedder().ignores_load()
         {
-            exclude_outdated_reports(view, table, position);
+            exclude_outdated_reports(view, table, earlier);
         }
         let splits = self.splitter.iter().flat_map(Splitter::under_way);
         for bundle in splits.map(|order| &order.split.bundle) {
