@@ -21,6 +21,8 @@ benches/deploys/summary compares files of such lines. Lists are separated by com
   --traces FOLDER   also take traffic from azure.csv, planetlab.csv, google.csv and abilene.csv
   --brokers N       use this many brokers, at least 2
   --new-bundles N   place this many new bundles whenever a pod has started
+  --grow PERCENT    add this share of pods, rounded up, before the first old one stops or crashes
+  --short-lived     from the event on, add twice as many idle bundles, and replace them every 20 s
   --minutes N       keep balancing for 3, 10 or 30 minutes after the event
   --busy-log        keep changing the log before the event
   --lagging-log     pods close in the same instant without a drain, and member lists are ahead of the log
@@ -38,6 +40,7 @@ These figures are the busiest broker's true load over the mean, for the next fiv
   forced, repacked      if all bundles were packed by their true cost: with foresight, or by the last minute
 
 `points` is the busiest broker's score, and `fullest` the most bundles over the share.
+`empty` counts the brokers without bundles after the event. No figure includes short-lived bundles.
 `moves` and `later` count the moves for each bundle, during the event and in the 30 minutes after it.
 `drain` is the mean duration of a drain, in seconds.";
 
@@ -88,6 +91,8 @@ fn options(arguments: &[String]) -> Result<(Options, Traces), String> {
             "--traces" => traces = Traces::read(value()?.as_ref())?,
             "--brokers" => options.brokers = Some(number(value()?)?),
             "--new-bundles" => options.new_bundles = number(value()?)?,
+            "--grow" => options.growth_percent = number(value()?)?,
+            "--short-lived" => options.has_short_lived_bundles = true,
             "--minutes" => options.minutes = number(value()?)?,
             "--busy-log" => options.has_busy_log = true,
             "--lagging-log" => options.has_lagging_log = true,

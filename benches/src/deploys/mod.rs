@@ -11,6 +11,7 @@ mod rng;
 mod rollout;
 mod run;
 mod scene;
+mod short_lived;
 mod store;
 mod traffic;
 mod world;

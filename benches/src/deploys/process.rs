@@ -17,7 +17,7 @@ const HANDLER_SHARE: f64 = 0.7;
 pub(super) struct Process<'a> {
     scene: &'a Scene,
     pub(super) machine: Machine,
-    meter: SimulatedMeter,
+    pub(super) meter: SimulatedMeter,
     rng: Rng,
     /// Each open bundle by its index in the scene, with the messages up to which it has been served.
     open: BTreeMap<usize, (BundleId, usize)>,

@@ -37,14 +37,19 @@ pub(super) fn play(scene: &Scene, world: &mut World<'_>) -> f64 {
         Event::ScaleOut => (0, quarter, quarter, 0),
         Event::Crash => (1, 0, 0, 1),
     };
+    // The additional pods start at once, and no old pod stops until as many are available.
+    let added = (count * scene.options.growth_percent).div_ceil(100);
+    let starts = starts + added;
+    let slots = Vec::from_iter((count..count + added).chain(order.iter().copied()));
     let mut new: Vec<NewPod> = Vec::new();
     let (mut stopped, mut peak, mut moves) = (0, 0.0_f64, 0);
     loop {
         let now = world.now();
         let available = new.iter().filter(|it| it.available_at <= now).count();
         let stopping = match scene.event {
-            Event::BlueGreen if available < count => &[],
-            _ => &order[stopped..stops.min(available + unavailable)],
+            Event::BlueGreen if available < starts => &[],
+            _ if available < added => &[],
+            _ => &order[stopped..stops.min(available - added + unavailable)],
         };
         for (rank, pod) in stopping.iter().enumerate() {
             world.pods[*pod].is_running = scene.event != Event::Crash;
@@ -57,7 +62,7 @@ pub(super) fn play(scene: &Scene, world: &mut World<'_>) -> f64 {
         stopped += stopping.len();
 
         let gone = world.pods.len() - world.running().count();
-        while new.len() < starts.min(if surge == 0 { gone } else { stopped + surge }) {
+        while new.len() < starts.min(added + if surge == 0 { gone } else { stopped + surge }) {
             let wait = scene.gap * rng.between(0.5, 1.5);
             let early_wait = wait * 5.0 / scene.gap;
             new.push(NewPod {
@@ -65,9 +70,9 @@ pub(super) fn play(scene: &Scene, world: &mut World<'_>) -> f64 {
                 available_at: now + wait + rng.between(0.0, 2.0),
             });
         }
-        for (pod, slot) in new.iter_mut().zip(&order) {
+        for (pod, slot) in new.iter_mut().zip(&slots) {
             if pod.joins_at.take_if(|at| *at <= now).is_some() {
-                let name = (surge == 0).then(|| world.pods[*slot].name.clone());
+                let name = (surge == 0 && *slot < count).then(|| world.pods[*slot].name.clone());
                 let started = world.start(*slot, name);
                 world.later(NEW_BUNDLES_DELAY, started, Due::NewBundles);
             }

@@ -3,7 +3,7 @@
 use super::rng::Rng;
 use super::rollout::{TICK, play};
 use super::scene::{Event, Layout, Scene, WINDOW};
-use super::world::World;
+use super::world::{Due, World};
 use deedbook::Cuts;
 use deedbook::planner::Strategy;
 use deedbook::protocol::Request;
@@ -20,6 +20,9 @@ pub fn run(scene: &Scene, strategy: Strategy) -> Figures {
     let first = world.layout();
     world.moves = 0;
     world.is_server_slow = scene.options.has_slow_server;
+    if scene.options.has_short_lived_bundles {
+        world.later(0.0, 0, Due::ShortLivedBatch(0));
+    }
     let peak = play(scene, world);
 
     let (last, now, count) = (world.layout(), world.now(), world.assigned);
@@ -30,6 +33,7 @@ pub fn run(scene: &Scene, strategy: Strategy) -> Figures {
     let packed = |from, to| ratio(&scene.pack(&last, count, from, to), now);
     let (busiest, mean) = scene.points(&last, now);
     let most_bundles = last.iter().map(|(_, bundles)| bundles.len()).max().unwrap();
+    let empty = last.iter().filter(|(_, bundles)| bundles.is_empty());
     let moves = std::mem::take(&mut world.moves);
     let mut figures = Figures::from([
         ("before", ratio(&first, scene.begins_at)),
@@ -40,6 +44,7 @@ pub fn run(scene: &Scene, strategy: Strategy) -> Figures {
         ("points", busiest),
         ("moves", moves as f64 / count as f64),
         ("fullest", (most_bundles * last.len()) as f64 / count as f64),
+        ("empty", empty.count() as f64),
     ]);
     if scene.event != Event::ScaleOut {
         figures.insert("peak", peak / mean);

@@ -51,6 +51,8 @@ impl Event {
 pub struct Options {
     pub brokers: Option<usize>,
     pub new_bundles: usize,
+    pub growth_percent: usize,
+    pub has_short_lived_bundles: bool,
     pub minutes: usize,
     pub has_busy_log: bool,
     pub has_lagging_log: bool,
