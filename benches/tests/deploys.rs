@@ -12,6 +12,14 @@ const EVEN: f64 = 1.1;
 /// that get them are no successors, and old ones pass them on before any report has their load.
 const ROUND_BEFORE_DEPLOY: (u64, Strategy) = (2, Strategy::Payback);
 
+/// The traffic of a scene's heaviest bundle, relative to a broker's share. In
+/// [`ROUND_BEFORE_DEPLOY`], a full broker may get such a bundle because it is taken for an average
+/// one. A broker that succeeded two others would still exceed that allowance.
+const HEAVIEST_BUNDLE: f64 = 0.6;
+
+/// The seed and the strategy of a run, with one of its figures.
+type Outcome = ((u64, Strategy), f64);
+
 fn brokers(count: usize) -> Options {
     Options {
         brokers: Some(count),
@@ -26,26 +34,32 @@ fn runs_above(
     event: Event,
     machines: &'static str,
     options: Options,
-) -> Vec<(u64, Strategy)> {
+) -> Vec<Outcome> {
     let mut above = Vec::new();
     for seed in 0..4 {
         let scene = Scene::draw(seed, event, machines, options, &Traces::default());
         for strategy in [Strategy::Avg, Strategy::Payback] {
             let figures = run(&scene, strategy);
             println!("{scene} strategy={strategy} {figures:.2?}");
-            if figures.get(figure).is_none_or(|value| *value > bound) {
-                above.push((seed, strategy));
+            let value = figures.get(figure).copied().unwrap_or(f64::INFINITY);
+            if value > bound {
+                above.push(((seed, strategy), value));
             }
         }
     }
     above
 }
 
+/// Asserts that only [`ROUND_BEFORE_DEPLOY`] is `above` the usual bound, and that it meets its own.
+fn assert_only_round_before_deploy(above: &[Outcome], bound: f64) {
+    let is_allowed = |(run, value): &Outcome| *run == ROUND_BEFORE_DEPLOY && *value <= bound;
+    assert!(above.iter().all(is_allowed), "{above:?}");
+}
+
 #[test]
 fn deploy_keeps_the_balance_that_it_found() {
-    let mut uneven = runs_above(EVEN, "after", Event::Surge1, "equal", brokers(4));
-    uneven.retain(|it| *it != ROUND_BEFORE_DEPLOY);
-    assert_eq!(uneven, []);
+    let above = runs_above(EVEN, "after", Event::Surge1, "equal", brokers(4));
+    assert_only_round_before_deploy(&above, EVEN + HEAVIEST_BUNDLE);
 }
 
 #[test]
@@ -66,9 +80,8 @@ fn brokers_that_close_in_the_same_instant_choose_different_successors() {
         has_lagging_log: true,
         ..brokers(4)
     };
-    let mut uneven = runs_above(EVEN, "peak", Event::BlueGreen, "equal", options);
-    uneven.retain(|it| *it != ROUND_BEFORE_DEPLOY);
-    assert_eq!(uneven, []);
+    let above = runs_above(EVEN, "peak", Event::BlueGreen, "equal", options);
+    assert_only_round_before_deploy(&above, EVEN + HEAVIEST_BUNDLE);
 }
 
 /// Some brokers have read a report with the bundles of another one, and some have not. So they
@@ -96,14 +109,15 @@ fn takeover_does_not_mistake_background_load_for_a_startup() {
     );
 }
 
-/// A single successor would get four times the mean, or as much as its limit allows.
+/// A single successor would get four times the mean, or as much as its limit allows. In
+/// [`ROUND_BEFORE_DEPLOY`], the round gives an empty old broker up to a whole share. That broker
+/// passes it on unreported, so a new one may end with one share more than the usual bound.
 #[test]
 fn rollback_spreads_the_bundles_that_had_gathered_on_one_broker() {
     let options = Options {
         starts_gathered: true,
         ..brokers(4)
     };
-    let mut uneven = runs_above(1.5, "after", Event::BlueGreen, "equal", options);
-    uneven.retain(|it| *it != ROUND_BEFORE_DEPLOY);
-    assert_eq!(uneven, []);
+    let above = runs_above(1.5, "after", Event::BlueGreen, "equal", options);
+    assert_only_round_before_deploy(&above, 1.5 + 1.0);
 }
