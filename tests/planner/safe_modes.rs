@@ -52,10 +52,11 @@ fn imbalance(strategy: Strategy, load: &ClusterLoad) -> Option<f64> {
     }
 }
 
-/// In the full-sized cluster of this seed, `payback` misjudges what a bundle costs, and moves it back
-/// and forth between two nearly even brokers. I12 does not cover that. Some seeds beyond the fixed
-/// ones have such a cycle too.
-const SEED_WITH_A_MISJUDGED_BUNDLE: u64 = 24;
+/// In the full-sized cluster of this seed, `payback` keeps moving a bundle back and forth between
+/// two nearly even brokers, although the reports are exact and every message costs the same. This
+/// is a known exception to I12, whose cause has not been traced. Some seeds beyond the fixed ones
+/// have a cycle too.
+const SEED_WITH_A_PAYBACK_CYCLE: u64 = 24;
 
 /// I12: under constant load each move lowers the imbalance, and after finitely many moves there are
 /// no more; half of the clusters have constraints.
@@ -63,7 +64,7 @@ const SEED_WITH_A_MISJUDGED_BUNDLE: u64 = 24;
 fn plans_converge() {
     let moved_by = RefCell::new(BTreeMap::<Strategy, usize>::new());
     for_each_seed("plans_converge", |rng| {
-        let may_cycle = *rng == ChaCha8Rng::seed_from_u64(SEED_WITH_A_MISJUDGED_BUNDLE);
+        let may_cycle = *rng == ChaCha8Rng::seed_from_u64(SEED_WITH_A_PAYBACK_CYCLE);
         let follows = follows(rng);
         let mut start = cluster(rng, 2..quick_or_full(11, 51));
         settle(&mut start, follows);
