@@ -15,15 +15,15 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct ClusterView<'a> {
     pub(crate) table: &'a Table,
-    /// The term in which this loop balances, if it does.
+    /// The term in which this broker balances, or `None` if it is not in charge of balancing.
     pub(crate) term: Option<Epoch>,
     /// The members that may own bundles.
     pub(crate) brokers: Vec<BrokerId>,
     pub(crate) history: &'a MemberHistory,
     pub(crate) constraints: &'a Constraints,
     pub(crate) failures: Failures,
-    /// For what a scenario does not have: jobs, brokers that serve only some namespaces, and
-    /// departures that are still in progress.
+    /// The broker's protocol, or `None` in a scenario. It is needed for jobs, for brokers that
+    /// serve only some namespaces, and for departures that are still in progress.
     pub(crate) protocol: Option<&'a Protocol>,
 }
 
@@ -33,7 +33,8 @@ pub(crate) struct Failures {
     pub(super) avoided: BTreeMap<BrokerId, Avoided>,
     /// The bundles that fail on every broker in turn. Their load counts for no broker.
     pub(super) retried: Arc<BTreeSet<BundleId>>,
-    /// The windows that are not open.
+    /// The state of each window that limits the moves to a failing broker. Open windows are
+    /// omitted.
     pub(super) windows: BTreeMap<BrokerId, BTreeMap<Scope, WindowState>>,
     pub(super) retry_interval: Duration,
 }
@@ -69,7 +70,7 @@ impl Default for Failures {
 }
 
 impl Failures {
-    /// `now` is the time on the protocol's clock.
+    /// Reads the current failures from a protocol. `now` is the time on the protocol's clock.
     pub(crate) fn of(now: Tick, protocol: &Protocol) -> Self {
         let mut failures = Self {
             avoided: protocol.avoided(now),

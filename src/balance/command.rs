@@ -8,9 +8,9 @@ use crate::protocol::Request;
 /// A move or a split to request from the protocol.
 #[derive(Clone, Debug, PartialEq)]
 pub enum BalanceCommand {
-    /// A move.
+    /// Moves a bundle to another broker, or unloads it.
     Move(Transfer),
-    /// A split.
+    /// Splits a bundle into smaller ones.
     Split(SplitOrder),
 }
 

@@ -7,7 +7,7 @@ use crate::planner::{BrokerLoad, BundleLoad, Profiles, Resource, Traffic};
 use crate::table::Table;
 use std::collections::BTreeMap;
 
-/// What these brokers would report if each bundle were equally busy.
+/// Returns the reports that `brokers` would publish if all bundles were equally busy.
 pub(super) fn count(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Reported> {
     let traffic_of = |count| Traffic {
         message_rate_in: count,
@@ -31,7 +31,7 @@ pub(super) fn count(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Repor
     reports
 }
 
-/// The bundles that these brokers hold, without load values.
+/// Returns a report for each of `brokers` that lists its bundles without any load.
 pub(super) fn list(now: Tick, table: &Table, brokers: &[BrokerId]) -> Vec<Reported> {
     let mut loads: BTreeMap<&BrokerId, BrokerLoad> = BTreeMap::new();
     for holder in table.holders() {

@@ -18,7 +18,7 @@ pub(super) struct HourlyBudget {
 struct StartedMove {
     at: Tick,
     from: BrokerId,
-    /// `None` for an unload.
+    /// The destination, or `None` for an unload.
     to: Option<BrokerId>,
 }
 

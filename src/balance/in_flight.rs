@@ -12,12 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A move that the table shows.
 #[derive(Debug)]
 pub(super) struct InFlight {
-    /// `None` for an assignment.
+    /// The broker that holds the bundle, or `None` if the bundle is being assigned.
     pub(super) from: Option<BrokerId>,
     pub(super) to: BrokerId,
-    /// Whether plans assume that it will complete. They do not if its destination seems broken.
+    /// Whether plans assume that the move will complete. They do not if its destination seems
+    /// broken.
     pub(super) is_expected: bool,
-    /// The version of its row, if it is an offer to a broker that has stopped answering offers.
+    /// The version of the bundle's row, if the move is an offer to a broker that has stopped
+    /// answering offers.
     pub(super) stalled: Option<Position>,
 }
 
@@ -67,9 +69,11 @@ pub(super) struct Projection {
 
 #[derive(Debug, Default)]
 struct Tracked {
-    /// As last reported: for a while, neither end of a move may report the bundle.
+    /// The bundle's last reported load. It is kept because, for a while, neither the source nor the
+    /// destination may report the bundle.
     footprint: Footprint,
-    /// The first round that saw the move ended. Only later reports are sure to show that.
+    /// The time of the first round after the move ended. Only later reports are sure to show the
+    /// move.
     ended: Option<Tick>,
 }
 

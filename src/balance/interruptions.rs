@@ -10,7 +10,8 @@ use crate::state::{AttemptState, Row, State};
 use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 
-/// The changes whose keys have not been seen served since, each with a value of the caller.
+/// The moves, splits or merges whose keys have not been seen served again. The caller can attach a
+/// value to each.
 #[derive(Debug)]
 pub(super) struct Interruptions<T = ()> {
     changes: BTreeMap<BundleId, Change<T>>,
@@ -24,7 +25,7 @@ struct Change<T> {
     value: T,
 }
 
-/// The children of a split are at the greatest of their stages.
+/// How far a change has progressed. A split has the greatest stage of any of its children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     /// The keys are served again, or an operator has suspended or deleted them.
@@ -81,7 +82,7 @@ impl<T> Interruptions<T> {
 }
 
 impl Stage {
-    /// Looks at whichever bundles have the keys of this one by now.
+    /// Returns the greatest stage among the bundles that now cover the keys of `bundle`.
     fn of_keys(table: &Table, bundle: &BundleId) -> Self {
         let range = bundle.range();
         let at_key = |key| table.at_key(bundle.namespace(), key);

@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// The newest report of one broker.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reported {
-    /// The broker.
+    /// The broker that published the report.
     pub broker: BrokerId,
-    /// Its load.
+    /// The load that the broker reported.
     pub load: BrokerLoad,
     /// When the report arrived, by the clock of the reader.
     pub at: Tick,
@@ -48,14 +48,15 @@ pub trait LoadStore: Debug + Send + Sync {
     /// Returns the newest report of each broker, however old.
     fn collect(&self) -> Vec<Reported>;
 
-    /// Returns the same, if the store need not wait for anything outside of this process. Default:
-    /// `None`; then [`collect`](Self::collect) is called on a thread that may wait.
+    /// Returns the newest report of each broker, if the store can do so without waiting for
+    /// anything outside this process. Default: `None`; then [`collect`](Self::collect) is called on
+    /// a thread that may block.
     fn collect_now(&self) -> Option<Vec<Reported>> {
         None
     }
 
-    /// Like [`collect`](Self::collect), for a caller that reads too rarely to justify the memory of
-    /// a cache. `None` if the reports are unavailable.
+    /// Returns the newest report of each broker, for a caller that reads too rarely to justify the
+    /// memory of a cache. Returns `None` if the reports are unavailable.
     #[doc(hidden)]
     fn collect_uncached(&self) -> Option<Vec<Reported>> {
         Some(self.collect())

@@ -17,20 +17,22 @@ use std::time::Duration;
 /// to grow fourfold before it is split.
 const SMALL_SHARE: f64 = 0.125;
 
-/// The same limit for every resource and metric, in percentage points of the owner's capacity.
+/// The most that a small bundle may use of any resource or metric, in percent of its owner's
+/// capacity.
 const SMALL_POINTS: f64 = 100.0 * split::METRIC_SHARE_MAX * SMALL_SHARE;
 
-/// A bundle moves to its neighbour only if that broker stays at or below this many points.
+/// The highest score, in percent of capacity, that a broker may reach by receiving a bundle for a
+/// merge.
 const DESTINATION_POINTS_MAX: f64 = 80.0;
 
-/// Nor may that broker then lead the source by more than this share of their mean score. The
-/// strategies tolerate about as much.
+/// How far the destination's score may exceed the source's after a move for a merge, as a share of
+/// their mean. The strategies tolerate about as much.
 const LEAD_MAX: f64 = 0.3;
 
 /// A bundle below this share of its destination's score does not affect the balance.
 const NEGLIGIBLE_SHARE: f64 = 0.01;
 
-/// When the leader merges two neighbours.
+/// The settings that decide when the leader merges two adjacent bundles.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct MergeConfig {
@@ -77,7 +79,7 @@ impl MergeConfig {
 pub enum MergeStep {
     /// One bundle moves to the owner of the other. A later round merges them.
     Move(Transfer),
-    /// Their owner merges them.
+    /// The broker that owns both bundles merges them.
     Merge(Merge),
 }
 
@@ -95,7 +97,7 @@ pub(super) struct Merger {
 pub(super) struct Reports {
     load: ClusterLoad,
     profiles: Profiles,
-    /// `None` if no broker reports a resource or a metric.
+    /// The expected scores of the brokers, or `None` if no broker reports a resource or a metric.
     forecast: Option<Forecast>,
 }
 
@@ -111,7 +113,8 @@ impl Reports {
         }
     }
 
-    /// Records the reports in the estimator, and forecasts by the lasting load from now on.
+    /// Records the reports in the estimator, and bases the forecast on its smoothed load from now
+    /// on.
     fn switch_to_lasting_load(&mut self, estimator: &mut Estimator) {
         if let Some(forecast) = &mut self.forecast {
             let lasting = estimator.lasting(&self.load);
@@ -127,13 +130,15 @@ impl Reports {
         })
     }
 
-    /// Returns how many bundles a broker will have after the merges that needed a move so far.
+    /// Returns how many bundles a broker has reported, less those that this round moves away for
+    /// merges.
     fn bundle_count(&self, broker: &BrokerId) -> usize {
         let report = self.load.brokers.get(broker);
         report.map_or(0, |report| report.bundles.len())
     }
 
-    /// Records a move, unless it would overload its destination or unbalance the two brokers.
+    /// Records a move and returns `true`, unless the move would overload its destination or
+    /// unbalance the two brokers.
     fn try_reserve(&mut self, bundle: &BundleId, from: &BrokerId, to: &BrokerId) -> bool {
         if let Some(forecast) = &mut self.forecast {
             forecast.shift(bundle, (from, to));
@@ -158,9 +163,9 @@ impl Reports {
 #[derive(Debug)]
 struct Small {
     since: Tick,
-    /// Its owner and its version, if this round has a report of it.
+    /// The bundle's owner and row version, if a report of this round lists the bundle.
     reported: Option<ReportedOwner>,
-    /// Whether it was asked to move to its neighbour.
+    /// Whether the bundle was already sent to the owner of its neighbour.
     was_moved: bool,
 }
 
@@ -185,7 +190,7 @@ impl Merger {
         self.config.small_for /= factor;
     }
 
-    /// Clears its history.
+    /// Forgets which bundles were small, their smoothed load, and the planned steps.
     pub(super) fn reset(&mut self) {
         self.small.clear();
         self.estimator = Estimator::default();

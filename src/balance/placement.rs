@@ -2,8 +2,9 @@
 
 use crate::planner::{Placement, Shedder};
 
-/// The placement of a broker that balances with `shedder`: the strategy's own, else the `given`
-/// one, else the default placement by load. Reference mode keeps the placement of Apache Pulsar.
+/// Returns the placement of a broker that balances with `shedder`: the strategy's own, else the
+/// `given` one, else the default placement by load. Reference mode keeps the placement of Apache
+/// Pulsar, so it gets no default, and the result can be `None`.
 #[must_use]
 pub fn placement_for(
     shedder: &dyn Shedder,

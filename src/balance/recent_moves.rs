@@ -8,7 +8,8 @@ use crate::table::{Destination, Table};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Without a minimum, a strategy that has no cool-down would cause a sweep for every entry.
+/// The shortest time between two removals of old moves. Without it, a strategy that has no
+/// cool-down would cause a scan for every log entry.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// The bundles that leaders have moved recently. Every broker that may lead keeps this, so that a
@@ -37,14 +38,14 @@ pub struct RecentMoves {
 /// The move of a bundle away from a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Departure {
-    /// The broker that it left.
+    /// The broker that the bundle left.
     pub from: BrokerId,
-    /// When it left.
+    /// When the bundle left the broker.
     pub at: Tick,
 }
 
 impl RecentMoves {
-    /// Starts empty; remembers each move for `kept`.
+    /// Creates an empty record, which remembers each move for at least `kept`.
     #[must_use]
     pub fn new(kept: Duration) -> Self {
         Self {
@@ -93,7 +94,8 @@ impl RecentMoves {
         }
     }
 
-    /// As [`note`](Self::note), for the entry that a broker has just applied.
+    /// Calls [`note`](Self::note) for the entry that a broker has just applied, with the leader and
+    /// the table from its protocol.
     pub(crate) fn note_at(
         &mut self,
         now: Tick,
@@ -116,8 +118,9 @@ impl RecentMoves {
     }
 }
 
-/// Whether the change that led to this state is the first one of a move or an unload. Where offers
-/// exist, a release to a broker only accepts one, whoever made it.
+/// Returns whether the change that led to `state` is the first one of a move or an unload. In
+/// protocol versions with offers, a release to a broker only continues the move that an offer
+/// began, whoever made that offer.
 fn begins_move(table: &Table, bundle: &BundleId, state: State) -> bool {
     match (state, table.destination(bundle)) {
         (State::Owned, Some(Destination::Broker(_))) | (State::Releasing, None) => true,

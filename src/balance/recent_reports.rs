@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
-/// A bounded list, whose copies can be updated without copying it again.
+/// A bounded list of the newest reports. A copy of the list can catch up by cloning only the
+/// reports that it lacks.
 #[derive(Clone, Debug)]
 pub(crate) struct RecentReports<T> {
     reports: VecDeque<T>,
-    /// How many were ever added.
+    /// The number of reports that were ever added.
     total: usize,
 }
 
@@ -20,7 +21,7 @@ impl<T> Default for RecentReports<T> {
 }
 
 impl<T: Clone> RecentReports<T> {
-    /// The oldest comes first.
+    /// Iterates over the reports, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.reports.iter()
     }

@@ -24,7 +24,8 @@ pub type Fetched = (BrokerId, Option<(u64, LoadReport)>);
 /// also publish their health here. Reports need not be durable. Remove those that have not been
 /// replaced for ten minutes, so that those of former brokers do not pile up.
 pub trait Transport: Debug + Send + Sync + 'static {
-    /// Writes reports in the background. One that fails is not retried: the next one replaces it.
+    /// Writes reports in the background. A failed write is not retried, because the next report
+    /// replaces it.
     ///
     /// Store both [`LoadReport::load`] and [`LoadReport::profile`], which implement serde's traits.
     /// If the format cannot hold NaN or infinity, as with JSON, a report with such a number is lost.
@@ -34,8 +35,8 @@ pub trait Transport: Debug + Send + Sync + 'static {
     /// sent until then.
     fn send(&self, reports: BTreeMap<BrokerId, LoadReport>) -> Pending<()>;
 
-    /// Reads the reports of all brokers. Those with a `known` stamp need not be decoded. `None` if
-    /// the server is unavailable. May block, up to a timeout.
+    /// Reads the reports of all brokers, or returns `None` if the server is unavailable. A report
+    /// whose stamp is in `known` need not be decoded. This call may block, up to a timeout.
     ///
     /// List the known brokers too: one that is left out is forgotten.
     fn fetch(&self, known: &BTreeMap<BrokerId, u64>) -> Option<Vec<Fetched>>;
@@ -62,7 +63,8 @@ struct Sender<T> {
 struct Known {
     stamp: u64,
     arrived_at: Tick,
-    /// `None` if only [`LoadStore::collect_uncached`] has read the reports of this broker.
+    /// The cached load, or `None` if only [`LoadStore::collect_uncached`] has read the reports of
+    /// this broker.
     load: Option<BrokerLoad>,
     profile: Arc<Profile>,
 }

@@ -1,4 +1,5 @@
-//! Adds what members serve to the constraints of a round, so that every strategy obeys it.
+//! Restricts each namespace to the members that serve it, as a constraint that every strategy
+//! obeys.
 
 use crate::ids::{BrokerId, Namespace};
 use crate::log::Members;

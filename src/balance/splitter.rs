@@ -18,14 +18,14 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct SplitOrder {
     /// The bundle, its cuts, and the reason.
     pub split: Split,
-    /// The version of its row when the split was planned.
+    /// The version of the bundle's row when the split was planned.
     pub expected: Position,
 }
 
 /// How a split ended.
 #[derive(Clone, Debug, PartialEq)]
 pub struct SplitReport {
-    /// The split.
+    /// The split that was requested.
     pub order: SplitOrder,
     /// The answer: [`Answer::Done`] if the bundle was split.
     pub answer: Answer,
@@ -99,14 +99,16 @@ impl Splitter {
         })
     }
 
-    /// Beside a strategy in reference mode, it ignores the usage of resources, as Apache Pulsar does.
+    /// Adapts the splitter to the balancing strategy. If that is in reference mode, the splitter
+    /// ignores the usage of resources, as Apache Pulsar does.
     pub(crate) fn beside(mut self, shedder: &dyn Shedder) -> Self {
         self.strategy.considers_usage = !shedder.is_reference();
         self.fresh.considers_usage = !shedder.is_reference();
         self
     }
 
-    /// Turns it on or off, or pauses it. The strategy runs only while it is on.
+    /// Turns the splitter on or off, or pauses it. Splits are planned and started only while it is
+    /// on.
     pub fn switch(&mut self, switch: Switch) {
         self.switch = switch;
         if switch == Switch::Off {
@@ -171,7 +173,8 @@ impl Splitter {
         due
     }
 
-    /// Records how a split ended.
+    /// Records how the split of a bundle ended, and returns its report. Returns `None` if the
+    /// splitter requested no such split.
     pub fn on_answer(&mut self, bundle: &BundleId, answer: Answer) -> Option<SplitReport> {
         let order = self.in_flight.remove(bundle)?;
         if matches!(answer, Answer::Refused(_)) {

@@ -8,11 +8,11 @@ use crate::table::Table;
 /// A planned move, ready to be requested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transfer {
-    /// The bundle.
+    /// The bundle to move.
     pub bundle: BundleId,
-    /// The version of its row when the move was planned.
+    /// The version of the bundle's row when the move was planned.
     pub expected: Position,
-    /// Its owner at that time.
+    /// The bundle's owner when the move was planned.
     pub from: BrokerId,
     /// The destination. `None`: the bundle only leaves its owner, and is placed when a client looks
     /// it up.
@@ -22,7 +22,7 @@ pub struct Transfer {
 /// How a planned move ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MoveReport {
-    /// The move.
+    /// The move that was requested.
     pub transfer: Transfer,
     /// The answer: [`Answer::Done`] if the bundle moved.
     pub answer: Answer,

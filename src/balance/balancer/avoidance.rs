@@ -13,15 +13,17 @@ use crate::state::Scope;
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is failing, and what the balancer has tried about it.
+/// The failing brokers and bundles, with the balancer's probes and backoffs for them.
 #[derive(Debug, Default)]
 pub(super) struct Avoidance {
     pub(super) failures: Failures,
-    /// Stands in for the protocol's windows if a program drives the balancer with only a table.
+    /// The [`Windows`] that are derived from the table if a program drives the balancer without a
+    /// protocol.
     standalone: Option<Windows>,
-    /// The brokers whose window for all namespaces was still waiting in the last round.
+    /// The brokers that were still in their backoff for all namespaces in the last round.
     was_waiting: BTreeSet<BrokerId>,
-    /// The windows that have had their probe since the last round.
+    /// The failing brokers that were sent a probe (one trial move) since the last round, each with
+    /// the scope of that probe.
     probed: BTreeSet<(BrokerId, Scope)>,
     refused: BTreeMap<BundleId, Refused>,
 }
@@ -34,7 +36,8 @@ struct Refused {
 }
 
 impl Avoidance {
-    /// Times the failures in the table, for a caller that has no protocol.
+    /// Derives the backoff of each broker from the failures in the table, for a caller that has no
+    /// protocol.
     pub(super) fn follow_table(&mut self, now: Tick, table: &Table) {
         let retry_interval = self.failures.retry_interval;
         let windows = self
@@ -58,7 +61,7 @@ impl Avoidance {
         self.probed.clear();
     }
 
-    /// The brokers that get no bundle of a namespace in this round.
+    /// Returns, for each namespace, the brokers that must get none of its bundles in this round.
     pub(super) fn barred(&self, table: &Table) -> BTreeMap<Namespace, BTreeSet<BrokerId>> {
         let mut barred: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for broker in self.failures.windows.keys() {
@@ -93,8 +96,9 @@ impl Avoidance {
         barred
     }
 
-    /// Whether the destination's window for the namespace admits a move that starts now. After its
-    /// wait, a window admits one probe in each round.
+    /// Returns whether a move may start, given its destination's failures in the bundle's
+    /// namespace. After its backoff, a failing destination gets one probe in each round, which this
+    /// call uses up.
     pub(super) fn admit(&mut self, transfer: &Transfer) -> bool {
         let Some(to) = &transfer.to else {
             return true;
@@ -111,7 +115,8 @@ impl Avoidance {
         }
     }
 
-    /// Makes the window of a namespace wait for the outcome of a move that is in flight.
+    /// Blocks further moves of the bundle's namespace to `to` while this move is in flight, if `to`
+    /// has been failing in that namespace.
     pub(super) fn await_probe(&mut self, bundle: &BundleId, to: &BrokerId) {
         if let Some(states) = self.failures.windows.get_mut(to)
             && let Some(state) = states.get_mut(&Scope::of(bundle.namespace()))
@@ -120,8 +125,9 @@ impl Avoidance {
         }
     }
 
-    /// The bundles that stay in this round because their offers were refused repeatedly. Such a
-    /// bundle closes no window, and a strategy would choose it in every round.
+    /// Returns the bundles that must stay in this round because their offers were refused
+    /// repeatedly. Such refusals put no broker into a backoff, so a strategy would choose the
+    /// bundle in every round.
     pub(super) fn refused_bundles(&mut self, now: Tick, table: &Table) -> Vec<BundleId> {
         let known = std::mem::take(&mut self.refused);
         for (bundle, record) in &table.attempts().bundles {

@@ -12,7 +12,8 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(in crate::balance) struct CoolDown {
     pub(super) duration: Duration,
-    /// A cool-down that the user or the strategy has chosen has no exceptions.
+    /// Whether neither the user nor the strategy has chosen the duration. Only the default
+    /// cool-down makes exceptions for new brokers.
     is_default: bool,
     moved: BTreeMap<BundleId, Departure>,
 }
@@ -47,7 +48,8 @@ impl CoolDown {
         Some(&self.moved.get(bundle)?.from)
     }
 
-    /// Adds to each report how long before it a bundle last left that broker.
+    /// Sets `since_unload` in each report: the time from the last move away from that broker until
+    /// the report.
     pub(super) fn add_unload_times(&self, now: Tick, speedup: u32, load: &mut ClusterLoad) {
         let mut last_gave: BTreeMap<&BrokerId, Tick> = BTreeMap::new();
         for moved in self.moved.values() {
@@ -61,7 +63,8 @@ impl CoolDown {
         }
     }
 
-    /// Returns the exceptions to the cool-down. The `kept` bundles stay for another reason.
+    /// Returns the bundles that may move to newer brokers despite their cool-down. The `kept`
+    /// bundles are left out, because they must stay for another reason.
     pub(super) fn newcomers(
         &self,
         history: &MemberHistory,

@@ -52,8 +52,8 @@ impl Balancer {
         load
     }
 
-    /// Takes over the slots of an earlier leader's failed moves. Otherwise each election during an
-    /// outage of the storage would cost as many bundles again.
+    /// Counts an earlier leader's failed moves against the limits on concurrent moves. Otherwise,
+    /// during a storage outage, each new leader would leave another batch of bundles unserved.
     fn adopt_unserved_moves(&mut self, table: &Table) {
         for bundle in table.attempts().bundles.keys() {
             if let Some(source) = self.cool_down.source_of(bundle) {
@@ -89,7 +89,8 @@ impl Balancer {
             .retain(|bundle, _| table.get(bundle).is_some());
     }
 
-    /// Lists each bundle with the broker that will have it. Those that are changing must stay.
+    /// Lists each bundle in the report of the broker that will have it, and marks the bundles that
+    /// are already changing, so that the plan does not move them.
     fn project(&mut self, now: Tick, table: &Table, load: &mut ClusterLoad) {
         // Slow moves can outlast a round. The rest of their plan stays queued, unless the brokers
         // that it was made for have changed.

@@ -52,7 +52,8 @@ pub struct Balancer {
     pub(super) rollout: Rollout,
     hourly_budget: HourlyBudget,
     projection: Projection,
-    /// The profiles as reported. The context holds their projection.
+    /// The profiles as the brokers reported them. `context` has a copy that is corrected for the
+    /// moves in flight.
     profiles: Profiles,
     context: Context,
 }
@@ -80,9 +81,10 @@ impl Balancer {
         }
     }
 
-    /// Chooses destinations for strategies that leave them open, under the constraints and before
-    /// any bundle is unloaded. The placement sees every load and every plan. Default: none; then
-    /// such bundles only leave their owner, and are placed when a client looks them up.
+    /// Sets the placement that chooses destinations for strategies that leave them open. It chooses
+    /// under the constraints, before any bundle is unloaded, and sees every load and every plan.
+    /// Default: none; then such bundles only leave their owner, and are placed when a client looks
+    /// them up.
     #[must_use]
     #[doc(alias = "with_placement")]
     pub fn placing(mut self, placement: Box<dyn Placement>) -> Self {
@@ -118,8 +120,9 @@ impl Balancer {
         &self.context
     }
 
-    /// Records the moves in flight and the avoided brokers. Drops the planned moves to those,
-    /// except a probe and those of reference mode. The `retried` bundles count for no broker.
+    /// Records the moves in flight and the avoided brokers. Drops the planned moves to avoided
+    /// brokers, unless a move is a probe or the strategy is in reference mode. The load of the
+    /// `retried` bundles counts for no broker.
     #[doc(hidden)]
     pub fn track(
         &mut self,
@@ -136,7 +139,8 @@ impl Balancer {
         self.follow_table(self.now, table);
     }
 
-    /// Like [`track`](Self::track), with the windows of a protocol.
+    /// Records the moves in flight and the given failures. Drops planned moves as
+    /// [`track`](Self::track) does.
     pub(super) fn track_failures(&mut self, table: &Table, failures: Failures) {
         if !self.shedder().is_reference() {
             self.queue.drop_avoided(&failures.avoided);
@@ -146,7 +150,7 @@ impl Balancer {
         self.read_moves(table);
     }
 
-    /// Derives the windows from the table, for a caller that has no protocol.
+    /// Derives the backoff of failing brokers from the table, for a caller that has no protocol.
     pub(super) fn follow_table(&mut self, now: Tick, table: &Table) {
         self.avoidance.follow_table(now, table);
     }
@@ -170,18 +174,20 @@ impl Balancer {
         self.rollout.paused_until(now, history, shedder, settled)
     }
 
-    /// Whether it waits for moves whose end shows only in the table.
+    /// Returns whether the balancer must poll the table, because it waits for moves whose end no
+    /// answer will report.
     pub(super) fn waits_for_table(&self) -> bool {
         !self.queue.transfers.is_empty() && !self.moves.in_table.is_empty()
             || self.moves.stranded().next().is_some()
     }
 
-    /// Describes the unserved bundles that keep further moves from starting, if they do.
+    /// Describes the unserved bundles that keep further moves from starting. Returns `None` if they
+    /// exhaust no limit.
     pub(super) fn blockage(&self) -> Option<String> {
         self.moves.blockage(&self.config)
     }
 
-    /// Records the time, at which the moves that are [due](Self::due) next begin.
+    /// Advances the balancer's clock, which gives the next [due](Self::due) moves their start time.
     pub(super) fn advance(&mut self, now: Tick) {
         self.now = self.now.max(now);
     }
@@ -207,12 +213,13 @@ impl Balancer {
         plan
     }
 
-    /// Ages what is measured in rounds. A dry run does not count.
+    /// Counts one more round for the bundles that are being assigned. A dry run must not call this.
     pub(super) fn count_round(&mut self, table: &Table) {
         self.moves.count_round(table);
     }
 
-    /// The last step: queues the planned moves of bundles that are still where the plan saw them.
+    /// Queues the planned moves of the bundles that are still where the plan saw them. This is the
+    /// last step of a round.
     #[doc(hidden)]
     pub fn begin(&mut self, table: &Table, plan: &Plan) {
         let mut budget = self.context.budget.clone();
@@ -248,7 +255,8 @@ impl Balancer {
         due
     }
 
-    /// Returns a function that admits moves from outside the plan while slots are free.
+    /// Returns a function that admits moves from outside the plan, within the limits on concurrent
+    /// moves.
     pub(super) fn admission(&mut self) -> impl FnMut(&Transfer) -> bool {
         let mut slots = None;
         move |transfer| {
@@ -261,8 +269,9 @@ impl Balancer {
         }
     }
 
-    /// A broker that is presumed hung may be no slower than the others, and then a plan without it
-    /// is wrong. So only one move runs until some prepare has succeeded.
+    /// Allows only one move at a time while a broker is presumed hung and no `prepare` has
+    /// succeeded yet. That broker may be no slower than the others, and then a plan without it
+    /// would be wrong.
     fn limit_to_trial(&mut self) {
         let mut avoided = self.context.avoided.values();
         if avoided.any(|broker| broker.stall == Some(Stall::Unmeasured))
@@ -319,13 +328,15 @@ impl Balancer {
         self.cool_down.duration
     }
 
-    /// Forgets an answered request. Returns it, unless it was a withdrawal.
+    /// Forgets the request for a bundle once it is answered, and returns its transfer. Returns
+    /// `None` if there was no request, or if it withdrew an offer.
     #[doc(hidden)]
     pub fn end(&mut self, bundle: &BundleId) -> Option<Transfer> {
         self.moves.end(bundle).map(|request| request.transfer)
     }
 
-    /// Records how a move ended.
+    /// Records how the move of a bundle ended, and returns its report. Returns `None` if the
+    /// balancer requested no such move, or only withdrew an offer.
     pub fn on_answer(
         &mut self,
         now: Tick,

@@ -39,7 +39,7 @@ pub(super) struct Requested {
     pub(super) at: Tick,
 }
 
-/// An offer to a broker that answers none. The oldest sorts first.
+/// An offer to a broker that has stopped answering offers. The oldest offer sorts first.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct StalledOffer<'a> {
     version: Position,
@@ -54,7 +54,7 @@ impl Moves {
         self.interruptions.read_table(table);
     }
 
-    /// Makes a move keep its slot until the bundle is served.
+    /// Counts a move against the limits on concurrent moves until its bundle is served.
     pub(super) fn follow(&mut self, transfer: &Transfer) {
         let source = transfer.from.clone();
         self.interruptions
@@ -68,7 +68,8 @@ impl Moves {
             .filter(|(bundle, _)| !self.requested.contains_key(*bundle))
     }
 
-    /// Describes the stranded bundles, if they alone use up a limit.
+    /// Describes the [stranded](Self::stranded) bundles if they alone exhaust a limit on concurrent
+    /// moves.
     pub(super) fn blockage(&self, limits: &Config) -> Option<String> {
         let (first, _) = self.stranded().next()?;
         let mut slots = Slots::default();
@@ -127,7 +128,8 @@ impl Moves {
         started
     }
 
-    /// Forgets an answered request. Returns it, unless it was a withdrawal.
+    /// Removes and returns the request for a bundle once it is answered. Returns `None` if there
+    /// was no request, or if it withdrew an offer.
     pub(super) fn end(&mut self, bundle: &BundleId) -> Option<Requested> {
         if self.withdrawing.remove(bundle) {
             return None;
@@ -153,7 +155,8 @@ impl Moves {
             && asked.all(|bundle| self.in_table.contains_key(bundle))
     }
 
-    /// Whether a move of the table takes slots, whoever has started it.
+    /// Returns whether the table shows a move of this bundle that counts against the limits,
+    /// whoever has started it.
     fn is_counted(&self, bundle: &BundleId) -> bool {
         self.in_table.get(bundle).is_some_and(|moving| {
             // A broker that keeps failing to open a bundle retries it without changing the table.
@@ -185,8 +188,8 @@ impl Moves {
         slots
     }
 
-    /// Withdraws one stalled offer for each queued move that only such offers block, the
-    /// newest first. Their destinations may only be slow, so each keeps its oldest offer unless
+    /// Returns requests that withdraw stalled offers, newest first: one for each queued move that
+    /// only such offers block. A destination may only be slow, so it keeps its oldest offer unless
     /// nothing else can move.
     pub(super) fn withdraw_stalled(
         &mut self,

@@ -117,7 +117,7 @@ impl Balancer {
         }
     }
 
-    /// Plans on this thread.
+    /// Plans and records a round on the calling thread, without copying the strategy.
     pub(in crate::balance) fn plan(
         &mut self,
         corrected: &ClusterLoad,
@@ -180,7 +180,8 @@ fn plan_without(
     Proposal { plan, findings }
 }
 
-/// The constraints under which these brokers neither shed nor receive.
+/// Returns the constraints with `brokers` marked as drained, so that they neither shed nor receive
+/// bundles.
 fn excluding<'a>(
     constraints: &'a Constraints,
     brokers: &BTreeSet<BrokerId>,

@@ -7,7 +7,7 @@ use crate::planner::{Avoided, Budget, Constraints, Plan};
 use crate::table::Table;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The rest of the last plan.
+/// The planned moves that have not been requested yet.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) transfers: Routes,
@@ -42,7 +42,8 @@ impl Queue {
         self.transfers = first.into_iter().chain(rest).collect();
     }
 
-    /// Drops the moves to avoided brokers, except one probe where that is due.
+    /// Drops the moves to avoided brokers, but keeps one move to each broker that is due for a
+    /// probe.
     pub(super) fn drop_avoided(&mut self, avoided: &BTreeMap<BrokerId, Avoided>) {
         if avoided.is_empty() {
             return;

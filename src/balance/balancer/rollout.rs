@@ -17,7 +17,8 @@ const PAUSES_MAX: u32 = 30;
 /// The pause after a departure, and the limits on brokers that have just joined.
 #[derive(Debug, Default)]
 pub(in crate::balance) struct Rollout {
-    /// As in [`Schedule`](crate::balance::Schedule).
+    /// How long balancing pauses after a broker has left. It is set by the
+    /// [`Schedule`](crate::balance::Schedule).
     pub(in crate::balance) pause: Duration,
     /// When the current pause began.
     pub(in crate::balance) paused_since: Option<Tick>,
@@ -59,8 +60,9 @@ impl Rollout {
         (now.since(paused_since) < pause.saturating_mul(PAUSES_MAX)).then_some(pause_end)
     }
 
-    /// Limits the moves to each broker to the room in its window. A broker whose window is full is
-    /// left out of the round, unless it has its share and so may have to shed.
+    /// Limits the moves to each new or crashing broker to the room in its [`Window`]. A broker
+    /// whose window is full is left out of the round, unless it has an average number of bundles or
+    /// more, and so may have to shed.
     pub(super) fn limit_destinations(
         &mut self,
         now: Tick,
@@ -91,7 +93,8 @@ impl Rollout {
         }
     }
 
-    /// The windows of the new brokers, if they may be the surge of a deploy.
+    /// Returns a [`Window`] that limits each new broker, if the new brokers may be those that a
+    /// deploy starts before it stops old ones.
     fn surge_windows(
         &self,
         now: Tick,

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// Moves in the order in which they start.
 #[derive(Debug, Default)]
 pub(super) struct Routes {
-    /// By the index of their first move. None is empty.
+    /// The routes, keyed by the index of their first move. No route is empty.
     routes: BTreeMap<usize, Route>,
     len: usize,
 }
@@ -54,7 +54,8 @@ impl Routes {
         moves.into_iter().map(|(_, transfer)| transfer)
     }
 
-    /// Removes the first move whose route is open.
+    /// Removes and returns the first move that `is_open` accepts. Only the first move of each route
+    /// is tested.
     pub(super) fn pop(&mut self, is_open: impl Fn(&Transfer) -> bool) -> Option<Transfer> {
         let mut heads = self.routes.values().filter_map(Route::front);
         let &(index, _) = heads.find(|(_, transfer)| is_open(transfer))?;

@@ -12,7 +12,8 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    /// Returns an end of the move that has no free slot.
+    /// Returns the destination or the source of a move, if that broker has reached its limit on
+    /// concurrent moves.
     pub(super) fn busy_end<'a>(
         &self,
         transfer: &'a Transfer,
@@ -40,7 +41,7 @@ impl Slots {
         !self.is_full(limits) && self.busy_end(transfer, limits).is_none()
     }
 
-    /// Takes the slots for a move, if they are free.
+    /// Counts a move if the limits have room for it, and returns whether they had.
     pub(super) fn admit(&mut self, transfer: &Transfer, limits: &Config) -> bool {
         let is_free = self.is_free(transfer, limits);
         if is_free {

@@ -15,8 +15,9 @@ use crate::protocol::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The messages per second and partition at which a job's traffic counts half. The rates of a
-/// quieter job are mostly chance, so its partitions count as nearly equal.
+/// The average message rate of a job's partitions, per second, at which their differences in
+/// traffic get half their weight. The rates of a quieter job are mostly noise, so its partitions
+/// count as nearly equal.
 const QUIET_RATE: f64 = 0.1;
 
 /// What a balancer moves.
@@ -32,11 +33,12 @@ pub(super) enum BalancedBundles {
 #[derive(Debug)]
 pub(super) struct PartitionTraffic {
     averages: BTreeMap<BundleId, (Unit, AverageTraffic)>,
-    /// How many times faster than real time the averages forget.
+    /// How many times faster than real time the moving averages decay.
     speedup: u32,
 }
 
-/// What the message rate of an average counts. While workers change their meter, a job has both.
+/// The unit of a partition's average rate. A job has both units while its workers switch to another
+/// meter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {
     Messages,
@@ -49,7 +51,8 @@ enum Unit {
 pub(super) struct CoolDowns {
     duration: Duration,
     workers: Vec<BrokerId>,
-    /// The owners in the last round, of the partitions that were weighed by traffic.
+    /// The owner that each partition had in the last round, for the jobs that are weighed by
+    /// traffic.
     owners: BTreeMap<BundleId, BrokerId>,
     moved_at: BTreeMap<BundleId, Tick>,
 }
@@ -112,7 +115,8 @@ impl BalancedBundles {
         plan
     }
 
-    /// The coordinator of the bundles in this scope.
+    /// Returns the session that coordinates the bundles in this scope, or `None` for the leader's
+    /// scope.
     fn coordinator(&self, protocol: &Protocol) -> Option<SessionToken> {
         match self {
             Self::Cluster => None,

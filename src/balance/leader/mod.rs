@@ -40,7 +40,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// How often the leader polls for changes that no response reports.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What a round reads of the cluster.
+/// The source from which a balancing round reads the protocol and the load reports.
 pub trait RoundInput {
     /// Calls `read` with the protocol. An implementation may lock the protocol for that time:
     /// `read` is short and never makes a plan.
@@ -49,13 +49,14 @@ pub trait RoundInput {
     /// Returns the newest load report of each broker.
     fn reports(&self) -> Vec<Reported>;
 
-    /// Returns the profiles that came with these reports. Default: there are none.
+    /// Returns the profiles (metrics and labels) that came with the [reports](Self::reports).
+    /// Default: returns none.
     fn profiles(&self) -> Profiles {
         Profiles::new()
     }
 
-    /// Passes the moves of earlier leaders to [`LeaderBalancer::note_moved`]. Default: there are
-    /// none.
+    /// Passes the moves of earlier leaders to [`LeaderBalancer::note_moved`]. Default: does
+    /// nothing.
     fn note_moved(&self, balancer: &mut LeaderBalancer) {
         let _ = balancer;
     }
@@ -91,7 +92,7 @@ pub struct LeaderBalancer {
     scope: jobs::BalancedBundles,
     schedule: Schedule,
     tracked: Option<MemberPoll>,
-    /// When it last saw the eligible brokers change.
+    /// When the loop last saw a change in the brokers that can take bundles.
     changed_at: Tick,
     switch: Switch,
     /// The epoch in which this broker leads.
@@ -137,7 +138,8 @@ impl LeaderBalancer {
         }
     }
 
-    /// Also splits bundles that stay too big, on the same schedule. Default: splits nothing.
+    /// Makes the leader split bundles that stay too big, in its balancing rounds. Default: splits
+    /// nothing.
     ///
     /// The leader limits the splits of a round over all brokers. But it does not know individual
     /// topics, so it cuts in the middle or at configured positions; owners that [split their own
@@ -148,15 +150,15 @@ impl LeaderBalancer {
         self
     }
 
-    /// Also merges neighbours that have long been small, on the same schedule. Default: merges
-    /// nothing.
+    /// Makes the leader merge adjacent bundles that have long been small, in its balancing rounds.
+    /// Default: merges nothing.
     #[must_use]
     pub fn merging(mut self, config: MergeConfig) -> Self {
         self.merger = Some(Merger::new(config));
         self
     }
 
-    /// Divides all its times by a factor, which must not be 0.
+    /// Divides the loop's intervals, pauses and cool-down by `factor`, which must not be 0.
     pub(crate) fn speed_up(&mut self, factor: u32) {
         self.schedule.interval /= factor;
         self.schedule.report_ttl /= factor;
@@ -179,7 +181,8 @@ impl LeaderBalancer {
     }
 
     /// Records who leads, which moves are in flight, and which brokers can take bundles. Returns
-    /// whether that outdates a plan by count.
+    /// `true` if the strategy balances by count and those brokers have changed, so that its plan is
+    /// outdated.
     pub(crate) fn track(&mut self, now: Tick, protocol: &Protocol) -> bool {
         self.track_cluster(now, &self.cluster_view(now, protocol))
     }
@@ -188,7 +191,8 @@ impl LeaderBalancer {
         ClusterView::of(now, protocol, self.scope.term(now, protocol))
     }
 
-    /// Like [`track`](Self::track), for any cluster.
+    /// Does the work of [`track`](Self::track) on a [`ClusterView`], which need not come from a
+    /// protocol.
     pub(crate) fn track_cluster(&mut self, now: Tick, cluster: &ClusterView<'_>) -> bool {
         self.lead(now, cluster.term);
         if self.epoch.is_none() {
@@ -228,7 +232,8 @@ impl LeaderBalancer {
         }
     }
 
-    /// Plans like the next round, without changing anything.
+    /// Returns the plan that a round would make now, without starting any move or changing the
+    /// strategy's state.
     #[must_use]
     pub fn dry_run(&mut self, now: Tick, input: &impl RoundInput) -> Plan {
         self.prepare_dry_run(now, input)()
@@ -245,8 +250,9 @@ impl LeaderBalancer {
         self.balancer.findings()
     }
 
-    /// Records who leads: the epoch if this broker is the acting leader. A new leader plans at
-    /// once, and keeps nothing from its earlier terms.
+    /// Records whether this broker leads. Pass its epoch if it is the acting leader, and `None`
+    /// otherwise. A new leader plans at once, and keeps no plan or strategy state from its earlier
+    /// terms.
     pub fn lead(&mut self, now: Tick, epoch: Option<Epoch>) {
         self.balancer.advance(now);
         if self.epoch != epoch {
@@ -265,7 +271,7 @@ impl LeaderBalancer {
         }
     }
 
-    /// Returns when the leader balances, and which reports count.
+    /// Returns the schedule, which says how often the leader balances and how old a report may be.
     #[must_use]
     pub const fn schedule(&self) -> &Schedule {
         &self.schedule
@@ -302,14 +308,15 @@ impl LeaderBalancer {
         }
     }
 
-    /// Returns whether it balances.
+    /// Returns whether balancing is on, off or paused, as set by [`switch`](Self::switch).
     #[must_use]
     pub const fn switched(&self) -> Switch {
         self.switch
     }
 
-    /// Returns when to call [`run`](Self::run) next: when a round is due, or earlier if it watches
-    /// the members or waits for moves in flight.
+    /// Returns when to call [`run`](Self::run) next: when a round is due, or earlier if the loop
+    /// must poll the members or the moves in flight. Returns `None` unless this broker leads and
+    /// the switch is on.
     #[must_use]
     pub fn next_wake(&self) -> Option<Tick> {
         let watches = self.shedder().ignores_load() || self.balancer.waits_for_table();
@@ -328,14 +335,15 @@ impl LeaderBalancer {
         self.switch == Switch::On && self.epoch.is_some()
     }
 
-    /// The second step: plans a round under the constraints of this broker. Takes some time for
-    /// large clusters, and needs no table.
+    /// Plans a round under the given constraints, from the view that [`look`](Self::look) has
+    /// returned. This takes some time for large clusters, and needs no table.
     #[must_use]
     pub fn plan(&mut self, view: &LoadView, constraints: &Constraints) -> Plan {
         self.balancer.plan(&view.load, constraints)
     }
 
-    /// Plans like the next round, without changing anything. Leaves open destinations open.
+    /// Returns the plan for a view, without changing the strategy's state. Destinations that the
+    /// strategy leaves to placement are not chosen.
     #[doc(hidden)]
     #[must_use]
     #[doc(alias = "preview")]
@@ -343,7 +351,8 @@ impl LeaderBalancer {
         self.balancer.planner().plan(&view.load, constraints).plan
     }
 
-    /// The last step: queues the plan of a round that began at `now`.
+    /// Queues the moves that [`plan`](Self::plan) has returned for a round that began at `now`, and
+    /// schedules the next round. Does nothing unless this broker leads.
     pub fn begin(&mut self, now: Tick, table: &Table, view: LoadView, plan: Plan) {
         let Some(epoch) = self.epoch else { return };
         let earlier = self.earlier_rounds.take();
@@ -383,8 +392,9 @@ impl LeaderBalancer {
         due
     }
 
-    /// Returns the commands to submit now so that small bundles are [merged](Self::merging). It
-    /// needs no answers. Call it after [`due`](Self::due): its moves get the slots that are left.
+    /// Returns the commands to submit now so that small bundles are [merged](Self::merging). The
+    /// balancer does not need their answers. Call this after [`due`](Self::due), so that the moves
+    /// for merges use only what is left of the limits on concurrent moves.
     pub fn due_merges(&mut self) -> Vec<MergeStep> {
         let is_active = self.is_active();
         let merger = self.merger.as_mut().filter(|_| is_active);
@@ -402,7 +412,8 @@ impl LeaderBalancer {
         }
     }
 
-    /// Describes the unserved bundles that keep further moves from starting, if they do.
+    /// Describes the unserved bundles that keep further moves from starting. Returns `None` if they
+    /// exhaust no limit, or if this broker is not balancing.
     pub(crate) fn blockage(&self) -> Option<String> {
         self.balancer.blockage().filter(|_| self.is_active())
     }

@@ -42,12 +42,12 @@ impl LeaderBalancer {
         self.balancer.is_idle()
     }
 
-    /// Removes the reports of the moves that have ended.
+    /// Removes and returns the reports of the moves that have ended.
     pub(crate) fn take_reports(&mut self) -> Vec<MoveReport> {
         self.reports.take_all()
     }
 
-    /// Removes the reports of the splits that have ended.
+    /// Removes and returns the reports of the splits that have ended.
     pub(crate) fn take_split_reports(&mut self) -> Vec<SplitReport> {
         self.split_reports.take_all()
     }

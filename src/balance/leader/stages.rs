@@ -12,7 +12,7 @@ use crate::planner::{Constraints, Plan};
 use crate::protocol::Protocol;
 use crate::protocol::signals::is_balancing_off;
 
-/// A round that has all its input, and needs nothing of the balancer to be planned.
+/// A round with a copy of all its input, so that it can be planned without access to the balancer.
 #[derive(Debug)]
 pub(crate) struct PreparedRound {
     began: Tick,
@@ -78,7 +78,8 @@ impl LeaderBalancer {
         })
     }
 
-    /// Returns a function that plans like the next round, and needs nothing of the balancer.
+    /// Returns a function that computes the plan that a round would make now, without access to the
+    /// balancer.
     pub(crate) fn prepare_dry_run(
         &mut self,
         now: Tick,
@@ -127,8 +128,8 @@ impl LeaderBalancer {
         self.next = self.next.max(now.after(self.schedule.interval));
     }
 
-    /// Drops the planned moves and sets the next round, if operators have switched balancing off or
-    /// brokers are leaving.
+    /// Postpones the next round and drops the planned moves, if operators have switched balancing
+    /// off or brokers are leaving. Returns whether the round was postponed.
     fn postpone(&mut self, now: Tick, cluster: &ClusterView<'_>) -> bool {
         let is_off = is_balancing_off(cluster.table);
         let until = is_off.then(|| now.after(self.schedule.interval));

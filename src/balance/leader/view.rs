@@ -106,8 +106,9 @@ impl LeaderBalancer {
         self.balancer.context()
     }
 
-    /// The first step of [`run`](Self::run): selects fresh reports of brokers that may own bundles.
-    /// Other brokers are excluded, so that no bundle moves to a missing broker.
+    /// Selects the fresh reports of the brokers that `is_candidate` accepts, and corrects them for
+    /// the moves in flight. Other brokers are excluded, so that no bundle moves to a missing
+    /// broker. This is the first step of [`run`](Self::run).
     #[doc(alias = "load_view")]
     pub fn look(
         &mut self,
