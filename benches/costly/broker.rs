@@ -38,7 +38,8 @@ impl Storage {
         }
     }
 
-    /// Accepts a quarter of an even share of the requests.
+    /// Queues a request for slow storage, and returns whether the queue had room. Such storage
+    /// handles a quarter of a broker's even share of the requests.
     fn enqueue(&self) -> bool {
         let now = Instant::now();
         let mut free_at = self.free_at.lock();
@@ -51,7 +52,8 @@ impl Storage {
     }
 }
 
-/// A request without a cost is a long poll, for which nothing ever arrives.
+/// Handles a request, whose body is its cost in CPU seconds. A request without a cost is a long
+/// poll, which is never answered.
 async fn handle(
     State(storage): State<Arc<Storage>>,
     Path((tenant, _key)): Path<(usize, usize)>,
@@ -77,7 +79,8 @@ fn topic(head: &Parts) -> Result<Option<Topic>, BoxError> {
     Ok(Some(Topic::in_namespace(&namespace(tenant)?, key)?))
 }
 
-/// The splitter is the leader's, which acts sooner than an owner's.
+/// Builds the balancer of a strategy. In scenes with a fault, the leader also splits bundles,
+/// because its splitter acts sooner than an owner's.
 fn balancer(strategy: &str, scene: Scene) -> Result<LeaderBalancer, BoxError> {
     let balancer: LeaderBalancer = if strategy == "payback" {
         Strategy::Payback.into()

@@ -12,7 +12,7 @@ use tokio::time::{interval, sleep, timeout};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The topics of a tenant. A bundle with only one could not be split.
+/// The number of topics of each tenant. A bundle with only one could not be split.
 const KEYS: usize = 16;
 
 /// The retries or long polls for each request.

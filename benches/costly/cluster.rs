@@ -40,7 +40,7 @@ pub(crate) struct Figures {
 struct State {
     address: String,
     cpu_seconds: f64,
-    /// Its bundles, with their fencing tokens.
+    /// The broker's bundles, each with its fencing token.
     bundles: Vec<(String, String)>,
 }
 

@@ -3,13 +3,13 @@
 pub(crate) const BROKERS: usize = 4;
 pub(crate) const TENANTS: usize = 24;
 
-/// The tenants with a lower number are the costly, failing or polling ones.
+/// The number of costly, failing or polling tenants. They have the lowest tenant numbers.
 pub(crate) const UNUSUAL_TENANTS: usize = TENANTS / 4;
 
 /// The requests per second of all tenants.
 pub(crate) const RATE: f64 = 120.0;
 
-/// The capacity that each broker states.
+/// The CPU capacity that each broker reports, in cores.
 pub(crate) const CORES: f64 = 0.15;
 
 /// The share of the cluster's capacity that the handlers use.
@@ -33,7 +33,7 @@ pub(crate) struct Tenant {
     pub(crate) first_broker: usize,
     /// Requests per second.
     pub(crate) rate: f64,
-    /// The CPU seconds of each.
+    /// The CPU time of one request, in seconds.
     pub(crate) cost: f64,
 }
 

@@ -29,7 +29,8 @@ heap BUNDLES NAMESPACES [EVENT...]
 Places the bundles on three brokers that balance by load, runs the events, and prints the memory of the
 process. The events are these, except `add-brokers`:";
 
-/// By then the log is compacted, and recent choices of placement have expired.
+/// How long the brokers idle before the heap is measured. By then the log is compacted, and recent
+/// choices of placement have expired.
 const REST: Duration = Duration::from_secs(40);
 
 fn main() -> ExitCode {

@@ -155,7 +155,7 @@ fn index_of(bundle: &BundleId, count: usize) -> usize {
     (f64::from(bundle.range().lower()) / f64::from(u32::MAX) * count as f64).round() as usize
 }
 
-/// The steps of the tower layer's shutdown, after its delay.
+/// Drains and closes the broker, as the tower layer does after its shutdown delay.
 async fn stop(channel: &Channel<usize>) -> Result<(), HookError> {
     let began = BootClock.now();
     let deadline = began.after(STOP_TIMEOUT);

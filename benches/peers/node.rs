@@ -15,7 +15,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 const REPORT_INTERVAL: Duration = Duration::from_millis(20);
 
-/// In place of a time: the log already shows this broker as the owner, and `acquire` comes next.
+/// A marker that is stored instead of an acquisition time if the log already shows this broker as
+/// the owner, and `acquire` comes next.
 const RECLAIMED: u64 = u64::MAX;
 
 #[derive(Clone)]
@@ -26,7 +27,8 @@ struct Acquisitions {
 }
 
 impl Acquisitions {
-    /// The bundles divide the keys evenly, so the lower bound gives the index.
+    /// Returns the index of a bundle in key order. The bundles divide the keys evenly, so it
+    /// follows from the lower bound.
     fn index(&self, bundle: &BundleId) -> usize {
         ((u64::from(bundle.range().lower()) * self.times.len() as u64 + (1 << 31)) >> 32) as usize
     }

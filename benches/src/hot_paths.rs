@@ -22,17 +22,17 @@ use std::hint::black_box;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A path, and how to prepare it.
+/// A frequently executed code path, with the function that prepares its input.
 #[derive(Debug)]
 pub struct HotPath {
-    /// Its name.
+    /// The path's name on the command line.
     pub name: &'static str,
-    /// What it does each time.
+    /// A description of one pass through the path.
     pub what: &'static str,
     prepare: fn() -> (usize, Work),
 }
 
-/// Runs once. Its data is dropped afterwards, and that does not count.
+/// The measured work, which runs once. Dropping its data afterwards is not measured.
 type Work = Box<dyn FnMut()>;
 
 /// All paths.
@@ -85,7 +85,7 @@ const fn path(name: &'static str, what: &'static str, prepare: fn() -> (usize, W
 }
 
 impl HotPath {
-    /// Prepares and runs it; gives the time that it takes for each entry, lookup or item.
+    /// Prepares and runs the path, and returns the time for each entry, lookup or item.
     #[must_use]
     pub fn time(&self) -> Duration {
         let (count, mut work) = (self.prepare)();
@@ -94,7 +94,8 @@ impl HotPath {
         watch.elapsed() / u32::try_from(count).unwrap()
     }
 
-    /// Prepares it and runs it in [`measured`]; gives the number of entries, lookups or items.
+    /// Prepares the path and runs it in [`measured`]. Returns the number of entries, lookups or
+    /// items.
     #[must_use]
     pub fn run(&self) -> usize {
         let (count, mut work) = (self.prepare)();
@@ -111,7 +112,8 @@ fn measured(work: &mut Work) {
     black_box(());
 }
 
-/// Small enough to be counted in seconds, large enough to take the paths of large clusters.
+/// The number of bundles. It is small enough to count instructions within seconds, and large enough
+/// to take the code paths of large clusters.
 const BUNDLES: usize = 2_000;
 
 /// How many changes a log holds.
@@ -138,8 +140,9 @@ fn route(asked: usize) -> (usize, Work) {
     (CHANGES, Box::new(work))
 }
 
-/// All commands are submitted at once, so that the batches hardly depend on scheduling. The clock
-/// stands still, or a slow run would also count health reports and a compaction.
+/// Prepares a workload on two brokers. All commands are submitted at once, so that the batches
+/// hardly depend on scheduling. The clock stands still, or a slow run would also count health
+/// reports and a compaction.
 fn brokers(workload: Workload) -> (usize, Work) {
     let clock = Arc::new(ManualClock::default());
     let brokers = Brokers::with_clock(&Setting::quick(), Store::Memory, RULES_VERSION, clock);

@@ -22,7 +22,8 @@ use std::time::Duration;
 #[global_allocator]
 static ALLOCATOR: PeakAlloc = PeakAlloc;
 
-/// Held by the test that counts, as all tests of a process share the counter.
+/// Takes the lock that a test holds while it measures, because all tests of a process share the
+/// allocator's counter.
 fn alone() -> MutexGuard<'static, ()> {
     static ALONE: Mutex<()> = Mutex::new(());
     ALONE.lock()
@@ -39,7 +40,8 @@ fn resident_bytes() -> usize {
 /// The most memory that a table may take for a bundle.
 const BYTES_A_BUNDLE_MAX: usize = 160;
 
-/// The first is just above a power of two, where maps that double have the most unused room.
+/// The table sizes to measure. The first is just above a power of two, where maps that double have
+/// the most unused room.
 const BUNDLES: [usize; 2] = [132_000, 1_000_000];
 
 /// The table is made from its rows, as from a snapshot. Memory that the rows already shared is

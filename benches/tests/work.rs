@@ -33,14 +33,15 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// The destination of a bundle that waits for a broker.
 const UNASSIGNED: &str = "deedbook-signals:unassigned";
 
-/// The same after nine brokers have died while opening it.
+/// The destination of a waiting bundle after nine brokers have died while opening it.
 const QUARANTINED: &str = "deedbook-signals:unassigned-9";
 
 fn allocated_bytes() -> usize {
     ALLOCATOR.stats().bytes_allocated
 }
 
-/// The median leaves out work that happens only once, such as the planning of a round.
+/// Returns the median cost, which leaves out work that happens only once, such as the planning of a
+/// round.
 fn median(mut costs: [usize; 5]) -> usize {
     costs.sort_unstable();
     costs[2]
@@ -50,7 +51,8 @@ struct Scene {
     clock: Arc<ManualClock>,
     log: Arc<MemoryLog>,
     cluster: Cluster,
-    /// All tests of a process share the allocator's counter.
+    /// Keeps other tests from running, because all tests of a process share the allocator's
+    /// counter.
     _alone: MutexGuard<'static, ()>,
 }
 
@@ -136,7 +138,7 @@ fn create_at(channel: &Channel, namespace: &str, count: u32, broker: &str) {
     }
 }
 
-/// Each deletion takes a cleanup round of the leader.
+/// Creates and deletes a namespace repeatedly. Each deletion takes a cleanup round of the leader.
 fn create_and_delete(channel: &Channel, times: usize) {
     let namespace = Namespace::new("short/lived").unwrap();
     for _ in 0..times {
@@ -319,7 +321,7 @@ fn move_does_not_copy_the_failing_bundles() {
     assert!(many < 2 * few, "{few} and {many} bytes");
 }
 
-/// One is the step's list of changes, and the other the rows of its verdict.
+/// One allocation is the step's list of changes, and the other holds the rows of its verdict.
 #[test]
 fn validated_step_allocates_twice() {
     let _scene = Scene::new();

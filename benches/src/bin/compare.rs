@@ -49,7 +49,7 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// None if the command line asks for no section to be run.
+/// Parses the command line. Returns `None` after an option that runs no section, such as `--help`.
 fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Option<Args>, String> {
     let mut args = Args {
         sections: Vec::new(),

@@ -33,10 +33,10 @@ const COLUMNS: [(&str, [Size; 2]); 5] = [
     ),
 ];
 
-/// More rounds than any strategy waits before it acts.
+/// The most rounds to run while waiting for a move. Every strategy acts sooner.
 const ROUNDS_MAX: u32 = 9;
 
-/// A plan is measured again until so much time is spent.
+/// The CPU time for which the measurement of one plan is repeated.
 const TIME_PER_PLAN: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,7 +105,7 @@ fn cpu_time() -> Result<Duration> {
     Ok(Duration::from_nanos(nanos))
 }
 
-/// The average seconds of the first round that moves something.
+/// Returns the mean CPU time of the first round that moves something, in seconds.
 fn measure(settings: &Settings, (load, constraints): &(ClusterLoad, Constraints)) -> Result<f64> {
     let mut total = Duration::ZERO;
     let mut plans = 0.0;

@@ -16,10 +16,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Much longer than anything here takes.
+/// The timeout of every wait. It is much longer than any operation here takes.
 pub(crate) const LIMIT_OF_ALL: Duration = Duration::from_secs(300);
 
-/// Sessions never expire during a measurement, even under Valgrind.
+/// A session TTL so long that no session expires during a measurement, even under Valgrind.
 const SESSION_TTL: Duration = Duration::from_secs(3600);
 
 /// Where the log is stored.
@@ -80,7 +80,7 @@ pub(crate) struct Brokers {
     pub(crate) channels: Vec<Channel>,
     pub(crate) bundles: Vec<BundleId>,
     pub(crate) cluster: Cluster,
-    /// Removed at the end.
+    /// The directory of a file log, which is removed on drop.
     _dir: Option<TempDir>,
 }
 
@@ -204,7 +204,8 @@ impl Brokers {
         }
     }
 
-    /// Prepares a workload, and returns the part to measure. That returns a running stopwatch.
+    /// Prepares a workload, and returns a function that runs it. The function returns the stopwatch
+    /// that has timed the work, still running.
     pub(crate) fn prepare(
         mut self,
         workload: Workload,

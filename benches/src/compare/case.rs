@@ -6,7 +6,7 @@ use std::fmt;
 
 /// A program or method that is measured.
 pub struct Subject {
-    /// Its name in the table.
+    /// The subject's name in the table of results.
     pub name: &'static str,
     run: Box<dyn FnMut() -> Vec<Figure>>,
 }
@@ -18,7 +18,8 @@ impl fmt::Debug for Subject {
 }
 
 impl Subject {
-    /// A subject whose run gives the same figures in the same order each time.
+    /// Creates a subject. Each call of `run` must return figures with the same names, in the same
+    /// order.
     pub fn new(name: &'static str, run: impl FnMut() -> Vec<Figure> + 'static) -> Self {
         Self {
             name,
@@ -30,11 +31,11 @@ impl Subject {
 /// Subjects that do the same work, and the goals for their ratios.
 #[derive(Debug)]
 pub struct Case {
-    /// The work.
+    /// A description of the work that each subject does.
     pub name: String,
-    /// The subjects.
+    /// The programs or methods that are compared.
     pub subjects: Vec<Subject>,
-    /// The goals.
+    /// The limits that the ratios between subjects should meet.
     pub goals: Vec<Goal>,
 }
 
@@ -77,7 +78,8 @@ fn record_round(series: &mut Vec<Series>, figures: &[Figure]) {
     }
 }
 
-/// The ratio, round by round, as a disturbance affects both subjects of a round.
+/// Computes a goal's ratio for each round separately, because a disturbance affects both subjects
+/// of a round. Returns `None` if a subject or its figure was not measured.
 fn ratio(goal: &Goal, rows: &[(&'static str, Vec<Series>)]) -> Option<Ratio> {
     let find = |subject: &str| {
         let (_, series) = rows.iter().find(|(name, _)| *name == subject)?;

@@ -13,7 +13,7 @@ pub const BUNDLE_COUNT: usize = 100_000;
 /// How many brokers own the bundles.
 pub const BROKER_COUNT: usize = 100;
 
-/// Bundles of a hundred namespaces.
+/// Returns `count` bundles, spread over up to a hundred namespaces.
 #[must_use]
 pub fn bundles(count: usize) -> Vec<BundleId> {
     // Each namespace has two bundles at least.
@@ -40,7 +40,8 @@ pub fn broker(index: usize) -> BrokerId {
     .unwrap()
 }
 
-/// Entries of one session that change these bundles. Two successive ones are far apart.
+/// Returns `count` entries of one session that change these bundles. Successive entries change
+/// bundles that are far apart.
 #[must_use]
 pub fn entries(bundles: &[BundleId], session: u64, count: usize) -> Vec<Arc<Entry>> {
     let brokers: Vec<_> = (0..BROKER_COUNT).map(broker).collect();

@@ -57,7 +57,7 @@ impl Goal {
         }
     }
 
-    /// Says which ratio it is.
+    /// Returns a description of the ratio, with its figure and both subjects.
     #[must_use]
     pub fn name(&self) -> String {
         format!("{} of {} to {}", self.figure, self.of, self.to)

@@ -7,7 +7,7 @@ use super::figure::{Bound, Goal, Unit};
 pub struct Series {
     /// The name of the figure.
     pub name: &'static str,
-    /// Its unit.
+    /// The unit of the values.
     pub unit: Unit,
     /// One value a round.
     pub values: Vec<f64>,
@@ -63,7 +63,7 @@ impl Spread {
 /// A measured ratio, and its goal.
 #[derive(Clone, Copy, Debug)]
 pub struct Ratio {
-    /// The goal.
+    /// The goal that defines and limits the ratio.
     pub goal: Goal,
     /// The measured ratios.
     pub spread: Spread,
@@ -83,11 +83,11 @@ impl Ratio {
 /// The results of a case.
 #[derive(Clone, Debug)]
 pub struct CaseResult {
-    /// The work.
+    /// The name of the case, which describes its work.
     pub name: String,
     /// Each subject's figures.
     pub rows: Vec<(&'static str, Vec<Series>)>,
-    /// The ratios.
+    /// The measured ratio for each goal whose subjects have run.
     pub ratios: Vec<Ratio>,
 }
 

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 /// Cases that are compared under one name.
 #[derive(Debug)]
 pub struct Section {
-    /// Its name on the command line.
+    /// The section's name on the command line.
     pub name: &'static str,
-    /// What it measures, in a sentence.
+    /// What the section measures, in a sentence.
     pub what: &'static str,
-    /// Its cases.
+    /// Builds the section's cases.
     pub cases: fn(&Setting) -> Vec<Case>,
 }
 

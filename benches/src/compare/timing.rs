@@ -8,27 +8,27 @@ use std::time::{Duration, Instant};
 pub struct Stopwatch(Instant);
 
 impl Stopwatch {
-    /// Starts one.
+    /// Starts a stopwatch.
     #[must_use]
     #[expect(clippy::disallowed_methods, reason = "measuring is what this is for")]
     pub fn start() -> Self {
         Self(Instant::now())
     }
 
-    /// The time since it was started.
+    /// Returns the time since the start.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         self.0.elapsed()
     }
 
-    /// The rate of `count` things since it was started.
+    /// Returns the rate per second of `count` operations since the start, as a figure.
     #[must_use]
     pub fn rate(&self, name: &'static str, count: usize) -> Figure {
         let rate = count as f64 / self.elapsed().as_secs_f64();
         (name, Unit::PerSecond, rate)
     }
 
-    /// The time since it was started, as a figure.
+    /// Returns the nanoseconds since the start, as a figure.
     #[must_use]
     pub fn time(&self, name: &'static str) -> Figure {
         let nanoseconds = self.elapsed().as_nanos() as f64;

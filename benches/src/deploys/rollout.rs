@@ -16,7 +16,7 @@ const NEW_BUNDLES_DELAY: f64 = 2.0;
 pub(super) const TICK: f64 = 0.25;
 
 struct NewPod {
-    /// `None` once it has joined.
+    /// When the pod joins the cluster, in seconds, or `None` once it has joined.
     joins_at: Option<f64>,
     available_at: f64,
 }

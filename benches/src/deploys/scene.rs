@@ -8,10 +8,11 @@ use std::fmt;
 /// The messages per second that fill a broker of size 1.
 const FULL_RATE: f64 = 20_000.0;
 
-/// The true load of a broker is its mean over this long.
+/// The seconds over which the true load of a broker is averaged.
 pub(super) const WINDOW: f64 = 300.0;
 
-/// An early event begins after 30 to 90 s. The brokers take about 30 s to start.
+/// The seconds by which `--early` advances the event, which then begins after 30 to 90 s. The
+/// brokers take about 30 s to start.
 const EARLY_BY: f64 = 150.0;
 
 /// What happens to the cluster.
@@ -46,7 +47,7 @@ impl Event {
     }
 }
 
-/// What is the same for all seeds. The program's help describes each field.
+/// The settings that apply to all seeds. The program's help describes each field.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Options {
     pub brokers: Option<usize>,
@@ -84,20 +85,21 @@ pub struct Scene {
     pub(super) brokers: usize,
     usage: f64,
     base: f64,
-    /// The CPU time of a start, after the broker is ready.
+    /// The CPU seconds that a pod's startup still takes after its broker is ready.
     startup: f64,
-    /// The CPU time of one `acquire`.
+    /// The CPU seconds of one `acquire`.
     pub(super) acquire: f64,
     /// The relative deviation of the CPU time between two measurements.
     pub(super) noise: f64,
     /// The deviation of the logarithm of a bundle's cost for a message.
     spread: f64,
-    /// The time from the creation of a pod until it counts as available.
+    /// The mean number of seconds from the creation of a pod until it counts as available.
     pub(super) gap: f64,
-    /// Whether a pod spends that time as a member, as with `minReadySeconds`.
+    /// Whether a pod is already a member while it waits to count as available, as with
+    /// `minReadySeconds`.
     pub(super) joins_early: bool,
     pub(super) begins_at: f64,
-    /// The CPU time of one message of each bundle.
+    /// The CPU seconds of one message, for each bundle.
     pub(super) costs: Vec<f64>,
     /// The messages of each bundle up to each step.
     sums: Vec<Vec<f64>>,
@@ -171,7 +173,8 @@ impl Scene {
         }
     }
 
-    /// The first assignment usually stays until all reports cover a whole measurement.
+    /// Returns the second at which balancing begins. By default, the first assignment stays until
+    /// all reports cover a whole measurement.
     pub(super) fn balances_from(&self) -> f64 {
         if self.options.starts_gathered {
             // The crashes that gather the bundles also pause the balancer.
@@ -183,7 +186,8 @@ impl Scene {
         }
     }
 
-    /// A pod has the kind of machine of the one that it replaces, unless the name ends in `-moved`.
+    /// Returns the machine of a pod. A new pod gets the same kind of machine as the one that it
+    /// replaces, unless the scene's `machines` end in `-moved`.
     pub(super) fn machine(&self, slot: usize, pod: usize) -> Machine {
         let mut machine = Machine {
             size: 1.0,
@@ -201,7 +205,8 @@ impl Scene {
         machine
     }
 
-    /// The CPU time of a start, up to this age. It begins at 60 % of a broker, and decays.
+    /// Returns the CPU seconds that a pod's startup has used by this age. The usage begins at 60 %
+    /// of a broker, and decays.
     pub(super) fn startup_until(&self, age: f64) -> f64 {
         if self.startup == 0.0 {
             return 0.0;

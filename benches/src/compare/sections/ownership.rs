@@ -107,7 +107,8 @@ impl Transitions {
     }
 }
 
-/// Like an `OwnershipLog`, it starts with a new log, and builds its entries while it is timed.
+/// Measures appends to a `FileLog` without validation. As with an `OwnershipLog`, the log is new,
+/// and building the entries is part of the time.
 fn bare(setting: &Setting, count: usize, size: usize) -> Subject {
     let setting = setting.clone();
     let work = Transitions::new(&setting);

@@ -96,8 +96,8 @@ fn case(label: &str, load: ClusterLoad, shape: RandomLoad) -> Case {
     }
 }
 
-/// The first round that moves something, with all explanations unless the settings say otherwise,
-/// or the eighth round if none does.
+/// Times the first round that moves something, or the eighth round if none does. The plan has all
+/// explanations, unless the settings say otherwise.
 fn time_round(settings: &Settings, load: &ClusterLoad) -> Vec<Figure> {
     let mut shedder = settings.clone().build().unwrap();
     let constraints = Constraints::default();

@@ -54,7 +54,7 @@ pub(crate) fn cluster(setting: &Setting) -> (Brokers, Vec<Request>) {
     (brokers, requests)
 }
 
-/// The way of the README.
+/// Parses a topic's name and routes it, as a request handler does.
 pub(crate) fn by_name(channel: &Channel, name: &str) -> Route {
     let topic = name.parse().unwrap();
     channel.route_within(&topic, LIMIT_OF_ALL).wait()
@@ -118,7 +118,8 @@ fn at_rest(setting: &Setting) -> Case {
     }
 }
 
-/// `prepare` returns the call to measure, which says whether its answer was right.
+/// Creates a subject that times a call on one thread and on two. `prepare` returns that call, which
+/// returns whether its answer was right.
 fn subject<Call: Fn(&Request) -> bool + Sync>(
     setting: &Setting,
     name: &'static str,
@@ -180,7 +181,8 @@ fn during_transfers(setting: &Setting) -> Case {
     }
 }
 
-/// The latencies include two readings of the clock.
+/// Measures the latency of routing on the broker with this `index`, while `count` bundles move.
+/// Each latency includes two readings of the clock.
 fn latencies(setting: &Setting, count: usize, index: usize) -> Vec<Figure> {
     let brokers = Brokers::start(setting, Store::Memory, RULES_VERSION).with_bundles(count, 10_000);
     brokers.give_all_to(1);

@@ -126,7 +126,8 @@ fn from_two_threads(table: Arc<Table>, bundles: &[BundleId], count: usize) -> Su
     })
 }
 
-/// The time should depend on the number of bundles, and not on how many brokers share them.
+/// Creates the case that lists the bundles of each broker. Its time should depend on the number of
+/// bundles, and not on how many brokers share them.
 fn by_owner(bundles: &[BundleId]) -> Case {
     const FEW: &str = "100 bundles per broker";
     const MANY: &str = "10 bundles per broker";

@@ -5,7 +5,7 @@ use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A keyspace by number.
+/// A log in a fjall keyspace, whose keys are sequence numbers.
 pub(super) struct Log {
     database: Database,
     keyspace: Keyspace,
@@ -42,7 +42,7 @@ impl Store for Log {
     }
 }
 
-/// A keyspace by key.
+/// A key-value store in a fjall keyspace.
 pub(super) struct Rows {
     database: Database,
     keyspace: Keyspace,

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::runtime::{Builder, Runtime};
 
-/// It flushes to the operating system and never syncs.
+/// A log in mrecordlog, which flushes to the operating system and never syncs.
 pub(super) struct Log(Mutex<(Runtime, MultiRecordLog)>);
 
 const QUEUE: &str = "queue";

@@ -4,7 +4,7 @@ use super::store::Store;
 use okaywal::{LogVoid, WriteAheadLog};
 use std::path::Path;
 
-/// It syncs every entry.
+/// A log in okaywal, which syncs every entry.
 pub(super) struct Log(WriteAheadLog);
 
 impl Log {

@@ -6,7 +6,8 @@ use raft_engine::{Config, Engine, LogBatch, MessageExt};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A log of its own for each thread, as each numbers its entries without a gap.
+/// A log in raft-engine. Each thread has its own Raft group, because a group's entries must be
+/// numbered without gaps.
 pub(super) struct Log {
     engine: Engine,
     is_synced: bool,
@@ -19,7 +20,7 @@ struct Numbered;
 
 const NUMBER_BYTES: usize = 8;
 
-/// The log of the first thread.
+/// The Raft group of the first thread.
 const FIRST: u64 = 1;
 
 impl MessageExt for Numbered {

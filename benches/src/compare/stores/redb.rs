@@ -5,7 +5,7 @@ use redb::{Database, Durability, ReadableDatabase, ReadableTable, TableDefinitio
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A table by number.
+/// A log in a redb table, whose keys are sequence numbers.
 pub(super) struct Log {
     database: Database,
     is_synced: bool,
@@ -48,7 +48,7 @@ impl Store for Log {
     }
 }
 
-/// A table by key.
+/// A key-value store in a redb table.
 pub(super) struct Rows(Database);
 
 const ROWS: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("rows");

@@ -5,7 +5,7 @@ use rocksdb::{DB, IteratorMode, WriteBatch, WriteOptions};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Keys by number.
+/// A log in RocksDB, whose keys are sequence numbers.
 pub(super) struct Log {
     database: DB,
     is_synced: bool,

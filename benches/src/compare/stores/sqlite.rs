@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use rusqlite::Connection;
 use std::path::Path;
 
-/// A table by number, with a write-ahead log.
+/// A log in an SQLite table in WAL mode, whose keys are sequence numbers.
 pub(super) struct Log(Mutex<Connection>);
 
 impl Log {

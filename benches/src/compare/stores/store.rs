@@ -8,9 +8,9 @@ pub(in crate::compare) const THREADS_MAX: usize = 64;
 /// When an append returns.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(in crate::compare) enum Sync {
-    /// Once the records would survive a loss of power.
+    /// An append returns once its records would survive a loss of power.
     Always,
-    /// Once the store has the records.
+    /// An append returns once the store has its records, without a sync.
     Never,
 }
 

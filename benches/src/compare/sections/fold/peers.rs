@@ -12,10 +12,11 @@ use std::hint::black_box;
 use std::rc::Rc;
 use tempfile::TempDir;
 
-/// How many records they get at a time.
+/// How many records are appended to a peer at a time.
 const BATCH: usize = 1024;
 
-/// Each peer with the entries of the log, except the one that keeps no history.
+/// Returns a subject for each peer, which replays the entries of the log. okaywal is left out,
+/// because it keeps no history.
 pub(super) fn replay_subjects(setting: &Setting, log: &Rc<Log>) -> Vec<Subject> {
     let records = Rc::new(OnceCell::new());
     let peers = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);

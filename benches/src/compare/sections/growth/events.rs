@@ -16,7 +16,7 @@ const RESTARTED: &str = "10 times, after a restart";
 const CPU: &str = "CPU of a broker";
 const MEMORY: &str = "memory of a broker";
 
-/// A quick run leaves out the events that wait for a lease or for more brokers.
+/// The events of a quick run, which leaves out those that wait for a lease or for more brokers.
 const QUICK_EVENTS: [&str; 2] = ["move", "close-one"];
 
 /// The time and the CPU time in nanoseconds, and the memory in bytes if it is known.

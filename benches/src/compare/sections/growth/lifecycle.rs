@@ -56,7 +56,8 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// `add-brokers` waits for equal counts, so it needs `ByCount`.
+    /// Returns whether this cluster can run an event. `add-brokers` waits for equal counts, so it
+    /// needs `ByCount`.
     pub(crate) fn has_event(self, event: &str) -> bool {
         EVENTS.contains(&event) && !(self.balances_by_load && event == "add-brokers")
     }

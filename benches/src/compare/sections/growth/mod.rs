@@ -18,7 +18,7 @@ pub(super) const SECTION: Section = Section {
     cases,
 };
 
-/// Much longer than anything here takes.
+/// The timeout of every wait. It is much longer than any operation here takes.
 const LIMIT: Duration = Duration::from_secs(300);
 
 const SIZES: [(&str, usize); 3] = [("1 time", 1), ("10 times", 10), ("100 times", 100)];

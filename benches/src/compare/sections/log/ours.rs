@@ -72,7 +72,8 @@ pub(super) fn batches(name: &'static str, setting: &Setting, work: &Work, size: 
     })
 }
 
-/// Like [`batches`], while the segments of a new log grow. Opening is timed too.
+/// Measures batched appends while the segments of a new log grow. Unlike [`batches`], it also times
+/// the opening of the log.
 pub(super) fn growing(name: &'static str, setting: &Setting, work: &Work, size: usize) -> Subject {
     subject(name, setting, work, move |setting, work| {
         let dir = setting.scratch();

@@ -20,7 +20,8 @@ pub(super) fn many_threads(setting: &Setting, work: &Work) -> Vec<Subject> {
     })
 }
 
-/// None of them offers appends in flight, so many threads append instead.
+/// Returns the peers for the case with many appends in flight. No peer offers asynchronous appends,
+/// so many threads append instead.
 pub(super) fn in_flight(setting: &Setting) -> Vec<Subject> {
     let work = Work::new(setting.count(1500, 2), MANY);
     let mut subjects = many_threads(setting, &work);
@@ -43,7 +44,7 @@ fn in_batches(store: &dyn Store, work: &Work, size: usize) -> Vec<Figure> {
     vec![watch.rate("rate", work.count())]
 }
 
-/// All but the one that always syncs.
+/// Returns a subject for each peer that can append without a sync, which okaywal cannot.
 pub(super) fn unsynced(setting: &Setting, work: &Work, size: usize) -> Vec<Subject> {
     let run = move |store: &dyn Store, work: &Work| in_batches(store, work, size);
     let peers = stores::ALL.iter().filter(|(name, _)| *name != OKAYWAL);

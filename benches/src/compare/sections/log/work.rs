@@ -14,7 +14,7 @@ pub(in crate::compare) const MANY: usize = THREADS_MAX;
 pub(super) struct Work {
     /// The entries of each thread.
     pub(super) entries: Arc<Vec<Vec<Arc<Entry>>>>,
-    /// The same, each encoded as a self-contained payload.
+    /// The entries of each thread, encoded as self-contained payloads.
     pub(super) encoded: Arc<Vec<Vec<Vec<u8>>>>,
 }
 
@@ -33,7 +33,7 @@ impl Work {
         }
     }
 
-    /// A fraction of it: the first entries of each thread.
+    /// Returns the first `1 / divisor` of each thread's entries.
     pub(super) fn part(&self, divisor: usize) -> Self {
         let shorter = |len: usize| (len / divisor).max(1);
         let entries = self.entries.iter();

@@ -22,7 +22,7 @@ pub(super) struct Move {
     pub(super) bundle: usize,
     pub(super) from: Option<usize>,
     pub(super) to: usize,
-    /// How many transitions precede it.
+    /// How many transitions precede this move in the history.
     pub(super) position: usize,
 }
 

@@ -25,7 +25,8 @@ pub(super) fn endpoints(queue: Queue<u64>) -> Endpoints {
     }
 }
 
-/// As the others, but the consumer takes all available items at once.
+/// Passes `count` items from each producer to one consumer, which takes all available items at
+/// once.
 pub(super) fn batches(producers: usize, count: usize) {
     let batch = Batch {
         count_max: SIZE,
