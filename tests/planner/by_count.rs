@@ -11,7 +11,7 @@ fn shedder() -> Box<dyn Shedder> {
     Strategy::Count.settings(Mode::Safe).build().unwrap()
 }
 
-/// For each broker, the number of its bundles in the namespaces `t/0`, `t/1` and so on.
+/// Builds a cluster from each broker's numbers of bundles in the namespaces `t/0`, `t/1` and so on.
 fn cluster(counts: &[Vec<u32>]) -> ClusterLoad {
     let mut load = ClusterLoad::default();
     let mut keys = 0..;
@@ -166,7 +166,7 @@ fn takeover_stays_within_topics_max_while_reports_list_the_former_owner() {
     assert_eq!(placed.count(), 1);
 }
 
-/// For each broker, the number of its partitions of the jobs `t/0`, `t/1` and so on.
+/// Builds a cluster from each broker's numbers of partitions of the jobs `t/0`, `t/1` and so on.
 fn workers(counts: &[Vec<u32>]) -> ClusterLoad {
     let mut load = cluster(counts);
     for report in load.brokers.values_mut() {

@@ -156,7 +156,8 @@ fn extrapolated_usage_is_ignored_after_a_quiet_log() {
     }
 }
 
-/// An empty broker that is past its startup has this background load, when another one leaves.
+/// Returns a cluster after one broker has left, while an empty broker that is past its startup had
+/// this background `usage`.
 fn beside_background_load(strategy: Strategy, usage: f64) -> Cluster {
     let mut cluster = uniform(strategy, 10.0);
     cluster.base_loads = (0..4).map(node).zip([0.0, 0.0, 0.0, usage]).collect();
@@ -167,7 +168,8 @@ fn beside_background_load(strategy: Strategy, usage: f64) -> Cluster {
     cluster
 }
 
-/// The others end at 45 points, and only 10 of its 60 can be a base load.
+/// The empty broker has 60 points, of which only 10 can be a base load. The other brokers end at
+/// 45.
 #[test]
 fn established_broker_that_has_background_load_is_avoided() {
     for strategy in BY_LOAD {
@@ -192,7 +194,8 @@ fn without_ages_usage_is_a_startup_for_avg_and_background_load_for_payback() {
     }
 }
 
-/// It gets a few bundles of the first broker. With 500 messages of background load, an even score leaves it 200 of the 900.
+/// The empty broker gets a few bundles of the first one that leaves. With 500 messages of
+/// background load, an even score leaves it 200 of the 900.
 #[test]
 fn background_load_still_counts_after_a_few_bundles_have_arrived() {
     for strategy in BY_LOAD {
@@ -270,8 +273,8 @@ fn idle_bundles_do_not_take_a_broker_above_the_limit_of_its_strategy() {
     }
 }
 
-/// All are at 50 points, but the last needs twice the CPU for a message. Equal shares of the 500
-/// messages would take it to 100 points, and the best ones to 83.
+/// All brokers are at 50 points, but the last needs twice the CPU for a message. Equal shares of
+/// the 500 messages that move would take it to 100 points, and the best shares to 83.
 #[test]
 fn slower_machine_gets_less() {
     for strategy in BY_LOAD {

@@ -22,13 +22,14 @@ fn threshold(mode: Mode) -> threshold::Config {
     }
 }
 
-/// The reference keeps percents in single precision.
+/// Asserts that two scores are equal within the single precision of reference mode.
 fn assert_points(ours: f64, theirs: f64) {
     assert!((ours - theirs).abs() < 1e-4, "{ours}, expected {theirs}");
 }
 
-/// 90 and 10 make both brokers 50, but their scores 86 and 14. 36 more points leave the first one:
-/// 14 and 86, with scores of 78.8 and 21.2. It still sheds.
+/// Brokers at 90 and 10 points are evened out to 50, but their smoothed scores are 86 and 14. So 36
+/// more points leave the first one, which gives loads of 14 and 86, and scores of 78.8 and 21.2.
+/// The first broker still sheds.
 #[test]
 fn history_scoring_overestimates_a_broker_after_its_unloads() {
     let mut shedder = ThresholdShedder::new(threshold(Mode::Reference)).unwrap();
@@ -46,8 +47,8 @@ fn history_scoring_overestimates_a_broker_after_its_unloads() {
     }
 }
 
-/// The same if the unloaded bundles really go to the other broker: the first one ends with less
-/// load than the second, and still sheds.
+/// The brokers start at 90 and 10 points, and unloaded bundles go to the second one. The first ends
+/// with less load than the second, and still sheds.
 #[test]
 fn history_scoring_unloads_too_much() {
     let mut load = cluster(&[&[1.0; 90], &[1.0; 10]]);
@@ -63,8 +64,8 @@ fn history_scoring_unloads_too_much() {
     assert!(load.brokers[&broker("a")].bundles.len() < 20);
 }
 
-/// The avg strategy on that cluster: after two rounds over the high threshold it moves half of the
-/// difference, and nothing afterwards.
+/// The brokers have 90 and 10 points. After two rounds over the high threshold, `avg` moves half of
+/// the difference, and nothing afterwards.
 #[test]
 fn avg_strategy_sheds_once() {
     for mode in BOTH {
@@ -89,8 +90,8 @@ fn avg_strategy_sheds_once() {
     }
 }
 
-/// 10, 50 and 70; the last broker has no bundle, only the load of other processes. The average is
-/// 43.3, so no broker with bundles is far enough above it.
+/// The brokers have 10, 50 and 70 points. The last has no bundle, only the load of other processes.
+/// The average is 43.3, so no broker with bundles is far enough above it.
 #[test]
 fn threshold_strategy_moves_nothing_on_unequal_machines() {
     let mut load = cluster(&[&[1.0; 10], &[1.0; 50]]);
@@ -118,7 +119,7 @@ fn threshold_strategy_moves_nothing_on_unequal_machines() {
     }
 }
 
-/// (50 - 30) / 30 is 66 %, more than 50 %.
+/// The message rates differ by (50 - 30) / 30 = 66 %, which exceeds the threshold of 50 %.
 #[test]
 fn uniform_strategy_sheds_at_50000_against_30000_messages() {
     for mode in BOTH {
@@ -145,7 +146,7 @@ fn uniform_strategy_sheds_at_50000_against_30000_messages() {
     }
 }
 
-/// 450 / 100 is 4.5, more than 4.
+/// The throughputs differ by a factor of 4.5, which exceeds the threshold of 4.
 #[test]
 fn uniform_strategy_sheds_at_450_against_100_megabytes() {
     for mode in BOTH {

@@ -8,7 +8,8 @@ use crate::support::load::{carry_out, potential, settle};
 use crate::support::random_load::{cluster, constraints, eager, follows, for_each_seed};
 use deedbook::planner::{BundleOutcome, Constraints, Measure, Mode, Settings, Strategy, compare};
 
-/// The others explain only brokers.
+/// Returns whether a strategy gives a reason for each bundle that stays, and not only for each
+/// broker.
 fn explains_bundles(strategy: Strategy) -> bool {
     !matches!(strategy, Strategy::Greedy | Strategy::Count)
 }

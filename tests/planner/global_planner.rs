@@ -95,26 +95,26 @@ const CLUSTERS: u32 = 60;
 /// has moved.
 type Reached = (f64, f64);
 
-/// The results of one measure for all clusters.
+/// Selects one result from the comparison of a cluster.
 type Column = fn(&Comparison) -> Reached;
 
 /// The results for one cluster.
 struct Comparison {
     before: f64,
     ours: Reached,
-    /// Without tolerance.
+    /// The result of the global planner without any tolerance.
     exact: Reached,
-    /// With a score as low as that of weighted moves after moving as much.
+    /// The result of weighted moves once they have moved as much load as the global planner.
     theirs: Reached,
-    /// The share that weighted moves need for the same score.
+    /// The result of weighted moves once their score is as low as that of the global planner.
     as_low: Reached,
     theirs_in_the_end: Reached,
     of_avg: Reached,
 }
 
-/// The same clusters for both, with one resource that follows messages. The global planner must end
-/// with no hotter broker than weighted moves that move as much, and must not move more than they do
-/// for its result.
+/// Both methods get the same clusters, with one resource that follows messages. The global planner
+/// must end with no hotter broker than weighted moves that move as much, and must not move more
+/// than they do for its result.
 #[test]
 fn global_plan_beats_weighted_moves() {
     let mut runner = TestRunner::deterministic();

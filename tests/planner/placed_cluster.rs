@@ -52,13 +52,13 @@ impl Shape {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source {
     TrafficAndCpu,
-    /// Also a metric without a limit.
+    /// Traffic, CPU usage, and a metric without a limit.
     All,
-    /// `balance_by_traffic` where it cannot measure the CPU.
+    /// Traffic and a metric, as from `balance_by_traffic` where it cannot measure the CPU.
     Traffic,
-    /// `balance_by`.
+    /// Only a metric without a limit, as from `balance_by`.
     Gauge,
-    /// The same with a stated capacity.
+    /// Only a metric, with the broker's capacity as its limit.
     GaugeWithLimit,
 }
 
@@ -73,7 +73,7 @@ pub(crate) fn placement_of(strategy: Strategy) -> Box<dyn Placement> {
     placement
 }
 
-/// Nothing tells it the age of brokers.
+/// Returns the default placement of a strategy, without telling it the age of any broker.
 pub(crate) fn placement_outside_a_broker(strategy: Strategy) -> Box<dyn Placement> {
     placement_for(&*strategy.settings(Mode::Safe).build().unwrap(), None).unwrap()
 }
@@ -83,7 +83,7 @@ pub(crate) struct Cluster {
     pub(crate) source: Source,
     /// Whether reports omit the bundles without traffic.
     pub(crate) omits_silent: bool,
-    /// Only balancing follows them.
+    /// The constraints for balancing. The placement does not see them.
     pub(crate) constraints: Constraints,
     /// How many messages per second each broker can handle.
     pub(crate) capacities: BTreeMap<BrokerId, f64>,
@@ -106,7 +106,7 @@ impl Cluster {
         Self::with_bundles(placement, brokers, namespaces, bundles)
     }
 
-    /// Takes the rate and the owner of each bundle.
+    /// Creates a cluster from the message rate and the owner of each bundle.
     pub(crate) fn with_bundles(
         mut placement: Box<dyn Placement>,
         brokers: u32,
@@ -150,7 +150,8 @@ impl Cluster {
         self.capacities.keys().map(busy).collect()
     }
 
-    /// Counts by a fixed rate, to be independent of the placement's own threshold.
+    /// Counts a broker's idle bundles. It uses a fixed rate, to be independent of the placement's
+    /// own threshold.
     pub(crate) fn idle_count(&self, broker: &BrokerId) -> usize {
         let owned = self.owned_by(broker);
         owned.iter().filter(|(_, rate)| *rate <= 2.0).count()

@@ -86,9 +86,8 @@ fn pool_of_10_60_70_80_80_loses_a_broker_in_single_precision() {
     assert_eq!(reference, [broker(0)]);
 }
 
-/// 100 and 110 messages per second, and two unreported bundles of 20 placed on the first broker:
-/// 140 against
-/// 110. Without them the first broker has the least.
+/// The brokers have 100 and 110 messages per second. Two unreported bundles of 20 take the first to
+/// 140. Without them, it has the least.
 #[test]
 fn predicted_load_counts_preallocated_bundles() {
     for given in [true, false] {

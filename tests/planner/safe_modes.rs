@@ -41,8 +41,8 @@ fn assert_measured(plan: &Plan, case: &str) {
     }
 }
 
-/// What each move of a strategy lowers. `payback` and `greedy` estimate what a bundle costs, and
-/// correct their errors in later rounds.
+/// Returns the measure that each move of a strategy must lower. Returns `None` for `payback` and
+/// `greedy`, which estimate what a bundle costs, and correct their errors in later rounds.
 fn imbalance(strategy: Strategy, load: &ClusterLoad) -> Option<f64> {
     let counts = load.brokers.values().map(|report| report.bundles.len());
     match strategy {

@@ -81,7 +81,7 @@ fn idle_broker_is_filled_with_the_lower_boundary() {
     assert_eq!(rule(&first, "a"), "gives");
     let amount = verdict_of(&first, "a").amount.unwrap();
     assert!((amount.wanted - 80.0e6 / 11.0).abs() < 1.0, "{amount:?}");
-    // With smaller bundles it becomes one of them.
+    // With smaller bundles, the idle broker is filled up to the lower boundary.
     let busy: &[f64] = &[1.0; 80];
     let mut load = cluster(&[
         busy,

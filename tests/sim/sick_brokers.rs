@@ -14,7 +14,8 @@ fn faulty_broker_is_avoided_until_it_recovers() {
     use AvoidReason::{AcquireFails, AcquireHangs, PrepareFails, PrepareHangs};
     let mut strategies = [Strategy::Count, Strategy::Avg, Strategy::Payback];
     for fault in [PrepareFails, PrepareHangs, AcquireFails, AcquireHangs] {
-        // A sample pairs each fault with another strategy, so that it has all of both.
+        // The sample pairs each fault with another strategy, so that it covers all faults and all
+        // strategies.
         let sample = selected(strategies);
         strategies.rotate_left(1);
         for strategy in sample {

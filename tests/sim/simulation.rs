@@ -69,7 +69,7 @@ fn sessions_end_while_the_registry_is_slow() {
     }
 }
 
-/// `DEEDBOOK_SEEDS`: one number, or `from..to`.
+/// Returns the seeds in `DEEDBOOK_SEEDS`, which is one number or `from..to`.
 fn chosen_seeds() -> std::ops::Range<u64> {
     let text = std::env::var("DEEDBOOK_SEEDS").unwrap_or_default();
     let number = |text: &str| {

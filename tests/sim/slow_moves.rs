@@ -12,7 +12,8 @@ use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::time::Duration;
 
-/// Short rounds keep the runs cheap. Commands time out after six of them.
+/// The interval between rounds, which is short to keep the runs cheap. Commands time out after six
+/// rounds.
 const ROUND: Duration = Duration::from_secs(10);
 
 /// `old` brokers at 90 points with these bundles each, and `new` ones that join before round 2.

@@ -7,8 +7,8 @@ use deedbook::protocol::{Action, Config, Request};
 use deedbook::sim::{Failure, SimulatedCluster, Span, Workload};
 use std::time::Duration;
 
-/// Two losses of up to 8 seconds. One broker is cut off at each, and so keeps serving what it got
-/// in the lost part.
+/// Runs a cluster that twice loses up to 8 seconds of its log. One broker is cut off at each loss,
+/// and so keeps serving what it got in the lost part.
 fn run(seed: u64, hold: Duration) -> Result<(), Box<Failure>> {
     let brokers = ["a", "b", "c"].map(|name| BrokerId::new(name).unwrap());
     let mut workload = Workload::new(2);

@@ -42,7 +42,7 @@ enum Call {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Behaviour {
     Complete,
-    /// It keeps the completion, and the test ends the hook.
+    /// The hook passes its completion to the test, which ends it.
     Keep,
     FailOnce(Call),
     PanicOnce(Call),
@@ -409,8 +409,8 @@ fn ownership_is_uncertain_after_a_registry_partition_or_a_pause() {
     }
 }
 
-/// It keeps serving, as no broker takes over from a live one. A command to it ends in time without
-/// a known outcome.
+/// A broker that is cut off from the log keeps serving, because no broker takes over from a live
+/// one. A command to it times out without a known outcome.
 #[test]
 fn log_partition_keeps_bundles_served_and_outcomes_unknown() {
     let complete = Behaviour::Complete;

@@ -18,7 +18,8 @@ fn connections(first: u32, amounts: &[f64]) -> LoadReport {
     LoadReport::new().amounts("connections", bundles.zip(amounts.iter().copied()))
 }
 
-/// The first plan with moves, or the last one.
+/// Runs `avg` on these reports, and returns the first plan with moves, or the last plan if none has
+/// any.
 fn plan_by_metric<const N: usize>(config: Config, reports: [LoadReport; N]) -> Plan {
     let (load, context) = Context::split(["a", "b", "c"].map(broker).into_iter().zip(reports));
     let mut run = DryRun::new(Settings::Avg(config))
@@ -33,7 +34,7 @@ fn moved(plan: &Plan) -> Vec<u32> {
     bundles.map(|bundle| bundle.range().lower()).collect()
 }
 
-/// Half of the difference is 20, but the share of `b` is 13.3.
+/// Half of the difference is 20 connections, but the fair share of `b` is 13.3.
 #[test]
 fn metric_plan_moves_at_most_a_fair_share_and_shows_no_rates() {
     let busy = connections(0, &[9.0, 8.0, 8.0, 7.0, 4.0, 4.0]);
@@ -77,7 +78,8 @@ fn metric_moves_a_bundle_that_exceeds_the_share_and_keeps_one_that_would_not_hel
     assert!(plan(&[0.0, 0.0]).moves.is_empty());
 }
 
-/// 8 of 10 and 12 of 40 are even at 4 and 16, although the colder broker has more connections.
+/// Brokers with 8 of 10 and 12 of 40 connections are even at 4 and 16, although the colder one has
+/// more connections.
 #[test]
 fn metric_is_balanced_by_the_limits_of_the_brokers_whatever_the_resource_weights() {
     let small = connections(0, &[2.0; 4]).limit("connections", 10.0);

@@ -113,7 +113,8 @@ fn hits_must_be_consecutive() {
     assert_eq!(shedding_rounds(Mode::Reference, &[40.0; 2]), [2]);
 }
 
-/// 90 and 10: half of the difference moves in round 2, and then both stay even.
+/// The brokers have 90 and 10 points. Half of the difference moves in round 2, and then both stay
+/// even.
 #[test]
 fn uneven_pair_is_balanced_in_two_rounds_and_stays_balanced() {
     for mode in [Mode::Safe, Mode::Reference] {
@@ -134,7 +135,8 @@ fn uneven_pair_is_balanced_in_two_rounds_and_stays_balanced() {
     }
 }
 
-/// 40, 40, 40, 40, 69, 70: both hot brokers shed in round 8, to two different destinations.
+/// Four brokers have 40 points, and two have 69 and 70. Both hot ones shed in round 8, to different
+/// destinations.
 #[test]
 fn two_hot_brokers_shed_to_two_cool_ones() {
     let usages = [
@@ -159,7 +161,8 @@ fn two_hot_brokers_shed_to_two_cool_ones() {
     }
 }
 
-/// 20, 35, 50: the middle one has no partner, and the other two are 30 apart.
+/// The brokers have 20, 35 and 50 points. The middle one has no partner, and the other two are 30
+/// apart.
 #[test]
 fn median_broker_is_not_paired() {
     let load = cluster_with_bundles(&[("a", 20.0), ("b", 35.0), ("c", 50.0)]);
@@ -178,8 +181,8 @@ fn median_broker_is_not_paired() {
     }
 }
 
-/// 20, 50, 30 for seven rounds, then the last two swap: the reference sheds from `c` in its first
-/// hot round, with the hits of its partner.
+/// The brokers have 20, 50 and 30 points for seven rounds, and then the last two swap. Reference
+/// mode sheds from `c` in its first hot round, with the hits of its partner.
 #[test]
 fn hits_of_a_partner_do_not_trigger_shedding() {
     let before = cluster_with_bundles(&[("a", 20.0), ("b", 50.0), ("c", 30.0)]);
@@ -378,7 +381,7 @@ fn broker_with_an_invalid_report_is_excluded() {
     );
 }
 
-/// Bundles that must stay do, and have a reason.
+/// A plan moves no bundle that must stay, and gives the reason for each.
 #[test]
 fn kept_bundles_have_a_reason() {
     let mut load = cluster_with_bundles(&[("a", 90.0), ("b", 10.0), ("c", 0.0)]);

@@ -8,7 +8,7 @@ use crate::support::shedding::{
 use deedbook::planner::threshold::{Config, ThresholdShedder};
 use deedbook::planner::{ClusterLoad, Mode, Resource};
 
-/// The points that single precision may add.
+/// The rounding error of single precision, in points.
 const POINTS: f64 = 1e-5;
 
 fn config(mode: Mode) -> Config {
@@ -23,9 +23,9 @@ fn shedder(config: Config) -> ThresholdShedder {
     ThresholdShedder::new(config).unwrap()
 }
 
-/// 90 and 10, and from the second round on 50 and 50, as placement made them. The score remembers
-/// the 90, and the reference sheds for ten more rounds. The safe mode sheds nothing, and says that
-/// only the history is too high.
+/// The brokers have 90 and 10 points, and 50 each from the second round on. The score remembers the
+/// 90, so reference mode sheds for ten more rounds. Safe mode sheds nothing, and says that only the
+/// history is too high.
 #[test]
 fn history_causes_shedding_after_balance_in_reference_mode() {
     let uneven = cluster(&[&[10.0; 9], &[10.0]]);
@@ -149,9 +149,9 @@ fn negative_lower_boundary_moves_nothing() {
     }
 }
 
-/// 60, 20 and 10: 30 above the average of 30. To get 5 below the threshold, the reference gives 25
-/// % of the bytes: three of ten bundles, which leaves 42 points. The safe mode gives 25 of 60
-/// points: five of ten bundles, which leaves 30.
+/// The brokers have 60, 20 and 10 points, so the first is 30 above the average. To get 5 below the
+/// threshold, reference mode sheds 25 % of the bytes: three of ten bundles, which leaves 42 points.
+/// Safe mode sheds 25 of 60 points: five of ten bundles, which leaves 30.
 #[test]
 fn excess_points_convert_to_a_share_of_bytes() {
     let load = cluster(&[&[6.0; 10], &[20.0], &[10.0]]);

@@ -6,7 +6,7 @@ use crate::support::shedding::{departure_count, plan, rule, sources, verdict_of,
 use deedbook::planner::uniform::{Config, UniformShedder};
 use deedbook::planner::{ClusterLoad, Measure, Mode, Traffic};
 
-/// A fifth of a difference moves at most.
+/// Returns settings that move at most a fifth of a difference.
 fn config(mode: Mode) -> Config {
     Config {
         mode,

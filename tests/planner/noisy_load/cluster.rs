@@ -23,7 +23,7 @@ pub(super) struct Machine {
     pub(super) capacity: f64,
     /// What other programs use.
     pub(super) background: f64,
-    /// Whether its report is missing.
+    /// Whether the machine's report is missing.
     pub(super) is_silent: bool,
     /// A second resource, which no bundle uses.
     pub(super) bandwidth: Option<Resource>,
@@ -31,12 +31,12 @@ pub(super) struct Machine {
 
 pub(super) struct Bundle {
     pub(super) owner: usize,
-    /// Its load without noise and bursts.
+    /// The bundle's load without noise and bursts.
     pub(super) load: f64,
     pub(super) bytes_per_message: f64,
-    /// When its cool-down ends.
+    /// When the bundle's cool-down ends.
     pub(super) movable_at: Duration,
-    /// What noise, bursts and the cycle multiply its load by in this minute.
+    /// The factor by which noise, bursts and the cycle multiply the bundle's load in this minute.
     factor: f64,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Cluster {
     pub(super) moved: f64,
     shedder: Box<dyn Shedder>,
     elected_at: Duration,
-    /// A broker that leads again still knows the last round of its previous term.
+    /// The time of the last round. A broker that leads again still knows that of its previous term.
     last_round: Option<Duration>,
     rng: ChaCha8Rng,
 }

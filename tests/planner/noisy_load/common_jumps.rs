@@ -1,4 +1,4 @@
-//! Both properties when all load jumps at once, as when batch jobs start and end.
+//! Progress and restraint when all load jumps at once, as when batch jobs start and end.
 
 use super::STRATEGIES;
 use super::cluster::{Cluster, Cycle, MINUTE, pick};
@@ -204,7 +204,8 @@ fn broker_that_replaces_another_during_a_burst_is_not_taken_for_hot() {
     }
 }
 
-/// Noise can make its fall differ from the one that the others showed a round earlier.
+/// Noise can make the drop in the late broker's load differ from the drop that the others showed a
+/// round earlier.
 #[test]
 fn broker_that_misses_the_end_of_a_burst_is_not_taken_for_hot() {
     for seed in 0..5 {

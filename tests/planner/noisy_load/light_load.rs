@@ -36,7 +36,7 @@ fn avg_ignores_housekeeping_in_an_idle_cluster() {
     assert_eq!(cluster.moved, 0.0);
 }
 
-/// Its traffic equals that of the others, but it is four times as large.
+/// The added broker has as much traffic as each of the others, but is four times as large.
 #[test]
 fn avg_fills_a_broker_that_lacks_work_for_its_size() {
     let mut cluster = even_cluster(Strategy::Avg, 6, 12.0, 24);

@@ -1,4 +1,4 @@
-//! The two properties of `avg` and `payback` under noisy load, on clusters drawn from seeds.
+//! Progress and restraint of `avg` and `payback` under noisy load, on clusters drawn from seeds.
 //!
 //! The tests know each bundle's true mean load, while the strategy sees only noisy reports.
 

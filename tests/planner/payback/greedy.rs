@@ -12,7 +12,7 @@ fn moves(counts: &[usize]) -> usize {
     service.round(&mut GreedyShedder::default()).moves.len()
 }
 
-/// The mean is 100 in each case.
+/// The mean is 100 bundles per broker in each case.
 #[test]
 fn greedy_follows_its_bands_and_moves_one_percent() {
     assert_eq!(moves(&[114, 86]), 0, "none is above the upper band");

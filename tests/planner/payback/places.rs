@@ -44,7 +44,8 @@ fn preferred_zone_may_be_twenty_points_hotter() {
     }
 }
 
-/// Of 120 sessions, two brokers have 60 each, and one has all.
+/// The cluster has 120 sessions. If one broker is lost, the other two get 60 each. If zone `a` is
+/// lost, one broker gets all.
 #[test]
 fn findings_report_failover_headroom() {
     let mut service = Service::new(&[("a1", &[40.0]), ("a2", &[40.0]), ("b1", &[40.0])]);
@@ -57,7 +58,7 @@ fn findings_report_failover_headroom() {
     assert_eq!(found, [("a1", Some(60.0), true), ("a", Some(120.0), false)]);
 }
 
-/// All are at 70 points. Each broker of zone `a` must be able to take 40 from the other.
+/// All brokers are at 70 points. Each broker of zone `a` must be able to take 40 from the other.
 #[test]
 fn headroom_is_reserved_in_restricted_pools() {
     let some = &[5.0; 6];

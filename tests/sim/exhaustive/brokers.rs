@@ -188,7 +188,8 @@ impl Brokers {
         }
     }
 
-    /// Timeouts are short, because each heartbeat before them multiplies the states.
+    /// Creates a broker's protocol with short timeouts, because each heartbeat before a timeout
+    /// multiplies the states.
     fn new_protocol(&self, broker: usize, now: Tick) -> Protocol {
         let mut config = Config::default();
         config.expiry_margin = Duration::ZERO;

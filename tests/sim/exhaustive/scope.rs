@@ -39,7 +39,8 @@ pub(super) struct Faults {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Scope {
     pub(super) brokers: usize,
-    /// Each with the broker that is asked. They may come at any time and in any order.
+    /// The commands, each with the index of the broker that is asked. They may come at any time and
+    /// in any order.
     pub(super) operations: Vec<(usize, Operation)>,
     pub(super) faults: Faults,
     /// Whether a broker starts again after it has crashed or closed.
@@ -89,7 +90,7 @@ impl Scope {
         self.restarting()
     }
 
-    /// The protocol versions that have all its operations.
+    /// Returns the protocol versions that support all operations of the scope.
     pub(super) fn versions(&self) -> RangeInclusive<u32> {
         1 + u32::from(self.merges())..=2
     }

@@ -8,10 +8,11 @@ use rand_chacha::rand_core::{Rng, SeedableRng};
 use std::collections::{HashSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
 
-/// A scope with more states is too large, or the protocol never becomes quiescent in it.
+/// The most states to explore. A scope with more is too large, or the protocol never becomes
+/// quiescent in it.
 const STATES_MAX: usize = 2_000_000;
 
-/// A run of more actions never becomes quiescent.
+/// The most actions in one random run. A longer run is taken to never become quiescent.
 const RUN_LENGTH_MAX: usize = 500;
 
 /// Returns the number of states, or the first violation with the actions that lead to it.

@@ -19,13 +19,14 @@ const RECOVERY_LIMIT: Duration = Duration::from_secs(60);
 /// A broken invariant.
 pub(super) type Violation = &'static str;
 
-/// What can happen next. The first number is the broker.
+/// One step of the cluster. The first number is the index of the broker, and a second number is the
+/// index of a running hook.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Action {
     Read(usize),
     Append(usize),
     Call(usize),
-    /// The second number is the index of the hook, here and below.
+    /// A hook succeeds.
     EndHook(usize, usize),
     FailHook(usize, usize),
     HangHook(usize, usize),
@@ -43,14 +44,14 @@ pub(super) enum Action {
 /// A process, and its messages in flight.
 #[derive(Clone, Default, Hash)]
 struct Process {
-    /// `None` once it has crashed or closed.
+    /// The state of the broker, or `None` once it has crashed or closed.
     state: Option<Id>,
-    /// How many payloads of the log it has read.
+    /// How many payloads of the log the process has read.
     read: usize,
     appends: Vec<Id>,
     calls: Vec<Call>,
     hooks: Vec<RunningHook>,
-    /// The keys that it holds, from the call of `acquire` to the end of `release`.
+    /// The keys that the process holds, from the call of `acquire` to the end of `release`.
     open: Vec<KeyRange>,
     unanswered: Vec<Ticket>,
     is_closing: bool,
@@ -104,7 +105,7 @@ impl World {
         Ok(())
     }
 
-    /// All that can happen next.
+    /// Returns all actions that can happen next.
     pub(super) fn actions(&self, brokers: &Brokers) -> Vec<Action> {
         let mut actions = self.work(brokers);
         if actions.is_empty() && self.unfinished(brokers).is_some() {
@@ -154,7 +155,8 @@ impl World {
         actions
     }
 
-    /// What a cluster with a running broker still owes its users.
+    /// Describes work that the cluster has not finished, such as unserved keys. Returns `None` if
+    /// there is none, or if no broker is running.
     fn unfinished(&self, brokers: &Brokers) -> Option<Violation> {
         let served: u64 = self.served(brokers).map(KeyRange::width).sum();
         self.running().find_map(|(_, process)| match process {
