@@ -13,17 +13,32 @@ pub(crate) struct Reason {
     pub(crate) rule: &'static str,
     /// The reason in words.
     pub(crate) text: String,
+    /// The user who requested the change with this command, such as `alice@vm`.
+    #[serde(skip)]
+    operator: Option<String>,
 }
 
 /// Ends a line with the reason, if there is one.
 pub(crate) fn write_reason(f: &mut fmt::Formatter<'_>, why: Option<&Reason>) -> fmt::Result {
     match why {
+        Some(Reason {
+            operator: Some(user),
+            ..
+        }) => writeln!(f, ", requested by {user}"),
         Some(why) => writeln!(f, ", as {}", why.text),
         None => writeln!(f),
     }
 }
 
 impl Reason {
+    fn by_operator(user: &str) -> Self {
+        Self {
+            rule: "operator",
+            text: format!("{user} asked for it"),
+            operator: Some(user.to_owned()),
+        }
+    }
+
     /// The reason that follows from an entry's author; none for the later steps of a change.
     pub(crate) fn from_entry(
         entry: &Entry,
@@ -32,11 +47,16 @@ impl Reason {
         members: &LogMembers,
         table: &Table,
     ) -> Option<Self> {
-        let because = |rule, text| Some(Self { rule, text });
+        let because = |rule, text| {
+            Some(Self {
+                rule,
+                text,
+                operator: None,
+            })
+        };
         let author = &entry.author.broker;
         let before = &change.before.as_ref()?.record;
-        let by_operator =
-            guest(author).and_then(|user| because("operator", format!("{user} asked for it")));
+        let by_operator = guest(author).map(Self::by_operator);
         match transition {
             Transition::TakenOver { .. } | Transition::SplitTakenOver if entry.epoch.is_some() => {
                 because("died", format!("{} died", before.holder()?.broker))
@@ -82,5 +102,29 @@ impl Reason {
             }
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    struct Ending(Reason);
+
+    impl fmt::Display for Ending {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            write_reason(f, Some(&self.0))
+        }
+    }
+
+    #[test]
+    fn line_names_the_operator_and_json_keeps_its_released_text() {
+        let why = Reason::by_operator("alice@vm");
+        assert_eq!(
+            json!(why),
+            json!({"rule": "operator", "text": "alice@vm asked for it"})
+        );
+        assert_eq!(Ending(why).to_string(), ", requested by alice@vm\n");
     }
 }
