@@ -11,6 +11,7 @@ mod constraints;
 mod directory;
 mod engine;
 mod error;
+mod help;
 pub mod history;
 mod input;
 mod interrupt;

@@ -27,6 +27,15 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Import(import::Import),
     /// Inspect, check, compact, copy or repair a log, or generate one
+    ///
+    /// These subcommands inspect and maintain a log in files. Most work while a broker is writing,
+    /// but `compact` and `repair --apply` need exclusive access. `stat`, `dump`, `history`,
+    /// `digest`, `verify` and `copy` also accept an address on PostgreSQL or etcd.
+    ///
+    /// Where a subcommand counts rows, they include the split or merged bundles that await removal.
+    ///
+    /// The exit status is 1 if `verify` finds damage, if `repair` without --apply finds something
+    /// to repair, or if a `copy` differs from its source. Other subcommands exit with 2 on damage.
     #[command(subcommand)]
     Log(log::Log),
     Plan(Box<plan::Plan>),

@@ -14,6 +14,7 @@ mod corpus;
 mod drains;
 mod foreign_files;
 mod generate;
+mod help;
 mod import_forms;
 mod imports;
 mod keys;

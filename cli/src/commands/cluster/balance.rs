@@ -32,13 +32,20 @@ pub(super) enum Balance {
     #[command(override_usage = "deedbook cluster <ADDRESS> balance on [OPTIONS]")]
     On,
     /// Pause balancing, on the current and all future leaders
+    ///
+    /// This stops all balancing rounds until `balance on`, including the rounds that spread the
+    /// partitions of jobs.
     #[command(override_usage = "deedbook cluster <ADDRESS> balance off [OPTIONS]")]
     Off,
     /// Run one balancing round now, and wait for its moves
+    ///
+    /// The exit status is 1 if a move fails, or cannot start because too many are in flight.
     #[command(override_usage = "deedbook cluster <ADDRESS> balance now [OPTIONS]")]
+    #[command(after_long_help = crate::help::BALANCE)]
     Now(Box<Now>),
     /// Show what would move, without moving anything
     #[command(override_usage = "deedbook cluster <ADDRESS> balance dry-run [OPTIONS]")]
+    #[command(after_long_help = crate::help::BALANCE)]
     DryRun(Box<StrategyChoice>),
 }
 

@@ -30,6 +30,7 @@ const FORCED: &str = "writes that the old owner had not flushed may be lost";
 
 /// The bundles to change.
 #[derive(Debug, Args)]
+#[command(after_long_help = crate::help::CHANGES)]
 pub(super) struct Bundles {
     /// Bundles, each given by its name, or by a topic or key in it
     #[arg(value_name = "BUNDLE|TOPIC|KEY", required = true)]
@@ -77,6 +78,7 @@ pub(super) struct Split {
 
 /// Merge two adjacent bundles of one broker, and wait until it owns the result
 #[derive(Debug, Args)]
+#[command(after_long_help = crate::help::CHANGES)]
 pub(super) struct Merge {
     /// Bundle, given by its name, or by a topic or key in it
     #[arg(value_name = "BUNDLE|TOPIC|KEY")]

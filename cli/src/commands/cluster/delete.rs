@@ -20,7 +20,14 @@ use std::time::Duration;
 
 /// Delete a job or a namespace that is no longer served
 ///
-/// This deletes only the record of who owns it. Your application's data stays as it is.
+/// The cluster cannot tell a service that was removed from one whose processes are all down, so it
+/// reports both as a problem. Use this subcommand to remove a job or a namespace that you no longer
+/// need. It deletes only the record of ownership. Your application's data stays as it is.
+///
+/// Unless you pass --force, the command refuses while a live broker runs the job, holds a bundle of
+/// the namespace, or names it in `Builder::serves`. The leader completes a deletion, so at least
+/// one broker must be running. If a job and a namespace have the same name, pass `--keep 0` to
+/// delete the job, or --namespace to delete the namespace.
 #[derive(Debug, Args)]
 pub(super) struct Delete {
     /// Job or namespace, such as shop/outbox
@@ -31,7 +38,7 @@ pub(super) struct Delete {
     /// Delete the namespace, and not the job that has the same name
     #[arg(long, conflicts_with = "keep")]
     namespace: bool,
-    /// Delete it even if it is served; its owners release it first
+    /// Delete the job or namespace even if it is served; its owners release it first
     #[arg(long)]
     force: bool,
     /// Timeout for waiting; the deletion continues after it

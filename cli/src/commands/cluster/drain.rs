@@ -28,7 +28,9 @@ const CHECK_MAX: Duration = Duration::from_secs(3);
 
 /// Drain a broker before a restart: move its bundles away and assign it no new ones
 ///
-/// Until its process ends, or until `undrain`, it gets only bundles that no other broker can serve.
+/// The drain continues after a timeout or Ctrl-C. Until the broker's process ends or you run
+/// `undrain`, the status shows the broker as `is leaving`, and it gets only bundles that no other
+/// broker can serve.
 #[derive(Debug, Args)]
 pub(super) struct Drain {
     /// Broker to drain

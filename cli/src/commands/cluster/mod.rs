@@ -29,11 +29,15 @@ use std::path::{Path, PathBuf};
 
 /// Inspect and control a running cluster
 ///
-/// `deedbook cluster ADDRESS` alone shows the status and any problems.
+/// `deedbook cluster ADDRESS` alone shows the status and any problems. Inspecting needs only read
+/// permission. A subcommand that changes the cluster needs write permission.
 #[derive(Debug, Args)]
 pub(crate) struct Cluster {
     /// Address of the cluster, such as postgres://app@db/shop or etcd://10.0.0.1:2379/brokers/;
     /// or, read-only, the directory of a log in files
+    ///
+    /// With a directory, you can only inspect ownership, because load reports and hook errors stay
+    /// inside the brokers' process. For the directory of an `OwnershipLog`, use `deedbook log`.
     address: PathBuf,
     #[command(subcommand)]
     command: Option<ClusterCommand>,
@@ -42,6 +46,11 @@ pub(crate) struct Cluster {
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {
     /// Show brokers, load, what is in flight, the last moves and any problems
+    ///
+    /// The exit status is 1 if there is a problem, and 2 if the cluster cannot be read. A broker's
+    /// last failed hook counts as a problem for one minute, and is listed for ten. A transfer that
+    /// is being prepared is not a problem, because the owner keeps serving.
+    #[command(after_long_help = crate::help::STATUS)]
     Status,
     /// Keep the status on the screen until Ctrl-C
     Top,
@@ -64,7 +73,8 @@ enum ClusterCommand {
     Balance(balance::Balance),
     /// Show which bundles should move, by the load that the brokers report, and why the others stay
     ///
-    /// The same as `deedbook plan ADDRESS`, with its flags: `deedbook plan --help` lists them.
+    /// This subcommand runs `deedbook plan ADDRESS`, and accepts the flags that `deedbook plan
+    /// --help` lists.
     #[command(disable_help_flag = true)]
     Plan {
         /// Flags of `deedbook plan`

@@ -25,6 +25,7 @@ use std::fmt;
 ///
 /// With `balance_by_cpu` or `balance_by`, it also shows the load of each bundle.
 #[derive(Debug, Args)]
+#[command(after_long_help = crate::help::NAMES)]
 pub(super) struct Who {
     /// Topic (persistent://acme/orders/eu), bundle, namespace (acme/orders), or a key in one
     /// (acme/orders/0x1c2f0a11)

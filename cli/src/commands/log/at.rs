@@ -15,6 +15,8 @@ use std::fmt;
 use std::sync::Arc;
 
 /// List the owners of all bundles: the current ones, or those after the record at a position
+///
+/// This prints the table view, which is rebuilt from the log.
 #[derive(Debug, Args)]
 pub(crate) struct At {
     #[command(flatten)]

@@ -35,6 +35,8 @@ pub(crate) struct Backup {
 /// original issued, even after the backup was made.
 ///
 /// To restore to PostgreSQL or etcd, use `deedbook log copy BACKUP ADDRESS`.
+///
+/// Follow the steps under "Backup, restore and repair" in the manual.
 #[derive(Debug, Args)]
 pub(crate) struct Restore {
     #[command(flatten)]

@@ -25,6 +25,9 @@ const NAME: &str = "deedbook-log-compact";
 const SESSION: Duration = Duration::from_secs(24 * 3600);
 
 /// Compact a log that no broker has open
+///
+/// This writes a snapshot, and removes the history before the previous one. Run it twice to shrink
+/// a log to the size of its table. It also works on a log that has filled its volume.
 #[derive(Debug, Args)]
 pub(crate) struct Compact {
     #[command(flatten)]

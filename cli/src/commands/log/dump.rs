@@ -23,6 +23,10 @@ use std::sync::Arc;
 
 /// Print every retained record as it was written, accepted or not
 ///
+/// Rejected entries are marked, but can be found only as far back as the oldest snapshot from which
+/// the table can be rebuilt. Notices, the entries with which brokers inform each other without
+/// changing ownership, are marked too.
+///
 /// In place of DIR, you can give the postgres:// or etcd:// address of a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Dump {

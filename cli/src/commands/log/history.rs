@@ -20,6 +20,10 @@ use std::sync::Arc;
 
 /// Show every retained change of one bundle, with the reason if it was rejected
 ///
+/// Rejected entries are marked, but can be found only as far back as the oldest snapshot from which
+/// the table can be rebuilt. Notices, the entries with which brokers inform each other without
+/// changing ownership, are marked too. The command warns if it finds no bundle of the given name.
+///
 /// In place of DIR, you can give the postgres:// or etcd:// address of a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct History {

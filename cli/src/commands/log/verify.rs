@@ -20,6 +20,13 @@ use std::sync::Arc;
 
 /// Check every byte of every file and rebuild ownership; exit status 1 if anything is damaged
 ///
+/// A crash can leave an incomplete record at the end, which is reported as a torn write. That is
+/// not damage: the next writer removes it.
+///
+/// A file that ends in the middle of a record has been truncated, which is damage. Brokers,
+/// `compact` and `backup` refuse such a log until you repair or restore it. Subcommands that only
+/// read it stop at the cut.
+///
 /// In place of DIR, you can give the postgres:// or etcd:// address of a cluster.
 #[derive(Debug, Args)]
 pub(crate) struct Verify {

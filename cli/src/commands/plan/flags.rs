@@ -72,8 +72,8 @@ pub(super) struct StrategyFlags {
     #[arg(long, value_name = "WEIGHT", value_parser = number)]
     bandwidth_out_weight: Option<f64>,
 
-    /// Change a setting of the strategy, such as threshold_points=5; an unknown key lists all;
-    /// may be repeated
+    /// Change a setting of the strategy, such as threshold_points=5; `deedbook plan --help` lists
+    /// the keys; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set: Vec<(String, String)>,
 }
@@ -81,7 +81,7 @@ pub(super) struct StrategyFlags {
 /// The settings of splits.
 #[derive(Debug, Args)]
 pub(super) struct SplitFlags {
-    /// Change a split setting, such as topics_max=500; an unknown key lists all; may be repeated
+    /// Change a split setting, such as topics_max=500; --help lists the keys; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = assignment)]
     set_split: Vec<(String, String)>,
 }
@@ -102,6 +102,9 @@ pub(super) struct ConstraintFlags {
 
     /// Drain this broker: show where its bundles go, and move nothing to it; may be
     /// repeated
+    ///
+    /// The destinations come from the placement that a broker with this strategy would use.
+    /// Reference mode places at random, so there the command proposes the coldest brokers.
     #[arg(long, value_name = "BROKER")]
     drain: Vec<BrokerId>,
 
@@ -109,7 +112,8 @@ pub(super) struct ConstraintFlags {
     #[arg(long, value_name = "BUNDLE")]
     pin: Vec<BundleId>,
 
-    /// Read constraints from a TOML file, whose names may be patterns; an unknown key lists all
+    /// Read constraints from a TOML file, whose names may be patterns; `deedbook plan --help` lists
+    /// the keys
     #[arg(long, value_name = "FILE")]
     constraints: Option<PathBuf>,
 }

@@ -56,11 +56,18 @@ use std::time::Duration;
 /// highest with the second lowest and so on, and balances a pair that differs by enough for long
 /// enough. --compare shows what the other strategies would do. Bundles that are too big for any
 /// broker are listed with the keys at which to split them.
+///
+/// This command changes nothing. The keys and defaults of each strategy are listed at the end.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
+#[command(after_long_help = crate::help::PLAN)]
 pub(crate) struct Plan {
     /// Load reports or Prometheus scrapes: files, or directories with a file for each broker; - is
     /// standard input. Or the address of a running cluster, such as etcd://10.0.0.1:2379/brokers/
+    ///
+    /// A file with load exported from Apache Pulsar may hold one report, an array, an object keyed
+    /// by broker, or one report on each line, and may be compressed with gzip. A .json or .prom
+    /// file without load is an error, because a plan for half a cluster would be wrong.
     #[arg(value_name = "PATH", required_unless_present = "generate")]
     paths: Vec<PathBuf>,
 
@@ -80,6 +87,9 @@ pub(crate) struct Plan {
     compare: bool,
 
     /// Explain the decision for one bundle or broker; also accepts a broker's URL or a topic
+    ///
+    /// Each partition or segment of a Pulsar topic has its own key. To explain such a topic, name
+    /// one of them, as in acme/orders/eu-partition-0.
     #[arg(long, value_name = "BUNDLE|BROKER|TOPIC")]
     explain: Option<SubjectName>,
 

@@ -44,12 +44,14 @@ const SEGMENT_BYTES: u64 = 1 << 20;
 /// compacted in the middle of the first transfer. At the end, ownership is rebuilt twice: from the
 /// whole history, and from the compacted log.
 ///
-/// Comparisons of strategies write no log. By default, a table of load is run as a comparison with
-/// doing nothing.
+/// Such a run uses the default protocol. That would be too slow for a table of load, so a table is
+/// run as a comparison with doing nothing, unless you pass --log or --engine. The command also
+/// accepts the files that `deedbook plan` reads.
 ///
 /// Exit status 1 if the two rebuilds differ, or if --chaos finds a violation; 2 if the scenario or
 /// the log cannot be used.
 #[derive(Debug, Args)]
+#[command(after_long_help = crate::help::SIMULATE)]
 pub(crate) struct Simulate {
     /// Scenario: a TOML file, a directory of load reports, or a CSV table of load; - reads
     /// standard input

@@ -26,14 +26,13 @@ const SEEDS: u32 = 3;
 
 /// Search for better settings of a strategy by simulating scenarios
 ///
-/// The best settings have the lowest standard deviation of the brokers' scores, plus a cost for
-/// the traffic that moves. The search tries the current settings, then random ones, then ones near
-/// the best. It validates the result on held-back seeds, or on the last third of a history. Keys
-/// for broker.conf are printed only if they also help when the strategy decides as Apache Pulsar
-/// does. With --broker-conf the whole search runs that way.
+/// The best settings have the lowest standard deviation of the brokers' scores, plus a cost for the
+/// traffic that moves. The search tries the current settings, then random ones, then ones near the
+/// best. `deedbook plan --help` describes each setting.
 ///
-/// Exit status 0 if it advises a change, which must gain at least half a point; 1 if not.
+/// Exit status 0 if the command advises a change, which must gain at least half a point; 1 if not.
 #[derive(Debug, Args)]
+#[command(after_long_help = crate::help::TUNE)]
 pub(crate) struct Tune {
     /// Scenarios: TOML files, load reports, scrapes, or CSV tables of time, shard and load
     #[arg(required = true)]
