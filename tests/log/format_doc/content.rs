@@ -177,7 +177,7 @@ fn extended_golden_blocks_round_trip() {
     handovers.on_members(Tick::ZERO, &members, &table);
     let avoided = handovers.avoided(Tick::ZERO).into_values();
     let avoided = avoided.map(|why| (why.fault, why.failures, why.probe_in.unwrap().as_secs()));
-    // Their windows have closed once, three times and four times.
+    // The windows of the three brokers have closed once, three times and four times.
     assert_eq!(
         Vec::from_iter(avoided),
         [

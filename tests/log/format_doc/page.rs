@@ -9,7 +9,7 @@ const PAGE: &str = include_str!("../../../src/log/file/FORMAT.md");
 pub(crate) struct Field {
     pub(crate) name: String,
     pub(crate) offset: usize,
-    /// None if the field takes the rest.
+    /// The size of the field in bytes, or `None` if it takes the rest.
     pub(crate) bytes: Option<usize>,
 }
 

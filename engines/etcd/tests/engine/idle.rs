@@ -48,7 +48,7 @@ fn idle_connection_sends_nothing() {
     drop(cluster);
 }
 
-/// About 320 KiB.
+/// Returns an entry of about 320 KiB.
 fn large_entry(counter: u64) -> Arc<Entry> {
     static CUTS: LazyLock<Option<Cuts>> = LazyLock::new(|| Cuts::even(KeyRange::FULL, 65_536));
     let author = entry(9, 1).author.clone();
@@ -126,7 +126,7 @@ fn stalled_reader_buffers_few_bytes() {
     assert_eq!(read(&mut *catching_up, ENTRIES), written);
 }
 
-/// The lag of a broker is derived from this time.
+/// A broker derives its lag from `Tail::live_at`, which therefore must not pass an unread record.
 #[test]
 fn reader_is_not_confirmed_beyond_an_unread_record() {
     let etcd = Etcd::one();

@@ -18,7 +18,8 @@ use std::process::{self, Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Stands for `deedbook`: it runs [`as_the_command`], with its output on descriptor 3.
+/// A shell script that stands in for `deedbook`. It runs [`as_the_command`], with its output on
+/// descriptor 3.
 const COMMAND: &str = r#"
 export DEEDBOOK_ARGUMENTS="$(printf '%s\n' "$@")"
 exec "$TESTS" --exact recipes::as_the_command --ignored --nocapture 3>&1 >/dev/null
@@ -54,7 +55,7 @@ fn recipes(name: &str) -> Vec<String> {
 struct Machines {
     servers: Vec<Process>,
     directory: TempDir,
-    /// The client and peer port of each.
+    /// The client and peer port of each server.
     ports: [[u16; 2]; 3],
 }
 
@@ -186,7 +187,7 @@ impl Machines {
         assert!(lines.any(|line| line.unwrap().contains(": 2 brokers, 2 bundles")));
     }
 
-    /// `top --json` reports the loss of the quorum, and continues when it is back.
+    /// Checks that `top --json` reports the loss of the quorum, and continues when it is back.
     fn top_survives_an_outage(&self) {
         let mut shell = self.shell("exec deedbook cluster $ADDRESS top --json");
         let mut top = Process::spawn(shell.stdout(Stdio::piped()));

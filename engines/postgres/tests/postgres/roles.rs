@@ -117,7 +117,7 @@ fn upgrade_keeps_the_access_of_roles_that_only_fence() {
     for (dump, upgrader) in [(VERSION_1, "app"), (VERSION_2, "admin")] {
         let server = hardened();
         create_empty(&server, dump);
-        // All that these versions needed.
+        // These grants are all that the earlier versions needed.
         server.script(
             "set search_path = deedbook;
              grant usage on schema deedbook to reader, writer, claimer;
