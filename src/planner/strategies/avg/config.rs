@@ -24,11 +24,11 @@ pub struct Config {
     /// The difference between the scores of a pair of brokers, in points, at which a round also
     /// counts as a high hit. Default: 40.
     pub high_threshold_points: f64,
-    /// Bundles move after a pair has differed by `low_threshold_points` for this many consecutive
-    /// rounds. Default: 8.
+    /// Bundles move after this many consecutive rounds with a low hit, which `low_threshold_points`
+    /// defines. Default: 8.
     pub low_hits: u32,
-    /// Bundles move after a pair has differed by `high_threshold_points` for this many consecutive
-    /// rounds. Default: 2.
+    /// Bundles move after this many consecutive rounds with a high hit, which
+    /// `high_threshold_points` defines. Default: 2.
     pub high_hits: u32,
     /// The largest share of a pair's difference in traffic that moves. Default: 0.5, which makes
     /// both brokers even. From 0.5 on, safe mode may move up to 1.5 times as much if no bundle fits.
