@@ -46,7 +46,7 @@ struct Output {
     events: u64,
     removals: u64,
     forced: u64,
-    /// Rejected entries, which are omitted.
+    /// The number of rejected entries, which the export omits.
     rejected: u64,
     /// Whether entries were trimmed before they could be read.
     #[serde(skip)]

@@ -44,7 +44,6 @@ pub(crate) enum Command {
 }
 
 impl Command {
-    /// Runs the command.
     pub(crate) fn run(&self, printer: &mut Printer<'_>) -> Result<Status, Error> {
         match self {
             Self::Cluster(command) => command.run(printer),
@@ -62,5 +61,5 @@ impl Command {
 /// The broker's name under which `import` writes to a log.
 const IMPORTER: &str = "deedbook-import";
 
-/// The same for `log copy`.
+/// The broker's name under which `log copy` writes to a log on a server.
 const COPIER: &str = "deedbook-log-copy:0";

@@ -7,14 +7,16 @@ use deedbook::table::{Destination, RowChange, Table, Transition};
 use std::collections::HashMap;
 use std::fmt;
 
-/// The offer that a bundle is part of. For either part of a merge it names the other one.
+/// Returns the offer that a bundle is part of. For either bundle of a merge, the result names the
+/// other one.
 pub(super) fn offer_of(table: &Table, bundle: &BundleId) -> Option<Offer> {
     let partner = table.merge_partner(bundle).cloned();
     let merge = partner.map(|right| Offer::Merge { right });
     merge.or_else(|| table.offer(bundle).cloned())
 }
 
-/// Whether an offer only asks the owner to confirm that it serves the bundle.
+/// Returns whether an offer is a probe, which only asks the owner to confirm that it serves the
+/// bundle.
 pub(super) fn is_probe(offer: &Offer) -> bool {
     let destination = offer.destination().map(Destination::from_name);
     destination.is_some_and(|destination| destination.broker().is_none())
@@ -54,7 +56,7 @@ pub(super) fn record_with_offer(table: &Table, bundle: &BundleId, row: &Row) -> 
     }
 }
 
-/// A change that only protocol version 2 allows.
+/// A change that concerns an offer, a probe or a merge. Only protocol version 2 allows these.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
     Offered(Offer),
@@ -69,12 +71,13 @@ pub(super) enum Step {
 /// Decodes a sequence of changes.
 #[derive(Debug, Default)]
 pub(super) struct StepReader {
-    /// The open probes. The end of one looks like that of any other offer.
+    /// The unanswered probes. They are remembered because the end of a probe looks like the end of
+    /// any other offer.
     probes: HashMap<BundleId, Offer>,
 }
 
 impl StepReader {
-    /// The meaning of a change, by the table right after it.
+    /// Decodes the meaning of a change. `table` must be the table right after it.
     pub(super) fn transition<'a>(
         &mut self,
         change: &'a RowChange,
@@ -90,7 +93,8 @@ impl StepReader {
         transition
     }
 
-    /// The step that a change is, by the table right after it.
+    /// Decodes a change as a [`Step`], or returns `None` if it is another kind of change. `table`
+    /// must be the table right after it.
     pub(super) fn read(&mut self, change: &RowChange, table: &Table) -> Option<Step> {
         Step::from_transition(self.transition(change, None, table), &change.bundle, table)
     }
@@ -113,12 +117,12 @@ impl Step {
         }
     }
 
-    /// Whether it starts or ends a probe, which moves nothing.
+    /// Returns whether this step starts or ends a probe, which moves nothing.
     pub(super) fn is_probe_step(&self) -> bool {
         matches!(self, Self::Offered(offer) if is_probe(offer)) || *self == Self::ProbeEnded
     }
 
-    /// Its stable name.
+    /// Returns the stable name of this kind of step, for scripts.
     pub(super) fn name(&self) -> &'static str {
         match self {
             Self::Offered(offer) if is_probe(offer) => "probed",
@@ -131,7 +135,7 @@ impl Step {
 }
 
 impl fmt::Display for Step {
-    /// What follows the name of the bundle in a sentence.
+    /// Writes the rest of a sentence that begins with the name of the bundle.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Offered(offer) => write!(f, "is {}", describe_offer(offer)),

@@ -50,22 +50,22 @@ const PUBLISHED: [(u32, usize, &[usize]); 11] = [
 const LIMIT_BYTES: u64 = 64 << 20;
 const LARGE_BYTES: usize = 5_000_000;
 
-/// The share of the throughput of a large fixed queue that is to be reached.
+/// The fraction of a large fixed queue's throughput that an auto-scaled queue must reach.
 const THROUGHPUT_MIN: f64 = 0.95;
 
-/// What an experiment found.
+/// The output of `simulate --queue`.
 #[derive(Debug, Serialize)]
 struct Output {
     seed: u64,
     seconds: u32,
     size_max: usize,
-    /// At several rates, one queue and three partitions.
+    /// The runs at several fixed rates, with one queue and with three partitions.
     rates: Vec<Run>,
-    /// With a backlog.
+    /// The runs in which the consumer has a backlog.
     backlog: Vec<Run>,
-    /// Under a memory limit.
+    /// The runs under a memory limit.
     memory: Vec<Run>,
-    /// What does not hold.
+    /// A description of each check that failed.
     failed: Vec<String>,
 }
 
@@ -73,12 +73,12 @@ struct Output {
 struct Run {
     what: &'static str,
     partitions: usize,
-    /// Messages a second; none if there are always more than are taken.
+    /// The offered messages per second, or `None` if there are always more than the consumer takes.
     offered_per_s: Option<u32>,
     message_bytes: [usize; 2],
-    /// The auto-scaled queue.
+    /// The results of the auto-scaled queue.
     own: Side,
-    /// One that has the largest size from the beginning, and no limit.
+    /// The results of a queue that has the maximum size from the start, and no memory limit.
     fixed: Side,
     published: Option<Published>,
 }
@@ -135,7 +135,7 @@ pub(super) fn run(printer: &mut Printer<'_>, seed: u64, seconds: u32) -> Result<
 }
 
 /// Estimates how many messages these consumers take in a second. The time to simulate them grows
-/// with it.
+/// with that number.
 fn messages_per_s(setups: &[Setup]) -> u64 {
     let rates = setups.iter().map(|setup| {
         let [work, _] = setup.work;
@@ -294,7 +294,8 @@ impl Side {
 }
 
 impl Run {
-    /// Throughput as a share of that of the fixed queue; none if that consumed nothing.
+    /// Returns the throughput as a fraction of the fixed queue's, or `None` if the fixed queue
+    /// delivered nothing.
     fn share(&self) -> Option<f64> {
         let fixed = self.fixed.taken_per_s;
         (fixed > 0.0).then(|| self.own.taken_per_s / fixed)

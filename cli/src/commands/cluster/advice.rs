@@ -9,10 +9,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long a bundle may be in flight, in seconds, before that is a problem. A release or a split
-/// waits for a hook of its owner, an assignment goes to another broker after this time.
+/// waits for a hook of its owner, whereas an assignment goes to another broker after this time.
 const IN_FLIGHT_MAX: u64 = 30;
 
-/// The same for a split whose parts are prepared while the bundle is served.
+/// How long a split may be prepared while its bundle is served, in seconds, before that is a
+/// problem.
 const PREPARED_SPLIT_MAX: u64 = 3600;
 
 /// For how long a failed hook is a problem, in seconds. After that it is only listed.
@@ -21,7 +22,7 @@ pub(super) const FAILURE_RECENT: u64 = 60;
 /// A broker is overloaded at this percentage of its fullest resource.
 const HOT: f64 = 90.0;
 
-/// Adds the problems and the verdict to a state.
+/// Fills in the problems and the verdict of an overview.
 pub(super) fn judge(mut overview: Overview) -> Overview {
     // This comes first, because it may cause the other problems, and keeps them from healing.
     let refused = writes_refused(&overview).into_iter();
@@ -60,7 +61,7 @@ fn writes_refused(overview: &Overview) -> Option<Problem> {
     Some(problem("writes_refused", text, refusal.advice))
 }
 
-/// What is wrong with the brokers and bundles, the worst first.
+/// Returns the problems of the brokers and bundles, with the worst first.
 fn find_problems(overview: &Overview) -> Vec<Problem> {
     if overview.is_abandoned {
         let text = "No process has this log open, so nothing is served.";
@@ -174,7 +175,7 @@ fn dead_broker(overview: &Overview, broker: &Broker) -> Problem {
     problem("dead_broker", text, advice)
 }
 
-/// Namespaces that no broker accepts, and partitions of jobs that do not run.
+/// Reports namespaces that no broker accepts, and partitions of jobs that do not run.
 fn without_server(overview: &Overview) -> impl Iterator<Item = Problem> {
     let name = |namespaces: &BTreeSet<Namespace>| match (namespaces.first()?, namespaces.len()) {
         (first, 1) => Some(first.to_string()),
@@ -235,7 +236,7 @@ fn no_eligible_broker(overview: &Overview) -> Option<Problem> {
     Some(problem("no_eligible_broker", text, advice))
 }
 
-/// Bundles that a live broker should serve, and does not.
+/// Reports the bundles that a live broker should serve but does not, as one problem.
 fn unserved(overview: &Overview) -> Option<Problem> {
     let hooks = &overview.hooks;
     let longest = hooks.unserved.first()?;
@@ -324,7 +325,7 @@ fn stuck_bundle(in_flight: &InFlight, rules: u32) -> Problem {
     problem("in_flight", text, advice)
 }
 
-/// Some brokers report their load, and others do not.
+/// Reports the brokers without a load report, if other brokers have one.
 fn no_report(overview: &Overview) -> Option<Problem> {
     let serving = |broker: &&Broker| matches!(broker.role, Role::Leads | Role::Serves);
     let brokers = overview.brokers.iter().filter(serving);
@@ -344,7 +345,7 @@ fn no_report(overview: &Overview) -> Option<Problem> {
     Some(problem("no_load_report", text, advice))
 }
 
-/// The hottest broker, if it is too hot.
+/// Reports the hottest broker if its usage has reached [`HOT`].
 fn hot(overview: &Overview) -> Option<Problem> {
     let loads = overview.brokers.iter();
     let loads = loads.filter_map(|broker| Some((broker.load.as_ref()?.percent?, broker)));
@@ -361,7 +362,7 @@ fn hot(overview: &Overview) -> Option<Problem> {
     Some(problem("hot", text, advice))
 }
 
-/// The state in a sentence.
+/// Summarises the state of the cluster in one sentence.
 fn summarize(overview: &Overview) -> String {
     let brokers = overview.brokers.iter();
     let alive = brokers.filter(|broker| broker.role != Role::Dead).count();

@@ -193,7 +193,8 @@ impl Now {
         Ok(outcomes)
     }
 
-    /// `None` if the bundle no longer exists.
+    /// Submits the transfer or unload for a planned move. Returns `None` if the bundle no longer
+    /// exists.
     fn ask(&self, guest: &Guest, due: &Transfer) -> Option<SubmittedCommand> {
         let mut row = guest.channel.row(&due.bundle)?;
         row.version = due.expected;
@@ -204,7 +205,7 @@ impl Now {
     }
 }
 
-/// Why a move was not started.
+/// Explains why a planned move was not started.
 fn obstacle(history: &ClusterHistory, wanted: &PlannedMove) -> String {
     let row = history.table().get(&wanted.bundle);
     let holder = row.and_then(|row| row.record.holder());

@@ -32,7 +32,8 @@ pub(super) fn bundle_loads(profile: &Profile) -> BTreeMap<BundleId, BundleLoad> 
         .collect()
 }
 
-/// An amount of a metric, whose scale is unknown.
+/// Formats an amount of a metric whose scale is unknown. Amounts below 100 keep up to three
+/// decimals.
 pub(super) fn describe_amount(amount: f64) -> String {
     match amount.abs() {
         ..100.0 => ((amount * 1000.0).round() / 1000.0).to_string(),

@@ -25,7 +25,7 @@ use std::time::Duration;
 /// How long a broker takes to report a failed hook.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 
-/// What a forced change risks.
+/// The warning that is printed after a forced change.
 const FORCED: &str = "writes that the old owner had not flushed may be lost";
 
 /// The bundles to change.
@@ -104,7 +104,7 @@ fn key(text: &str) -> Result<u32, &'static str> {
 pub(super) struct PlannedMove {
     pub(super) bundle: BundleId,
     pub(super) from: BrokerId,
-    /// `None` if the next lookup assigns it.
+    /// The destination, or `None` if the bundle is unloaded and the next lookup assigns it.
     pub(super) to: Option<BrokerId>,
 }
 
@@ -129,14 +129,14 @@ pub(super) struct Outcome {
     seconds: f64,
 }
 
-/// A submitted command.
+/// A command for one bundle that was sent to the cluster, with its pending result.
 pub(super) struct SubmittedCommand {
     bundle: BundleId,
     from: Option<BrokerId>,
     to: Option<BrokerId>,
     /// The bundle's fence before the command.
     fence: Fence,
-    /// The message to print if it succeeds.
+    /// The message to print if the command succeeds.
     done: String,
     /// Whether `--force` would help if the bundle is stuck.
     can_force: bool,
@@ -160,7 +160,7 @@ impl Transfer {
     }
 }
 
-/// Gives a bundle to a broker, whether another one owns it or none.
+/// Submits a transfer of the bundle to `to`, or an assignment if the bundle is free.
 pub(super) fn transfer(
     guest: &Guest,
     bundle: &BundleId,
@@ -197,7 +197,7 @@ impl Unload {
     }
 }
 
-/// Takes a bundle from its owner.
+/// Submits an unload of the bundle, which expects the version of `row`.
 pub(super) fn unload(
     guest: &Guest,
     bundle: &BundleId,
@@ -272,7 +272,8 @@ impl Bundles {
         })
     }
 
-    /// Submits a command for each bundle that applies to any version of its row.
+    /// Runs a command for each bundle without an expected version, so that it applies whatever has
+    /// happened to the bundle meanwhile. `done` is the message for a success.
     fn intervene(
         &self,
         guest: &Guest,
@@ -308,7 +309,7 @@ impl Bundles {
         // Several topics may be in one bundle.
         let mut seen = BTreeSet::new();
         bundles.retain(|bundle| seen.insert(bundle.clone()));
-        // If one cannot be prepared, nothing is changed.
+        // If the command for one bundle cannot be prepared, no bundle is changed.
         let prepared = bundles.iter().map(&prepare);
         let prepared: Vec<T> = prepared.collect::<Result<_, _>>()?;
         let submitted = bundles
@@ -360,8 +361,8 @@ impl Outcome {
     fn add_hooks(&mut self, hooks: &Hooks, waited: Duration) {
         let unserved = hooks.overlapping(&self.bundle);
         if self.done {
-            // A change is confirmed by its owner, which is newer than any report. A command that
-            // changed nothing is not.
+            // The owner's confirmation of a change is newer than any health report. A command that
+            // changed nothing has no such confirmation, so the reports decide.
             if let Some(unserved) = unserved.filter(|_| self.position.is_none()) {
                 self.done = false;
                 self.text = format!("{}, but it has been {unserved}", self.text);
@@ -455,7 +456,7 @@ impl SubmittedCommand {
     }
 }
 
-/// Whether a command failed for a change that has not ended.
+/// Returns whether a command timed out, or was refused because its bundle is in flight.
 fn is_stuck(error: &CommandError) -> bool {
     match error {
         CommandError::Refused(Refused::WrongState { state, .. }) => state.is_in_flight(),
@@ -463,7 +464,7 @@ fn is_stuck(error: &CommandError) -> bool {
     }
 }
 
-/// Why a command did not succeed, and what to do.
+/// Explains why a command did not succeed, and what to do.
 pub(super) fn explain(error: &CommandError) -> String {
     let now = |row: &Option<Row>| match row {
         Some(row) => format!("It is now {}", describe_record(&row.record)),

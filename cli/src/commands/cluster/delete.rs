@@ -46,10 +46,10 @@ pub(super) struct Delete {
     within: Duration,
 }
 
-/// A namespace to delete. Each partition of a job is one.
+/// A namespace to delete. Each partition of a job has its own namespace.
 struct Target {
     namespace: Namespace,
-    /// Its version before it was found to be unused.
+    /// The version of the namespace, read before checking that no broker serves it.
     version: Position,
 }
 
@@ -58,7 +58,7 @@ struct Output {
     name: Namespace,
     done: bool,
     deleted: Vec<Namespace>,
-    /// The live brokers that served it when the command began.
+    /// The live brokers that served the job or namespace when the command began.
     served_by: Vec<BrokerId>,
     text: String,
 }
@@ -111,7 +111,7 @@ impl Delete {
         printer.verdict(&output, done)
     }
 
-    /// The namespaces that the name stands for.
+    /// Returns the namespaces to delete: the named one, or the job's partitions from `--keep` on.
     fn select(&self, table: &Table) -> Result<Vec<Namespace>, Error> {
         let name = &self.name;
         let all = &table.facts().namespaces;
@@ -183,7 +183,8 @@ fn servers(table: &Table, members: &Members, targets: &[Target]) -> Vec<BrokerId
             servers.extend(row.record.holder().map(|holder| &holder.broker));
             servers.extend(row.record.destination());
         }
-        // By default a broker accepts every namespace, even a reserved one. That proves no use.
+        // By default a broker accepts every namespace, even a reserved one. That does not show that
+        // it uses this one.
         let names_it = |broker: &&BrokerId| {
             members.serves(broker, namespace)
                 && (namespace.job().is_some() || !members.serves(broker, balancing_off()))

@@ -53,7 +53,7 @@ pub(super) struct Undrain {
 #[derive(Debug, Serialize)]
 struct UndrainOutput {
     broker: BrokerId,
-    /// Whether it may get bundles.
+    /// Whether the broker may get bundles again.
     done: bool,
     text: String,
 }
@@ -61,11 +61,11 @@ struct UndrainOutput {
 #[derive(Debug, Serialize)]
 struct Output {
     broker: BrokerId,
-    /// Whether it is empty.
+    /// Whether the drain has emptied the broker without a failure.
     empty: bool,
-    /// How many bundles it has handed over.
+    /// How many bundles the broker has handed over.
     given: usize,
-    /// The bundles that it still has.
+    /// The bundles that the broker still holds or is being assigned.
     left: Vec<BundleId>,
     text: String,
 }
@@ -107,7 +107,8 @@ impl Drain {
         })
     }
 
-    /// Asks the broker why it cannot be drained: only it knows its constraints and its placement.
+    /// Asks the broker whether it can be drained, because only the broker knows its constraints and
+    /// its placement. Returns its objection, or `None` if it has none or does not answer.
     fn check(&self, guest: &Guest) -> Result<Option<String>, Error> {
         let Some(signal) = signals::drain_check(&self.broker) else {
             return Ok(None);
@@ -131,7 +132,8 @@ impl Drain {
         Ok(answer.and_then(|health| health.drain_refusal))
     }
 
-    /// Drains the broker. Returns why it is not empty, if it is not.
+    /// Drains the broker and prints the progress. Returns `None` on success, or else a message that
+    /// says what went wrong.
     fn drain(&self, guest: &Guest, err: &mut dyn Write) -> Result<Option<String>, Error> {
         let broker = &self.broker;
         let drained = guest.channel.on_broker(broker).within(self.within).drain();
@@ -232,12 +234,13 @@ impl Undrain {
     }
 
     /// Signals the broker that its drain is over, and waits until it is eligible for bundles.
+    /// Returns whether it became eligible in time.
     fn send_signal(&self, guest: &Guest) -> Result<bool, Error> {
         let Some(signal) = signals::end_of_drain(&self.broker) else {
             return Ok(false);
         };
         let channel = &guest.channel;
-        // A signal that stays would hide the next one.
+        // Catch Ctrl-C, because a signal that is left in the table would hide the next one.
         let interrupted = interrupt::flag();
         channel.ensure_namespace(&signal, None).wait_result()?;
         let began = BootClock.now();

@@ -23,7 +23,7 @@ const NUMBERS: u32 = 64;
 /// How long to wait for the end of the session.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
-/// A live session in the cluster. Dropping it ends it.
+/// The command's session in the cluster, which ends when this value is dropped.
 pub(super) struct Guest {
     pub(super) channel: Channel,
     pub(super) cluster: Cluster,
@@ -55,7 +55,7 @@ impl Guest {
         Err(refused.map_or(Error::Silent, explain))
     }
 
-    /// What the brokers report about their hooks right now.
+    /// Reads the brokers' current reports about their hooks.
     pub(super) fn hooks(&self) -> Hooks {
         let reports = connection::health(&self.cluster, &self.channel.members());
         self.channel
@@ -76,7 +76,7 @@ impl Guest {
     }
 }
 
-/// Why a user cannot join.
+/// Converts a failed registration to the command's error, with advice if a permission is missing.
 fn explain(error: registry::Error) -> Error {
     let kind = match &error {
         registry::Error::Unavailable(AppendError::Refused(AppendRefused::Unavailable {
@@ -116,7 +116,7 @@ fn free_name(members: &Members) -> Result<BrokerId, Error> {
     Err(Error::TooManyOperators { user, max: NUMBERS })
 }
 
-/// The user and the machine, as far as they are known.
+/// Returns `USER@HOST`, or only the user if the host name is unknown.
 fn user() -> String {
     let is_plain = |c: &char| c.is_alphanumeric() || matches!(c, '.' | '-' | '_');
     let plain = |text: String| text.chars().filter(is_plain).take(64).collect::<String>();

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The health reports of all brokers together.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Hooks {
-    /// The longest unserved first.
+    /// The unserved bundles, beginning with the one that has been unserved the longest.
     pub(super) unserved: Vec<Unserved>,
     /// The last failed hook of each broker.
     pub(super) failed_hooks: Vec<Failed>,
@@ -31,14 +31,14 @@ pub(super) struct Hooks {
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Unserved {
     pub(super) bundle: BundleId,
-    /// The broker that is releasing it or is to serve it, or else the last one that tried.
+    /// The broker that is releasing the bundle or is to serve it, or else the last one that tried.
     pub(super) broker: BrokerId,
-    /// The hook of that broker that it waits for; none while it waits for the leader.
+    /// The hook of `broker` that the bundle waits for, or `None` while it waits for the leader.
     pub(super) hook: Option<&'static str>,
-    /// For how long, over all attempts.
+    /// How long the bundle has been unserved over all attempts, in seconds.
     pub(super) seconds: u64,
     pub(super) failed_attempts: u32,
-    /// The error of a failed attempt, and the broker where it failed.
+    /// The error of a failed attempt, which happened on `error_broker`.
     pub(super) error: Option<String>,
     pub(super) error_broker: Option<BrokerId>,
 }
@@ -113,7 +113,7 @@ impl Hooks {
         hooks
     }
 
-    /// An unserved bundle that has keys of this one.
+    /// Returns an unserved bundle whose key range overlaps that of `bundle`, if there is one.
     pub(super) fn overlapping(&self, bundle: &BundleId) -> Option<&Unserved> {
         self.unserved.iter().find(|entry| {
             entry.bundle.namespace() == bundle.namespace()
@@ -128,7 +128,7 @@ impl Hooks {
     }
 }
 
-/// For how long and why, as the end of a sentence that names the bundle.
+/// Says for how long and why the bundle is unserved, as the end of a sentence that names it.
 impl fmt::Display for Unserved {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(

@@ -26,7 +26,7 @@ pub(super) struct Observer {
 }
 
 impl Observer {
-    /// Reads the log to its end.
+    /// Creates an observer that has read the log to its end and collected the load reports.
     pub(super) fn start(connection: Connection) -> Result<Self, Error> {
         let mut history = ClusterHistory::new(Arc::clone(&connection.history));
         if let Some(members) = connection.members()? {
@@ -45,7 +45,7 @@ impl Observer {
         &self.history
     }
 
-    /// What to show in place of a state that cannot be read.
+    /// Returns the report to show when `error` prevents reading the cluster.
     pub(super) fn outage(&self, error: &Error) -> Outage {
         Outage::new(&self.connection.address, error)
     }

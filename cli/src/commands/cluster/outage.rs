@@ -8,7 +8,8 @@ use serde::Serialize;
 use std::fmt;
 use std::path::Path;
 
-/// The keys of a status that are still known, so that an alert on `problems` fires.
+/// The status of a cluster that cannot be read. It has the JSON keys of a normal status that are
+/// still known, so that an alert on `problems` fires.
 #[derive(Debug, Serialize)]
 pub(super) struct Outage {
     verdict: &'static str,
@@ -34,7 +35,7 @@ impl Outage {
         }
     }
 
-    /// The cause and the advice.
+    /// Returns the cause of the outage and the advice as one message.
     pub(super) fn describe(&self) -> String {
         let [Problem { text, advice, .. }] = &self.problems;
         format!("{text}. {advice}")

@@ -24,18 +24,18 @@ use deedbook::table::Destination;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How many changes that have ended to list.
+/// The maximum number of finished moves that an overview lists.
 const MOVES_SHOWN: usize = 100;
 
 /// The state of a cluster.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Overview {
-    /// The state in a sentence.
+    /// The state of the cluster, summarised in one sentence.
     pub(super) verdict: String,
     /// What is wrong, and what to do about it.
     pub(super) problems: Vec<Problem>,
     pub(super) address: String,
-    /// When this was seen.
+    /// When the cluster was read.
     #[serde(serialize_with = "as_stamp")]
     pub(super) time: Option<UnixTime>,
     pub(super) leader: Option<BrokerId>,
@@ -47,11 +47,11 @@ pub(super) struct Overview {
     pub(super) free: usize,
     /// The bundles that an operator keeps out of service.
     pub(super) suspended: Vec<BundleId>,
-    /// Whether operators let leaders balance.
+    /// Whether balancing is allowed, which is so unless an operator has run `balance off`.
     pub(super) balancing: bool,
     /// The log's protocol version.
     pub(super) rules: u32,
-    /// The transfers and merges that are being prepared, the longest first.
+    /// The transfers and merges that are being prepared, with the oldest first.
     pub(super) offers: Vec<Offered>,
     pub(super) in_flight: Vec<InFlight>,
     #[serde(flatten)]
@@ -59,7 +59,7 @@ pub(super) struct Overview {
     /// How many bundles have an owner that has not confirmed yet that it serves them.
     #[serde(skip)]
     pub(super) probed: usize,
-    /// The last changes that have ended, the newest first.
+    /// The most recent finished moves, with the newest first.
     pub(super) moves: Vec<Moved>,
     /// The last position that was read.
     pub(super) position: u64,
@@ -83,13 +83,14 @@ pub(super) struct Overview {
     pub(super) is_recovering: bool,
     #[serde(skip)]
     pub(super) write_refusal: Option<WriteRefusal>,
-    /// The other schemas of the database that hold a cluster. One may be a typing error.
+    /// The other schemas of the database that hold a cluster. Such a schema may come from a
+    /// mistyped address.
     #[serde(skip)]
     pub(super) other_schemas: Vec<String>,
-    /// The namespaces with bundles without a holder that no live broker would accept.
+    /// The namespaces that have bundles without a holder, and that no live broker would accept.
     #[serde(skip)]
     pub(super) unwanted: BTreeSet<Namespace>,
-    /// The other partitions of jobs that are not running.
+    /// The partitions of jobs that are free, although a live broker would accept them.
     #[serde(skip)]
     pub(super) idle_partitions: BTreeSet<Namespace>,
     /// The brokers that only run jobs.
@@ -100,30 +101,30 @@ pub(super) struct Overview {
     pub(super) avoided: BTreeMap<BrokerId, Avoided>,
 }
 
-/// Something that is wrong.
+/// A problem of the cluster, with advice for the operator.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Problem {
-    /// By a stable name.
+    /// The stable name of this kind of problem, for scripts.
     pub(super) rule: &'static str,
-    /// What is wrong.
+    /// The description of the problem.
     pub(super) text: String,
-    /// What to do.
+    /// What the operator should do about the problem.
     pub(super) advice: String,
 }
 
-/// What a broker does.
+/// The part that a broker currently plays in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Role {
     Leads,
     Serves,
-    /// It is drained or closes, and gets no more bundles.
+    /// The broker is being drained or is closing, and gets no more bundles.
     Leaves,
-    /// Its session is over, but it still has bundles.
+    /// The broker's session has ended, but still holds bundles.
     Dead,
 }
 
-/// A broker.
+/// One session of a broker, as the status lists it.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Broker {
     pub(super) broker: BrokerId,
@@ -133,13 +134,14 @@ pub(super) struct Broker {
     #[serde(serialize_with = "as_stamp")]
     pub(super) since: Option<UnixTime>,
     pub(super) bundles: usize,
-    /// How many bundles it should serve and does not.
+    /// How many bundles the broker should serve but does not.
     pub(super) unserved: usize,
-    /// The protocol version that it announces; `None` without a registry.
+    /// The protocol version that the broker announces, or `None` if it is dead or no registry can
+    /// be read.
     pub(super) rules: Option<u32>,
-    /// What it reports; none if it reports nothing.
+    /// The broker's last load report, if it has one.
     pub(super) load: Option<Load>,
-    /// Whether it may have joined too recently to report.
+    /// Whether the broker's first load report may not be due yet.
     #[serde(skip)]
     pub(super) is_load_awaited: bool,
 }
@@ -147,18 +149,19 @@ pub(super) struct Broker {
 /// The load of a broker.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Load {
-    /// The fullest resource, in percent of its limit; none if none is known.
+    /// The usage of the fullest resource in percent of its limit, or `None` if no usage is known.
     pub(super) percent: Option<f64>,
     pub(super) resource: Option<String>,
     /// Messages per second, in and out together.
     pub(super) message_rate: f64,
-    /// Bytes per second, likewise.
+    /// Bytes per second, in and out together.
     pub(super) throughput: f64,
     /// The metrics of the application, by name.
     pub(super) metrics: BTreeMap<String, f64>,
     #[serde(skip)]
     pub(super) measures_cpu: bool,
-    /// It can include bundles that have left since the report.
+    /// The reported load of each bundle, including bundles that have left the broker since the
+    /// report.
     #[serde(skip)]
     pub(super) bundles: BTreeMap<BundleId, BundleLoad>,
 }
@@ -181,9 +184,10 @@ pub(super) struct Offered {
 pub(super) struct Start {
     #[serde(serialize_with = "as_stamp")]
     since: Option<UnixTime>,
-    /// How long ago that is, in seconds.
+    /// How long ago the change began, in seconds, or `None` if that is unknown.
     pub(super) seconds: Option<u64>,
-    /// The same, or the age of the retained history if the change began before it.
+    /// A lower bound for the age of the change, in seconds. If the change began before the retained
+    /// history, this is the age of that history.
     #[serde(skip)]
     pub(super) seconds_min: u64,
     pub(super) why: Option<Reason>,
@@ -203,25 +207,25 @@ pub(super) struct InFlight {
     pub(super) start: Start,
 }
 
-/// A change that has ended.
+/// A finished move, unload, split or merge.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct Moved {
     pub(super) bundle: BundleId,
-    /// `moved`, `freed`, `split` or `merged`.
+    /// What happened to the bundle: `moved`, `freed`, `split` or `merged`.
     pub(super) kind: &'static str,
     pub(super) from: Option<BrokerId>,
     pub(super) to: Option<BrokerId>,
     #[serde(serialize_with = "as_stamp")]
     pub(super) time: Option<UnixTime>,
-    /// How long it took, in seconds.
+    /// How long the change took, in seconds, or `None` if that is unknown.
     pub(super) seconds: Option<u64>,
     pub(super) why: Option<Reason>,
     pub(super) position: u64,
 }
 
 impl Overview {
-    /// The current state, without a verdict. The caller has read the log to its end. `listed` are
-    /// the members by the registry, if there is one.
+    /// Builds the overview, without problems or a verdict. The caller must have read the log to its
+    /// end. `listed` is the registry's member list, if a registry can be read.
     pub(super) fn new(
         connection: &Connection,
         history: &ClusterHistory,
@@ -311,7 +315,8 @@ fn is_suspended(row: &Row) -> bool {
     row.record.holder().is_none() && destination == Some(Destination::Suspended)
 }
 
-/// The namespaces that have unheld bundles and no live broker, and the other free job partitions.
+/// Returns two sets: the namespaces with bundles that no broker holds or would accept, and the
+/// partitions of jobs that are free although a broker would accept them.
 fn without_server<'a>(
     bundles: impl Iterator<Item = (&'a BundleId, &'a Row)>,
     members: &Members,
@@ -451,7 +456,7 @@ impl Start {
     }
 }
 
-/// What is being prepared, the longest first.
+/// Returns the transfers and merges that are being prepared, with the oldest first.
 fn offers(history: &ClusterHistory, now: UnixTime) -> Vec<Offered> {
     let describe = |(bundle, offer): (&BundleId, &Offer)| {
         let row = history.table().get(bundle)?;
@@ -477,7 +482,7 @@ fn offers(history: &ClusterHistory, now: UnixTime) -> Vec<Offered> {
     offers
 }
 
-/// What is in flight, the longest first.
+/// Returns the bundles in flight, except suspended ones, with the oldest change first.
 fn in_flight(history: &ClusterHistory, now: UnixTime) -> Vec<InFlight> {
     let mut rows: Vec<_> = history.table().in_flight().collect();
     rows.retain(|(_, row)| !is_suspended(row));

@@ -22,7 +22,7 @@ use std::time::Duration;
 /// How many bundles in flight to list, and how many offers.
 const IN_FLIGHT_SHOWN: usize = 20;
 
-/// How many changes that have ended to list.
+/// The maximum number of lines in the list of finished moves.
 const MOVES_SHOWN: usize = 10;
 
 /// How many of the bundles that need the most CPU time to list.
@@ -124,7 +124,7 @@ impl Overview {
         Ok(())
     }
 
-    /// The protocol version, and which brokers keep it from being raised.
+    /// Describes the protocol version, and which brokers keep it from being raised.
     pub(super) fn describe_protocol_version(&self) -> String {
         let text = format!("The cluster uses protocol version {}.", self.rules);
         let is_behind =
@@ -140,7 +140,7 @@ impl Overview {
         format!("{text} The upgrade waits for {}{others}.", first.broker)
     }
 
-    /// How far back the log reaches, if any retained entry has a time.
+    /// Says when the retained history starts, or returns `None` if no retained entry has a time.
     pub(super) fn describe_history(&self) -> Option<String> {
         let start = clock(self.history_from?);
         Some(format!("The retained history starts at {start}."))
@@ -192,7 +192,8 @@ impl Overview {
         write_rest(f, self.in_flight.len())
     }
 
-    /// The last moves. Those with the same brokers and the same reason share one line.
+    /// Writes the most recent moves. Consecutive moves with the same brokers and the same reason
+    /// share one line.
     fn write_moves(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.moves.is_empty() {
             return writeln!(f, "\nThe log retains no earlier moves.");
@@ -230,7 +231,7 @@ fn write_start(f: &mut Formatter<'_>, start: &Start) -> fmt::Result {
     write_reason(f, start.why.as_ref())
 }
 
-/// Writes how many were omitted.
+/// Writes how many entries of a list were omitted, given that it has `all` entries.
 fn write_rest(f: &mut Formatter<'_>, all: usize) -> fmt::Result {
     match all.saturating_sub(IN_FLIGHT_SHOWN) {
         0 => Ok(()),
@@ -281,7 +282,8 @@ pub(super) fn brokers(brokers: &[Broker]) -> Grid<'_, &Broker> {
         .number("traffic", load(|load| bytes_per_second(load.throughput)))
 }
 
-/// The fullest resource and the metrics. The one of `balance_by` has the name of the column.
+/// Formats the usage of the fullest resource, and the metrics. The metric `load` of `balance_by` is
+/// shown without its name, which is already the heading of the column.
 fn usage(load: &Load) -> String {
     let resource = load.percent.zip(load.resource.as_ref());
     let resource = resource.map(|(percent, resource)| format!("{percent:.0} % {resource}"));
@@ -298,7 +300,7 @@ fn usage(load: &Load) -> String {
     or_dash((!parts.is_empty()).then(|| parts.join(", ")))
 }
 
-/// What a broker does, and since when.
+/// Describes a broker's role, with its number of unserved bundles or the time of its death.
 fn role(broker: &Broker) -> String {
     match broker.role {
         Role::Serves if broker.unserved > 0 => return format!("has {} unserved", broker.unserved),

@@ -65,7 +65,7 @@ impl Subject {
         Ok(found)
     }
 
-    /// Resolves it to a single bundle, for a command that changes one. A typing error in a
+    /// Resolves the name to a single bundle, for a command that changes one. A typing error in a
     /// range must not select a bundle, so a range has to match exactly.
     pub(super) fn bundle(&self, table: &Table) -> Result<BundleId, Error> {
         let found = self.find(table)?;
@@ -143,7 +143,7 @@ pub(super) fn unknown_namespace(table: &Table, namespace: &Namespace) -> Error {
 /// How many names an error lists.
 const KNOWN_SHOWN: usize = 8;
 
-/// A key as users type it: `0x1c2f0a11`, or in decimal digits.
+/// Parses a key in hexadecimal, such as `0x1c2f0a11`, or in decimal digits.
 pub(super) fn key(text: &str) -> Option<u32> {
     match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
         Some(digits) => u32::from_str_radix(digits, 16).ok(),

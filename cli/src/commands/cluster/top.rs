@@ -16,7 +16,8 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check for Ctrl-C.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Enters a second screen without a cursor, and leaves it again.
+/// The escape sequence that switches to the terminal's alternate screen and hides the cursor.
+/// [`LEAVE`] undoes it.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -67,7 +68,8 @@ pub(super) fn pause(time: Duration) {
     std::thread::sleep(time);
 }
 
-/// The text in place of what is on the screen, cut to its size.
+/// Returns the terminal output that replaces the screen with `text`, cut to the size of the
+/// terminal.
 fn redraw_sequence(text: &str) -> String {
     let size = terminal_size_of(io::stdout());
     let (width, height) = size.map_or((80, 24), |(Width(width), Height(height))| {

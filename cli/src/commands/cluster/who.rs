@@ -36,11 +36,11 @@ pub(super) struct Who {
     at: Option<Moment>,
 }
 
-/// Who serves something.
+/// The output of `who`: the ownership of each bundle that matches the given name.
 #[derive(Debug, Serialize)]
 struct Answer {
     asked: String,
-    /// The time that was asked about; none for the present.
+    /// The time given with `--at`, or `None` for the present.
     #[serde(serialize_with = "as_stamp")]
     at: Option<UnixTime>,
     bundles: Vec<Ownership>,
@@ -49,29 +49,30 @@ struct Answer {
     history_from: Option<UnixTime>,
 }
 
-/// Who has a bundle.
+/// The owner and state of one bundle.
 #[derive(Debug, Serialize)]
 struct Ownership {
     bundle: BundleId,
     state: String,
-    /// The broker that serves it, or did until it began to release it.
+    /// The broker that serves the bundle, or did until it began to release it.
     broker: Option<BrokerId>,
-    /// Whether the session of that broker is over.
+    /// Whether the session of `broker` has ended.
     dead: bool,
-    /// Why its keys are not served, if a broker reports that.
+    /// Why the bundle's keys are not served, if a broker reports that.
     unserved: Option<Unserved>,
-    /// Whether a probe is unanswered, or its owner has more unserved bundles than it lists.
+    /// Whether the owner may still be opening the bundle: it has not confirmed that it serves it,
+    /// or it has more unserved bundles than its health report lists.
     #[serde(skip)]
     is_in_doubt: bool,
     /// The next broker, if one was chosen.
     next: Option<BrokerId>,
-    /// What is being prepared for it, in words.
+    /// A description of the transfer or merge that is being prepared for the bundle.
     offer: Option<String>,
     #[serde(serialize_with = "as_stamp")]
     since: Option<UnixTime>,
     position: u64,
     fence: Option<u64>,
-    /// Its load in the last report of its broker.
+    /// The bundle's load in the last report of its broker.
     load: Option<BundleLoad>,
     #[serde(skip)]
     record: Record,
@@ -173,7 +174,7 @@ impl Ownership {
             .map_or_else(String::new, |offer| format!("; {offer}"))
     }
 
-    /// Who has it, in words.
+    /// Describes the bundle's owner and state. `verb` is "serves" or "served".
     fn sentence(&self, verb: &str, since: &str) -> String {
         let bundle = &self.bundle;
         if let Some(unserved) = self.unserved.as_ref().filter(|_| !self.dead) {

@@ -2,7 +2,7 @@
 //!
 //! A complete export starts with the compacted part, which has one record for each bundle, of any
 //! version. After that part a new bundle starts at version 1. The events alone seldom show whether
-//! the compacted part was read, so the recipe records it.
+//! the compacted part was read, so the export script of the manual records it.
 
 use deedbook::ids::BundleId;
 use deedbook::pulsar::ownership::Event;
@@ -13,7 +13,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 const READ_COMPACTED: &str = "A reader with readCompacted sees the whole topic, such as that of \
                               Pulsar's Python client with is_read_compacted=True";
 
-/// A line in which the recipe records what it has read.
+/// A line in which the export script records what it has read.
 #[derive(Debug, Deserialize)]
 #[serde(tag = "export", rename_all = "lowercase")]
 pub(super) enum Marker {
@@ -33,9 +33,9 @@ pub(super) enum Marker {
 pub(super) struct History {
     /// Whether the reader asked for the compacted part, if the export says so.
     read_compacted: Option<bool>,
-    /// Whether the recipe has begun and not ended.
+    /// Whether a `Begin` marker was read, and no `End` marker after it.
     is_open: bool,
-    /// Whether it has ended and not begun.
+    /// Whether an `End` marker was read without a `Begin` marker before it.
     lacks_begin: bool,
     /// How many bundles the metadata store had, if the export is of one.
     stored: Option<usize>,
@@ -43,11 +43,12 @@ pub(super) struct History {
     seen: HashSet<u64>,
     /// Whether a bundle had a second event, so that any compacted part is over.
     is_past_compacted: bool,
-    /// Whether a bundle starts in a settled state before that.
+    /// Whether a bundle first appeared in a state that is not in flight, before any bundle had a
+    /// second event.
     has_settled_start: bool,
     /// The first bundle that starts above version 1.
     first: Option<Start>,
-    /// The first that does so after any compacted part.
+    /// The first bundle that starts above version 1 after any compacted part has ended.
     late: Option<Start>,
 }
 
@@ -76,7 +77,7 @@ impl History {
         }
     }
 
-    /// Notes that `pulsar-client` has printed an event. It skips the compacted part.
+    /// Notes that `pulsar-client` has printed an event. That tool skips the compacted part.
     pub(super) fn read_by_client(&mut self) {
         self.read_compacted.get_or_insert(false);
     }
@@ -110,7 +111,8 @@ impl History {
         self.seen.len()
     }
 
-    /// Why an export that is not known to be partial may still lack the compacted part.
+    /// Returns a warning if the export may lack the compacted part, although it is not known to be
+    /// partial.
     pub(super) fn doubt(&self) -> Option<String> {
         let reason = match self.read_compacted {
             _ if self.truncation().is_some() || self.missing_compacted().is_some() => return None,
@@ -128,7 +130,7 @@ impl History {
         ))
     }
 
-    /// How the recipe's own lines show that the export is cut short, if they do.
+    /// Returns an error message if the markers show that the export is truncated.
     pub(super) fn truncation(&self) -> Option<String> {
         let found = self.count();
         let reason = match self.stored {
@@ -140,7 +142,7 @@ impl History {
         Some(format!("the export has {reason}. Export again"))
     }
 
-    /// How the events show that the compacted part is missing, if they do.
+    /// Returns an error message if the events show that the compacted part is missing.
     pub(super) fn missing_compacted(&self) -> Option<String> {
         let Start {
             line,

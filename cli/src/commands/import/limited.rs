@@ -7,7 +7,8 @@ use std::io::{self, BufRead, BufReader, Read};
 /// An archive may expand to this size at any ratio, in bytes.
 const UNPACKED_BYTES_ALLOWED: u64 = 16 << 20;
 
-/// Beyond that, the maximum expansion ratio. Real events stay far below.
+/// The maximum expansion ratio of an archive that exceeds [`UNPACKED_BYTES_ALLOWED`]. Real events
+/// stay far below it.
 const RATIO_MAX: u64 = 250;
 
 /// The first read returns this many bytes, which show the form of the events.
@@ -35,14 +36,15 @@ impl<R: Read> Read for Metered<'_, R> {
     }
 }
 
-/// Fails if decoding expands a file implausibly.
+/// A reader that fails if decompression expands a file by more than [`RATIO_MAX`].
 struct Unpacked<'a, R> {
     decoder: R,
     packed: &'a Cell<u64>,
     unpacked: u64,
 }
 
-/// The text of a file. `packed` counts the file's own bytes.
+/// Returns a reader for the decompressed and decoded text of a file. `packed` counts the bytes that
+/// are read from the file itself.
 pub(super) fn decoded<'a>(
     reader: impl Read + 'a,
     packed: &'a Cell<u64>,

@@ -6,12 +6,11 @@ use std::io::{self, BufRead};
 /// MiB.
 pub const LINE_BYTES_MAX: usize = 4 << 20;
 
-/// One line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Line<'a> {
-    /// Its bytes, without the line end.
+    /// The bytes of the line, without its line ending.
     Bytes(&'a [u8]),
-    /// It is longer than [`LINE_BYTES_MAX`] and was skipped.
+    /// The line is longer than [`LINE_BYTES_MAX`] and was skipped.
     TooLong,
 }
 
@@ -38,7 +37,7 @@ impl<R: BufRead> Lines<R> {
         }
     }
 
-    /// The next line; none at the end.
+    /// Returns the next line, or `None` at the end.
     pub(super) fn next(&mut self) -> io::Result<Option<Line<'_>>> {
         self.buffer.clear();
         let mut too_long = false;

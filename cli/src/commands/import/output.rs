@@ -43,9 +43,9 @@ pub(super) struct Counted {
 #[derive(Serialize)]
 pub(super) struct BrokerOutput<'a> {
     pub(super) broker: &'a str,
-    /// Bundles that it serves, or still holds.
+    /// The number of bundles that the broker serves or still holds.
     pub(super) holds: u64,
-    /// Bundles that are being assigned to it.
+    /// The number of bundles that are being assigned to the broker.
     pub(super) to_come: u64,
 }
 
@@ -73,7 +73,8 @@ pub(super) struct InFlight {
     pub(super) bundle: String,
     #[serde(rename = "standing")]
     pub(super) in_words: String,
-    /// The time from its last event to the latest event of all, by the clocks of the brokers.
+    /// The milliseconds from the bundle's last event to the latest event of all, by the clocks of
+    /// the brokers. `None` if the bundle's event has no timestamp.
     pub(super) for_ms: Option<i64>,
     pub(super) line: u64,
 }
@@ -90,9 +91,9 @@ pub(super) struct Compared<'a> {
 #[derive(Serialize)]
 pub(super) struct Difference {
     pub(super) bundle: String,
-    /// Its record under the rules of the replay; none if it does not exist.
+    /// The bundle's record under the rules of `--rules`, or `None` if it does not exist there.
     pub(super) here: Option<String>,
-    /// The same under the other rules.
+    /// The bundle's record under the rules of `--compare`, or `None` if it does not exist there.
     pub(super) there: Option<String>,
 }
 

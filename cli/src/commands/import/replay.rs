@@ -45,9 +45,9 @@ pub(super) struct DroppedEvent {
 pub(super) struct Decision {
     pub(super) line: u64,
     pub(super) bundle: String,
-    /// Why the rules of the replay drop it; none if they accept it.
+    /// Why the rules of `--rules` drop the event, or `None` if they accept it.
     pub(super) here: Option<String>,
-    /// The same for the other rules.
+    /// Why the rules of `--compare` drop the event, or `None` if they accept it.
     pub(super) there: Option<String>,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Replay {
     pub(super) reasons: BTreeMap<&'static str, u64>,
     pub(super) dropped: Listed<DroppedEvent>,
     pub(super) unreadable: Listed<Unreadable>,
-    /// The latest time of an event.
+    /// The highest timestamp of any event, in milliseconds.
     pub(super) latest_ms: i64,
     pub(super) interrupted: bool,
 }
@@ -148,7 +148,8 @@ impl Replay {
             .filter(|_| self.has_history() && !self.interrupted)
     }
 
-    /// A metadata store has no history.
+    /// Returns whether the input is a history of events. An export of a metadata store has only the
+    /// current records.
     fn has_history(&self) -> bool {
         self.audit.rules() != RuleSet::PulsarMetadataStore
     }
@@ -244,7 +245,7 @@ impl Replay {
     }
 }
 
-/// Roughly the memory that an audit needs for a record.
+/// Estimates the memory that an audit needs for a record, in bytes.
 fn bytes(observed: &Observed) -> usize {
     let record = &observed.record;
     let brokers = [&record.source, &record.destination].into_iter();

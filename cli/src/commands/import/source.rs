@@ -22,14 +22,14 @@ use std::path::Path;
 /// After how many lines the progress bar moves and Ctrl-C is noticed.
 const LINES_PER_CHECK: u64 = 1024;
 
-/// Why a printed message is not an event.
+/// The error for a printed message that has no key.
 const NO_KEY: &str = "it has no key, which names the bundle; `pulsar-client consume` prints keys, \
                       `pulsar-admin topics peek-messages` does not";
 
 /// The result of reading an event.
 type ReadEvent = Result<(Event, Vec<Note>), ReadError<serde_json::Error>>;
 
-/// Where events come from, and who can stop it.
+/// Feeds events to a replay, shows the progress, and stops at Ctrl-C.
 struct Source<'a> {
     replay: &'a mut Replay,
     stop: &'a Flag,
@@ -94,7 +94,7 @@ impl Source<'_> {
         self.read_lines(text)
     }
 
-    /// Reads one JSON value after the other. Their numbers take the place of lines.
+    /// Reads a stream of JSON values. The output numbers the values instead of the lines.
     fn read_values(&mut self, text: impl BufRead) -> io::Result<()> {
         let bytes = Cell::new(0);
         for event in serde_json::Deserializer::from_reader(metered(text, &bytes)).into_iter() {
@@ -109,7 +109,7 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Reads a JSON list of events. Their numbers take the place of lines.
+    /// Reads a JSON list of events. The output numbers the elements instead of the lines.
     fn read_list(&mut self, text: impl BufRead) -> io::Result<()> {
         let bytes = Cell::new(0);
         let mut json = serde_json::Deserializer::from_reader(metered(text, &bytes));
@@ -227,7 +227,7 @@ impl Source<'_> {
         self.take(event, content.as_bytes());
     }
 
-    /// Processes an event, or a marker line of the recipe.
+    /// Processes an event, or a marker line of the export script.
     fn take_any(&mut self, value: Value, text: &[u8]) {
         match value.get("export").map(|_| Marker::deserialize(&value)) {
             Some(Ok(marker)) => self.replay.history.mark(&marker),
@@ -247,19 +247,19 @@ impl Source<'_> {
     }
 }
 
-/// A reader that gives an event as many bytes as a line.
+/// Wraps a reader so that it fails once one event exceeds [`LINE_BYTES_MAX`].
 fn metered<R>(reader: R, count: &Cell<u64>) -> Metered<'_, R> {
     let max = LINE_BYTES_MAX as u64;
     Metered { reader, count, max }
 }
 
-/// The fences of a Markdown code block count as comments too.
+/// Returns whether a line is a comment. The fences of a Markdown code block count as comments too.
 fn is_comment(line: &[u8]) -> bool {
     let line = line.trim_ascii_start();
     line.starts_with(b"//") || line.starts_with(b"#") || line.starts_with(b"```")
 }
 
-/// Reads an event from a JSON value. Its own `value` may be a text with JSON.
+/// Reads an event from a JSON value. The event's field `value` may be a string that contains JSON.
 fn read_value(mut event: Value) -> ReadEvent {
     if let Some(value) = event.get_mut("value")
         && let Some(content) = value.as_str()

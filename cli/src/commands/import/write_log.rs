@@ -18,7 +18,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The sessions must outlast the import. No other process can open the log meanwhile.
+/// The time to live of the sessions, which must outlast the import. No other process can open the
+/// log meanwhile.
 const SESSION: Duration = Duration::from_secs(24 * 3600);
 
 /// How many appends are synced together.

@@ -62,7 +62,8 @@ impl Connection {
         }
     }
 
-    /// When the snapshot with this horizon was written. Servers do not record that.
+    /// Returns when the snapshot with this horizon was written, or `None` if that is unknown.
+    /// Servers do not record the time.
     pub(crate) fn snapshot_time(&self, horizon: Position) -> Option<UnixTime> {
         match &self.shared {
             Some(_) => None,
@@ -70,7 +71,8 @@ impl Connection {
         }
     }
 
-    /// The members, if the brokers share them.
+    /// Returns the registry's member list, or `None` for a log in files, which has no shared
+    /// registry.
     pub(crate) fn members(&self) -> Result<Option<Members>, Error> {
         let shared = self.cluster();
         let members = shared.map(|cluster| cluster.registry().members());
@@ -82,26 +84,26 @@ impl Connection {
         Ok(self.shared.is_none() && !FsStorage::existing(&self.address)?.is_locked()?)
     }
 
-    /// The load that the brokers report, if they share it.
+    /// Collects the brokers' load reports. A log in files has none.
     pub(crate) fn loads(&self) -> Vec<Reported> {
         let shared = self.cluster();
         shared.map_or_else(Vec::new, |cluster| cluster.loads().collect())
     }
 
-    /// What the live brokers report about their hooks, freshly read.
+    /// Reads the current health report of each live broker. A log in files has none.
     pub(crate) fn health(&self, members: &Members) -> BTreeMap<BrokerId, Health> {
         let shared = self.cluster();
         shared.map_or_else(BTreeMap::new, |cluster| health(cluster, members))
     }
 
-    /// The profiles that came with these reports.
+    /// Returns the profiles that came with the most recently collected load reports.
     pub(crate) fn profiles(&self) -> Profiles {
         let shared = self.cluster();
         shared.map_or_else(Profiles::new, |cluster| cluster.loads().profiles())
     }
 }
 
-/// What these members report about their hooks, freshly read.
+/// Reads the current health report of each member.
 pub(crate) fn health(cluster: &Cluster, members: &Members) -> BTreeMap<BrokerId, Health> {
     // A store knows the profiles of the reports that it collected last.
     cluster.loads().collect();

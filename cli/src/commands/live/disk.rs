@@ -11,8 +11,8 @@ use std::fs::Metadata;
 use std::path::Path;
 use std::sync::Arc;
 
-/// None if there is room, or if that is unknown. A read-only mount is no sign of trouble, because
-/// the brokers may have another mount.
+/// Reports a volume that is too full for the log. Returns `None` if there is room, or if that is
+/// unknown. A read-only mount is not reported, because the brokers may have another mount.
 pub(super) fn write_refusal(directory: &Path, table: &Table) -> Option<WriteRefusal> {
     let storage: Arc<dyn Storage> = Arc::new(FsStorage::existing(directory).ok()?);
     let is_full = is_log_full(&storage, table.snapshot_bytes_estimate()).ok()?;
@@ -29,7 +29,8 @@ pub(super) fn snapshot_time(directory: &Path, horizon: Position) -> Option<UnixT
     changed_seconds(&snapshot.path.metadata().ok()?).map(UnixTime::new)
 }
 
-/// The modification time would not do: an archive can reset it, or shift it to another time zone.
+/// Returns the file's status change time, in Unix seconds. The modification time would not do: an
+/// archive can reset it, or shift it to another time zone.
 #[cfg(unix)]
 fn changed_seconds(file: &Metadata) -> Option<u64> {
     std::os::unix::fs::MetadataExt::ctime(file).try_into().ok()

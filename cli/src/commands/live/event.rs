@@ -23,11 +23,11 @@ pub(crate) struct Event {
     position: u64,
     #[serde(serialize_with = "as_stamp")]
     pub(crate) time: Option<UnixTime>,
-    /// What happened, by a stable name.
+    /// The stable name of this kind of event, for scripts.
     kind: &'static str,
-    /// The bundle, namespace or broker.
+    /// The bundle, namespace or broker that the event is about.
     subject: String,
-    /// What happened to it, in words.
+    /// What happened to the subject, in words.
     text: String,
     why: Option<Reason>,
 }
@@ -49,7 +49,8 @@ impl Event {
         }
     }
 
-    /// A changed row; none if the event of another row or of the namespace already covers it.
+    /// Creates the event for a changed row. Returns `None` if the row was removed, or if the event
+    /// of another row or of the namespace already covers the change.
     pub(crate) fn from_row(
         at: At,
         change: &RowChange,
@@ -101,7 +102,9 @@ impl Event {
         Some(Self { why, ..event })
     }
 
-    /// A change that affects no row.
+    /// Creates the event for a change of a namespace, of balancing or of the protocol version.
+    /// `rows` is the number of rows that changed with it. Returns `None` for facts that are not
+    /// shown.
     pub(crate) fn from_fact(at: At, fact: &Fact, rows: usize) -> Option<Self> {
         let (kind, namespace, text) = match fact {
             Fact::NamespaceCreated(name) if name == balancing_off() => {
@@ -132,13 +135,15 @@ impl Event {
         Some(Self::new(at, kind, namespace, text))
     }
 
-    /// The reader has continued from a snapshot, because the next records were trimmed.
+    /// Creates the event that says that the reader has continued from a snapshot, because its next
+    /// records were trimmed.
     pub(crate) fn skipped(at: At) -> Self {
         let text = "was compacted before it was read to its end, so some changes are not shown";
         Self::new(at, "skipped", "the log", text)
     }
 
-    /// A membership record; `broker` is the broker that it is about. None for guests.
+    /// Creates the event for a membership record about `broker`. Returns `None` for a guest or an
+    /// unknown broker.
     pub(crate) fn from_member(at: At, member: &Member, broker: Option<BrokerId>) -> Option<Self> {
         let (kind, text) = match member {
             Member::Opened => {

@@ -42,7 +42,7 @@ pub(crate) struct ClusterHistory {
 }
 
 impl ClusterHistory {
-    /// Begins with all that the log retains.
+    /// Creates an empty history that will read everything that the log retains.
     pub(crate) fn new(log: Arc<dyn EventLog>) -> Self {
         Self {
             reader: Reader::new(log),
@@ -63,7 +63,7 @@ impl ClusterHistory {
         self.reader.table()
     }
 
-    /// Changes whenever the log answers, even if it has no new record.
+    /// Returns a value that changes whenever the log answers, even if it has no new record.
     pub(crate) fn progress(&self) -> (Option<Tick>, Position) {
         (self.reader.live_at(), self.table().next())
     }
@@ -96,7 +96,7 @@ impl ClusterHistory {
         self.catch_up_with(|_| Ok(()))
     }
 
-    /// Reads to the end of the log.
+    /// Reads to the end of the log, and passes every event to `each`.
     pub(crate) fn catch_up_with(
         &mut self,
         mut each: impl FnMut(Event) -> Result<(), Error>,
@@ -177,7 +177,7 @@ impl ClusterHistory {
 
     fn read_applied(&mut self, entry: &Entry, applied: &Applied) -> Vec<Event> {
         let Ok(changes) = &applied.outcome else {
-            // A notice changes no row, but may open or close a broker's window.
+            // A notice changes no row, but may begin or end the time for which a broker is avoided.
             let written = self.times.at(applied.position);
             let now = tick(written.unwrap_or_else(UnixTime::now));
             for change in entry.changes() {

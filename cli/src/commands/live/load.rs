@@ -97,8 +97,8 @@ impl LiveCluster {
         }
     }
 
-    /// The reports of the brokers that may get bundles, with each bundle in flight at its
-    /// destination.
+    /// Builds the input of a plan from the reports of the brokers that may get bundles. A bundle in
+    /// flight counts for its destination.
     pub(crate) fn view(&self, strategies: Vec<Settings>) -> Result<PlanInput, Error> {
         // Strategies that are compared share one view, which must have the reports if one needs
         // them.
@@ -142,8 +142,9 @@ impl LiveCluster {
         })
     }
 
-    /// The same view with the leader's cool-downs and the noise that it has measured. A plan by
-    /// the reports alone would show moves that the leader does not make.
+    /// Builds the input of a plan like [`view`](Self::view), and adds the leader's cool-downs and
+    /// the noise that it has measured. A plan by the reports alone would show moves that the leader
+    /// does not make.
     pub(crate) fn leader_view(&self, strategies: Vec<Settings>) -> Result<PlanInput, Error> {
         let mut input = self.view(strategies)?;
         input
@@ -154,7 +155,8 @@ impl LiveCluster {
         Ok(input)
     }
 
-    /// One sentence for each reason why the leader may still not follow such a plan.
+    /// Returns one sentence for each reason why the leader may not follow a plan that was made from
+    /// [`leader_view`](Self::leader_view).
     pub(crate) fn caveats(&self) -> Vec<String> {
         let BalancerMemory {
             noise, unlisted, ..
@@ -228,7 +230,8 @@ impl LiveCluster {
     }
 }
 
-/// Reads what the leader has published, and warns if that is the application's own or too new.
+/// Parses the strategy or the constraints that the leader has published. Warns and returns `None`
+/// if they are the application's own, or too new for this command.
 fn published<T: serde::de::DeserializeOwned>(
     json: Option<&str>,
     what: &str,

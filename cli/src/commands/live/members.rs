@@ -17,7 +17,8 @@ const GUEST: &str = "operator:";
 /// The author of the entries that an `OwnershipLog` writes in its own name.
 const OWNERSHIP_LOG: &str = "operator:ownership-log";
 
-/// The fold of the membership records that were read, and the authors of entries.
+/// The membership of a cluster, derived from the membership records and the authors of the entries
+/// that were read.
 #[derive(Debug, Default)]
 pub(crate) struct LogMembers {
     logged: Members,
@@ -26,7 +27,7 @@ pub(crate) struct LogMembers {
     /// Sessions that began to drain. `Members::apply` ignores that if their beginning was
     /// compacted.
     leaving: BTreeSet<SessionToken>,
-    /// All sessions before this one have ended.
+    /// All sessions with a lower token have ended, because the log was reopened.
     ended_below: SessionToken,
     /// The sessions that have written an entry, began to drain or were elected.
     active: BTreeSet<SessionToken>,
@@ -48,8 +49,9 @@ enum Leadership {
 }
 
 impl LogMembers {
-    /// The members at the horizon of a snapshot, which stores none. `listed` is the registry's
-    /// leader. If the snapshot has its epoch, it led then too.
+    /// Creates the membership at the horizon of a snapshot, which stores no members. `listed` is
+    /// the registry's current leader. If the snapshot has that leader's epoch, it already led at
+    /// the horizon.
     pub(crate) fn at_snapshot(table: &Table, listed: Option<&(Epoch, Holder)>) -> Self {
         let leadership = match listed {
             Some((epoch, leader)) if *epoch == table.facts().epoch => {
@@ -114,7 +116,7 @@ impl LogMembers {
 
     pub(crate) fn read_entry(&mut self, entry: &Entry) {
         self.active.insert(entry.author.session);
-        // It also writes in the names of brokers, without registering them.
+        // An `OwnershipLog` also writes in the names of brokers, without registering them.
         let is_unregistered = !self.is_partial && self.logged.sessions().is_empty();
         if is_unregistered || entry.author.broker.as_str() == OWNERSHIP_LOG {
             self.is_ownership_log = true;
@@ -168,7 +170,7 @@ impl LogMembers {
         alone.sessions().values().any(|info| info.draining)
     }
 
-    /// Where a session ended, if that was read.
+    /// Returns the position at which a session ended, if that record was read.
     pub(crate) fn ended(&self, session: SessionToken) -> Option<Position> {
         self.ended_sessions.get(&session).copied()
     }
@@ -194,8 +196,9 @@ impl LogMembers {
         author.map(|(broker, _)| broker.clone())
     }
 
-    /// The members by the log alone. A session whose beginning was trimmed is known by what it
-    /// holds, or by its retained records. Other authors in the table may have left long ago.
+    /// Returns the members according to the log alone. A session whose beginning was trimmed is
+    /// known by what it holds, or by its retained records. Other authors in the table may have left
+    /// long ago.
     pub(crate) fn by_log(&self, table: &Table) -> Members {
         let holders = table.holders().cloned();
         let authors = table.facts().sessions.iter();
@@ -227,7 +230,8 @@ pub(crate) fn guest_name(user: &str, number: u32) -> String {
     format!("{GUEST}{user}/{number}")
 }
 
-/// The user behind the name of a guest, or the command that wrote a log; none for a broker.
+/// Returns the user behind the name of a guest, or the command that wrote a log, or `None` for a
+/// broker.
 pub(crate) fn guest(name: &BrokerId) -> Option<&str> {
     match name.as_str() {
         IMPORTER => return Some("the import"),

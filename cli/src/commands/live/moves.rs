@@ -18,7 +18,7 @@ pub(crate) enum Outcome {
     Merged,
 }
 
-/// A change of a bundle that has ended.
+/// A finished move, unload, split or merge of a bundle.
 #[derive(Clone, Debug)]
 pub(crate) struct Move {
     pub(crate) bundle: BundleId,
@@ -30,7 +30,7 @@ pub(crate) struct Move {
     pub(crate) why: Option<Reason>,
 }
 
-/// A change of a bundle that has begun.
+/// A move, unload, split or merge that has begun but not finished.
 #[derive(Clone, Debug)]
 pub(crate) struct StartedMove {
     pub(crate) from: Option<BrokerId>,

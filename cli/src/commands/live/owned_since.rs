@@ -1,4 +1,5 @@
-//! Since when bundles have their owner. An offer changes the version of a row, but not that.
+//! Tracks since when each bundle has had its owner. The version of its row does not show that,
+//! because an offer changes the version too.
 
 use deedbook::ids::{BundleId, Fence, Position};
 use deedbook::state::{Row, State};
@@ -10,7 +11,8 @@ use std::collections::HashMap;
 pub(crate) struct OwnedSince(HashMap<BundleId, (Fence, Position)>);
 
 impl OwnedSince {
-    /// Where an owned bundle got its owner, or any other one its state.
+    /// Returns the position at which an owned bundle got its owner. For a bundle in another state,
+    /// returns the version of its row.
     pub(crate) fn position(&self, bundle: &BundleId, row: &Row) -> Position {
         match self.0.get(bundle) {
             Some((fence, at)) if *fence == row.fence && row.record.state() == State::Owned => *at,

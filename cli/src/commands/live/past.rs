@@ -33,7 +33,8 @@ impl Past {
         let mut past = Self::default();
         loop {
             match feed.wait(TIMEOUT)?.ok_or(Error::Silent)? {
-                // After a trim, earlier times must not vouch for a snapshot that may be too new.
+                // After a trim, forget the times read so far. They would make a snapshot that may
+                // be too new look old enough.
                 FeedItem::Jump(table) => {
                     past = Self {
                         horizon: Some(table.next()),

@@ -9,7 +9,7 @@ use std::fmt;
 /// Why a bundle changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Reason {
-    /// The reason by a stable name.
+    /// The stable name of the reason, for scripts.
     pub(crate) rule: &'static str,
     /// The reason in words.
     pub(crate) text: String,
@@ -39,7 +39,8 @@ impl Reason {
         }
     }
 
-    /// The reason that follows from an entry's author; none for the later steps of a change.
+    /// Derives the reason for a change from the author of its entry. Returns `None` for the later
+    /// steps of a change.
     pub(crate) fn from_entry(
         entry: &Entry,
         change: &RowChange,

@@ -21,7 +21,8 @@ use std::time::Duration;
 /// The broker's name under which the command is the leader while it compacts.
 const NAME: &str = "deedbook-log-compact";
 
-/// The session must outlast the compaction. No other process can open the log meanwhile.
+/// The time to live of the session, which must outlast the compaction. No other process can open
+/// the log meanwhile.
 const SESSION: Duration = Duration::from_secs(24 * 3600);
 
 /// Compact a log that no broker has open
@@ -81,7 +82,7 @@ impl Compact {
     }
 }
 
-/// Only a leader may compact: registers a session, becomes leader, compacts, and leaves.
+/// Registers a session, becomes leader, compacts, and leaves. Only a leader may compact.
 fn lead_and_compact(log: FileLog) -> Result<Report, Error> {
     let log = Arc::new(log);
     let registry = LogRegistry::new(log.clone(), Arc::new(BootClock), SESSION);

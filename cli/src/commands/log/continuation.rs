@@ -1,4 +1,4 @@
-//! Where a log continues that is made from an older one.
+//! Chooses the first position of a log that is restored, copied or repaired.
 //!
 //! Fencing tokens are positions, and nothing in a backup says how many the original issued later.
 //! So the new log continues at the time in microseconds, as the PostgreSQL engine does after a
@@ -17,7 +17,8 @@ use std::time::Duration;
 /// By how many microseconds the clock that a log last used may be ahead of this machine's.
 const CLOCK_SKEW_MAX: u64 = 60_000_000;
 
-/// How many positions a log is assumed to issue while it is ahead of the clock by that skew.
+/// How many positions a log is assumed to issue while it is ahead of the clock by up to
+/// [`CLOCK_SKEW_MAX`].
 const ISSUED_AHEAD_MAX: u64 = 1_000_000;
 
 /// The largest value of `--above`. PostgreSQL and etcd count in signed 64-bit integers, and the log
@@ -34,7 +35,8 @@ pub(super) struct Continuation {
 }
 
 impl Continuation {
-    /// The first position of a log that is made from one that would continue at `end`.
+    /// Returns the first position of a new log whose source would continue at `end`. Without
+    /// `--above`, this waits or fails if `end` is ahead of the clock.
     pub(super) fn first_position(&self, end: Position) -> Result<Position, Error> {
         if let Some(above) = self.above {
             return Ok(end.max(now()).max(Position::new(above).next()));
@@ -62,8 +64,8 @@ fn wait_for_clock(end: Position) -> Result<(), Error> {
     Ok(())
 }
 
-/// A position above all that the log in a directory can have issued, even if its last files are
-/// truncated or gone. `reached` is the highest position that the remaining ones show.
+/// Returns a position above all those that the log in a directory can have issued, even if its last
+/// files are truncated or gone. `reached` is the highest position that the remaining ones show.
 pub(super) fn above_lost_records(dir: &Path, reached: Position) -> Result<Position, Error> {
     if reached > now() {
         // The clock was set back, or `--above` was used, so the time is no bound. A segment has
@@ -75,8 +77,8 @@ pub(super) fn above_lost_records(dir: &Path, reached: Position) -> Result<Positi
     last_change(dir)
 }
 
-/// The time of the last change in a directory. Unlike the current time, it is the same for the
-/// preview of a repair and for the repair itself.
+/// Returns the time of the last change in a log's directory, as a position in Unix microseconds.
+/// Unlike the current time, it is the same for the preview of a repair and for the repair itself.
 fn last_change(dir: &Path) -> Result<Position, Error> {
     let files = log_files(dir)?.into_iter().map(|name| dir.join(name));
     let mut latest = Position::ZERO;

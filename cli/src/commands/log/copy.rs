@@ -42,13 +42,13 @@ pub(crate) struct Copy {
 struct Output {
     destination: String,
     log: String,
-    /// The next position is this one or a later one.
+    /// The lowest position that the new log can issue next.
     goes_on_at: u64,
     /// The last position that was read from the source.
     last_position: u64,
     rows: usize,
     namespaces: usize,
-    /// The checksum of ownership in both logs.
+    /// The checksum of ownership in the source, which the copy must match.
     source_digest: String,
     destination_digest: String,
 }
@@ -78,8 +78,9 @@ impl Copy {
     }
 }
 
-/// A log, its current ownership, and the position at which it would continue. A log that was
-/// restored from a backup continues far beyond its last record.
+/// Reads a log to its end. Returns the log, a reader with its current table, and the position at
+/// which it would continue. A log that was restored from a backup continues far beyond its last
+/// record.
 ///
 /// A torn write at the end is only a warning, because a crash or a running writer leaves one too.
 pub(super) fn read(

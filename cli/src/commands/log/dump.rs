@@ -43,30 +43,32 @@ pub(crate) struct Dump {
 #[derive(Debug, Default, Serialize)]
 struct Record {
     position: u64,
-    /// Its file; none for a log on etcd.
+    /// The name of the record's file, or `None` for a log on a server.
     #[serde(skip_serializing_if = "Option::is_none")]
     file: Option<String>,
-    /// The offset of its frame in the file; records that were written together share a frame.
+    /// The byte offset of the record's frame in the file; records that were written together share
+    /// a frame.
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<u64>,
     kind: &'static str,
-    /// Its author: broker#session.
+    /// The author of the entry, as `broker#session`.
     author: Option<String>,
     /// Identifies the entry within the author's session.
     counter: Option<u64>,
-    /// When it was written, by the author's clock.
+    /// When the entry was written, by the author's clock.
     #[serde(serialize_with = "as_stamp")]
     time: Option<UnixTime>,
     /// The leader's epoch, if the author acts as leader.
     epoch: Option<u64>,
-    /// Its content, one line for each change.
+    /// The content of the record, with one line for each change.
     says: Vec<String>,
-    /// Why it was rejected, if the replay has reached it.
+    /// The stable name of the reason why the entry was rejected. `None` if it was not rejected, or
+    /// was not replayed.
     reason: Option<&'static str>,
 }
 
-/// Replays the log during the dump, because only a table knows verdicts and recognises offers.
-/// It ends at its first error: a dump shows all that can be read.
+/// Replays the log during the dump, because only a table knows verdicts and recognises offers. The
+/// replay stops at its first error, but the dump continues and shows all that can be read.
 struct Steps(Option<Reader>, StepReader);
 
 impl Steps {
@@ -158,7 +160,7 @@ impl Dump {
         })
     }
 
-    /// Prints the records, and continues after a trim that overtakes it. `open` returns the
+    /// Prints the records, and continues after a trim that overtakes the dump. `open` returns the
     /// retained records from a position on, and `log` is replayed to explain them.
     fn print<I: Iterator<Item = Result<Record, Error>>>(
         &self,

@@ -38,10 +38,10 @@ struct Output {
     bundle: String,
     /// Where reading began: the horizon of a snapshot, or the first position.
     from: u64,
-    /// The time of the first entry after that, about any bundle.
+    /// The time of the first entry that was read, whichever bundle it is about.
     #[serde(serialize_with = "as_stamp")]
     history_from: Option<UnixTime>,
-    /// Its record there; none if it did not exist.
+    /// The bundle's record at position `from`, or `None` if the bundle did not exist then.
     at_first: Option<String>,
     events: Vec<Event>,
 }
@@ -51,14 +51,14 @@ struct Event {
     position: u64,
     kind: &'static str,
     author: String,
-    /// When it was written, by the author's clock.
+    /// When the entry was written, by the author's clock.
     #[serde(serialize_with = "as_stamp")]
     time: Option<UnixTime>,
     epoch: Option<u64>,
     accepted: bool,
-    /// Why it was rejected, as a stable name. A notice is neither accepted nor rejected.
+    /// Why the entry was rejected, as a stable name. A notice is neither accepted nor rejected.
     reason: Option<&'static str>,
-    /// What it asked for, and the reason if it was rejected.
+    /// What the entry asked for, and the reason if it was rejected.
     says: String,
     before: Option<String>,
     after: Option<String>,
@@ -114,7 +114,8 @@ impl History {
         Ok(Status::Good)
     }
 
-    /// The effect of an entry on the bundle; none if it does not concern it.
+    /// Describes the effect of an entry on the bundle, or returns `None` if the entry does not
+    /// concern the bundle.
     fn event(
         &self,
         entry: &Entry,

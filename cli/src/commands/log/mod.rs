@@ -47,14 +47,14 @@ pub(crate) enum Log {
     Schema(schema::Schema),
 }
 
-/// The log.
+/// The argument that names a log: its directory or, for some subcommands, its address.
 #[derive(Debug, Args)]
 struct Directory {
     /// Log directory
     dir: PathBuf,
 }
 
-/// The log, for a command that rebuilds ownership from it.
+/// The arguments of a subcommand that rebuilds ownership from a log.
 #[derive(Debug, Args)]
 struct Source {
     #[command(flatten)]
@@ -96,14 +96,14 @@ impl Directory {
         Ok(inspect::stat(&*self.storage()?)?)
     }
 
-    /// The log, if it is on a server.
+    /// Opens the log if the argument is the address of a server. Returns `None` for a directory.
     fn open_shared(&self) -> Result<Option<Arc<dyn EventLog>>, Error> {
         engine::open(&self.dir)
     }
 }
 
 impl Source {
-    /// The log, in files or on a server, and its end if that is known in advance.
+    /// Opens the log for reading. For a log in files, also returns the position of its end.
     fn open(&self) -> Result<(Arc<dyn EventLog>, Option<Position>), Error> {
         if let Some(log) = self.directory.open_shared()? {
             return Ok((log, None));
@@ -127,7 +127,7 @@ impl Source {
     }
 }
 
-/// How many bundles a table has. The row of a split or merged bundle stays for a while, as deleted.
+/// Counts the bundles of a table, without the rows that split or merged bundles have left behind.
 fn bundle_count(table: &Table) -> usize {
     let rows = table.rows();
     rows.filter(|(_, row)| row.record != Record::Deleted)
@@ -140,7 +140,7 @@ fn torn(cut: &Cut) -> String {
     format!("{path} from byte {} on, {} bytes", cut.offset, cut.bytes)
 }
 
-/// The positions from the first one to before `end`, in words.
+/// Describes the range of positions `first..end`.
 fn positions(first: u64, end: u64) -> String {
     if end <= first {
         return "no records".to_owned();
@@ -148,7 +148,7 @@ fn positions(first: u64, end: u64) -> String {
     format!("positions {first} to {}", end - 1)
 }
 
-/// The position before the next one.
+/// Returns the position before `next`, or zero if there is none.
 fn before(next: Position) -> Position {
     Position::new(next.get().saturating_sub(1))
 }

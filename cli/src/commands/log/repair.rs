@@ -47,9 +47,9 @@ struct Output {
 struct Saved {
     /// The horizon of the snapshot that is used; 0 without one.
     snapshot: u64,
-    /// How many records after it can be read.
+    /// How many records after the snapshot can be read.
     records: u64,
-    /// The first lost position; none if nothing is lost.
+    /// The first lost position, or `None` if nothing is lost.
     lost_from: Option<u64>,
     /// The damage after which nothing can be read.
     damage: Option<String>,
@@ -59,7 +59,7 @@ struct Saved {
     digest: String,
 }
 
-/// What was saved, before it is written.
+/// The table that was recovered from a damaged log, before it is written as a new log.
 struct Salvaged {
     table: Table,
     salvage: repair::Salvage,
@@ -131,7 +131,7 @@ fn replace(directory: &Arc<LogDirectory>, salvaged: &Salvaged) -> Result<PathBuf
     Ok(original)
 }
 
-/// All damage, one line each.
+/// Describes each piece of damage in one line.
 fn list_damage(report: &inspect::Report) -> Vec<String> {
     let segments = report.segments.iter().flat_map(|file| &file.flaw);
     let snapshots = report.snapshots.iter().flat_map(|file| &file.flaw);
@@ -142,7 +142,7 @@ fn list_damage(report: &inspect::Report) -> Vec<String> {
     flaws
 }
 
-/// Reads everything that is readable.
+/// Builds a table from the newest intact snapshot and the records after it, up to the first damage.
 fn read_all(mut salvage: repair::Salvage, end: Position) -> Result<Salvaged, Error> {
     let mut table = Table::default();
     if let Some(source) = salvage.snapshot()? {

@@ -15,7 +15,7 @@ pub(super) struct Replay {
     pub(super) from: Position,
     /// How many rows the snapshot had.
     pub(super) snapshot_rows: u64,
-    /// The records after it.
+    /// The counts of the records that were read after the snapshot.
     pub(super) tally: Tally,
 }
 

@@ -35,7 +35,7 @@ struct Output {
     horizon: u64,
     /// The lowest position at which ownership can still be rebuilt.
     told_from: u64,
-    /// For a log in files.
+    /// The files of the log, or `None` for a log on a server.
     #[serde(flatten)]
     files: Option<Files>,
     rows: usize,
@@ -74,7 +74,8 @@ struct InFlight {
     bundle: String,
     record: String,
     since: u64,
-    /// How many positions came after it. A restore skips many, so the text leaves this out.
+    /// How many positions came after the bundle's last change. A restore skips many, so the text
+    /// leaves this out.
     records_ago: u64,
 }
 
@@ -99,7 +100,7 @@ impl Stat {
 }
 
 impl Output {
-    /// The part that comes from reading the log.
+    /// Creates the output from a replay alone. The caller adds the horizon and the files.
     fn new(log: LogId, read: &Replay) -> Self {
         let offers = read.table.offers();
         Self {
@@ -120,7 +121,7 @@ impl Output {
         }
     }
 
-    /// For a log on etcd, which has no files here.
+    /// Reads a log on PostgreSQL or etcd, and creates the output for it.
     fn from_server(log: Arc<dyn EventLog>) -> Result<Self, Error> {
         let horizon = log.snapshot()?.map(|snapshot| snapshot.horizon());
         let id = log.id();
@@ -161,7 +162,7 @@ impl Files {
     }
 }
 
-/// The share of the snapshot's rows and later records that are no current row.
+/// Returns the percentage of the snapshot's rows and the later records that are obsolete.
 fn dead_percent(read: &Replay) -> f64 {
     let weight = read.snapshot_rows + read.tally.records;
     let dead = weight.saturating_sub(read.table.row_count() as u64);

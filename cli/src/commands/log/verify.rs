@@ -44,9 +44,9 @@ struct Output {
     torn_end: Option<String>,
     /// The damage of the log as a whole.
     flaw: Option<String>,
-    /// The checksum of ownership; none if it cannot be rebuilt.
+    /// The checksum of ownership, or `None` if it cannot be rebuilt.
     digest: Option<String>,
-    /// None if damage hides it.
+    /// The last position of the log, or `None` if damage hides it.
     last_position: Option<u64>,
 }
 
@@ -120,7 +120,8 @@ fn verify_shared(log: Arc<dyn EventLog>, printer: &mut Printer<'_>) -> Result<St
     printer.verdict(&output, output.sound)
 }
 
-/// A log that was replaced meanwhile, or that a newer release wrote, is not damaged.
+/// Returns whether an error means that the log is damaged. A log that was replaced meanwhile, or
+/// that a newer release wrote, is not damaged.
 const fn is_damage(flaw: &table::Error) -> bool {
     use ReadError::{Closed, NewerFormat, WrongLog};
     !matches!(
@@ -146,7 +147,7 @@ pub(super) fn verify(storage: &dyn Storage, path: &Path) -> Result<inspect::Repo
     Ok(report)
 }
 
-/// The end of the log; none if damage hides it.
+/// Returns the end of the log, or `None` if damage hides it.
 fn end(report: &inspect::Report) -> Option<Position> {
     let last = report.segments.last();
     let last = last.filter(|last| last.flaw.is_none());

@@ -44,7 +44,8 @@ impl Tool<'_> {
         }
     }
 
-    /// Names the keys, so that the bundle is cut as planned whatever algorithm the brokers use.
+    /// Builds the command for a split. It names the keys, so that the bundle is cut as planned
+    /// whatever algorithm the brokers use.
     fn split(self, split: &Planned) -> AdminCommand {
         let algorithm = vec!["--split-algorithm-name", "specified_positions_divide"];
         let (name, mut options, flag) = match self {

@@ -12,7 +12,8 @@ use std::fmt::{self, Display, Formatter};
 pub(super) struct Compared {
     /// Which strategy does best, in a sentence or two.
     verdict: String,
-    /// The strategy that lowers the highest score most; none if several do.
+    /// The strategy that lowers the highest score most, or `None` if there is a tie or no strategy
+    /// lowers it.
     best: Option<Strategy>,
     brokers: usize,
     bundles: usize,
@@ -36,7 +37,7 @@ struct Comparison {
     bytes_share: f64,
     hottest_after: Option<f64>,
     imbalance_after: Option<f64>,
-    /// If nothing moves: what stopped the broker with the highest score.
+    /// The rule that kept the hottest broker from shedding, if nothing moves.
     stopped: Option<Stop>,
     /// The namespaces that violate a placement rule after the plan.
     misplaced: Vec<Namespace>,
@@ -77,7 +78,8 @@ impl Compared {
         compared
     }
 
-    /// Finds the strategy that lowers the highest score most. What looks the same is a tie.
+    /// Finds the strategy that lowers the highest score most. Scores that round to the same integer
+    /// are a tie.
     fn find_best(&mut self, unit: &str) {
         let before = self.hottest_before.round();
         let after = |row: &&Comparison| row.hottest_after.map_or(f64::INFINITY, f64::round);

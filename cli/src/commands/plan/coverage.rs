@@ -80,7 +80,8 @@ impl<'a> Coverage<'a> {
         }
     }
 
-    /// Sentences on what is left out: by the drain if there is one, otherwise by the plan.
+    /// Returns sentences about the bundles that the drain leaves behind or, without a drain, that
+    /// the plan does not cover.
     pub(super) fn gaps(&self, drained: &Drained) -> Vec<String> {
         if self.constraints.drained.is_empty() {
             return Vec::from_iter(self.of_plan());
@@ -152,7 +153,8 @@ impl<'a> Coverage<'a> {
     }
 }
 
-/// A sentence on the traffic of these brokers that belongs to no bundle of the input, if any does.
+/// Describes the traffic of these brokers that belongs to no bundle of the input. The result is
+/// empty if there is none.
 fn traffic_left_out<'a>(reports: impl Iterator<Item = &'a BrokerLoad>) -> String {
     let traffic = UnlistedTraffic::new(reports).describe();
     String::from_iter(traffic.map(|traffic| format!(" Those without load data carry {traffic}.")))

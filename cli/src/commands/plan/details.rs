@@ -8,7 +8,7 @@ use crate::text::{
 use deedbook::planner::{Amount, Measure, Move, PairVerdict, SearchVerdict, StopReason};
 use std::fmt::{self, Formatter};
 
-/// The pairs that the avg strategy compared.
+/// Writes the pairs of brokers that the avg strategy compared.
 pub(super) fn pairs(f: &mut Formatter<'_>, pairs: &[PairVerdict]) -> fmt::Result {
     let hits = |count, needed| format!("{count} of {needed}");
     Grid::new(pairs)
@@ -21,7 +21,7 @@ pub(super) fn pairs(f: &mut Formatter<'_>, pairs: &[PairVerdict]) -> fmt::Result
         .section(f, "Pairs")
 }
 
-/// What the global strategy found.
+/// Writes the target and the result of the global strategy's search.
 pub(super) fn search(f: &mut Formatter<'_>, search: Option<&SearchVerdict>) -> fmt::Result {
     let Some(search) = search else {
         return Ok(());
@@ -44,7 +44,7 @@ pub(super) fn search(f: &mut Formatter<'_>, search: Option<&SearchVerdict>) -> f
     paragraph(f, "  ", &imbalance)
 }
 
-/// The brokers that stand out, for strategies that look at one broker at a time.
+/// Writes the brokers that should shed load, for strategies that judge one broker at a time.
 pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt::Result {
     Grid::new(brokers.iter().filter(|row| row.triggered.is_some()))
         .name("broker", |row| &row.broker)
@@ -53,7 +53,7 @@ pub(super) fn triggered(f: &mut Formatter<'_>, brokers: &[BrokerOutput]) -> fmt:
         .section(f, "Brokers that should shed load")
 }
 
-/// The rule that stopped each broker.
+/// Writes the rule that kept each broker from shedding.
 pub(super) fn stopped(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Result {
     Grid::new(brokers.iter().filter(|row| row.stopped.is_some()))
         .name("broker", |row| &row.broker)
@@ -61,12 +61,12 @@ pub(super) fn stopped(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::
         .section(f, "Nothing moves away from")
 }
 
-/// The bundles that stay on a broker that should shed.
+/// Writes the bundles that stay on a broker that should shed.
 pub(super) fn kept(f: &mut Formatter<'_>, broker: &BrokerOutput) -> fmt::Result {
     reasons("reason", &broker.kept).section(f, &format!("What stays on {}", broker.broker))
 }
 
-/// Everything about one broker except its bundles.
+/// Writes everything about one broker except its bundles.
 pub(super) fn broker(
     f: &mut Formatter<'_>,
     broker_output: &BrokerOutput,
@@ -124,12 +124,12 @@ pub(super) fn broker(
     }
 }
 
-/// A label and its text.
+/// Writes an indented line with a label and its text.
 pub(super) fn statement(f: &mut Formatter<'_>, label: &str, text: &str) -> fmt::Result {
     paragraph(f, &format!("  {label:<12}"), text)
 }
 
-/// Messages and bytes per second.
+/// Formats a message rate and a byte rate.
 pub(super) fn rates(messages: f64, bytes: f64) -> String {
     if (messages, bytes) == (0.0, 0.0) {
         return "no reported traffic".to_owned();

@@ -86,7 +86,7 @@ impl Drained {
         drained
     }
 
-    /// The result with the moves of the drains, and with the bundles that stay on drained brokers.
+    /// Adds the moves of the drains to a result, and the bundles that stay on drained brokers.
     pub(super) fn added_to(input: Input<'_>, mut result: DryRunResult) -> DryRunResult {
         let (Self { moves, kept }, load) = (Self::new(input, &result), input.load);
         for Staying { bundle, reason } in kept {
@@ -106,7 +106,8 @@ impl Drained {
         result
     }
 
-    /// The expected score of a broker that sheds or receives a bundle; none if it is unknown.
+    /// Returns the expected score of a broker that sheds or receives a bundle, or `None` if it is
+    /// unknown.
     pub(super) fn score_after(&self, broker: &BrokerId) -> Option<f64> {
         last_score(broker, &self.moves).filter(|score| score.is_finite())
     }
@@ -150,14 +151,14 @@ fn placement(input: Input<'_>, settings: &Settings) -> Constrained {
     placement
 }
 
-/// The bundles of all drained brokers, in the order in which those hand them over.
+/// The bundles of all drained brokers, in the order in which the brokers hand them over.
 fn leaving<'a>(load: &'a ClusterLoad, constraints: &Constraints) -> Vec<Leaving<'a>> {
     let mut leaving = Vec::new();
     for (from, broker_load) in &load.brokers {
         if !constraints.drained.contains(from) {
             continue;
         }
-        // The broker checks its own health in this namespace, which ends with it.
+        // A Pulsar broker checks its own health in this namespace, which is never handed over.
         let own = format!("pulsar/{from}");
         let bundles = broker_load.bundles.iter();
         for (bundle, known) in bundles.filter(|(id, _)| id.namespace().as_str() != own) {

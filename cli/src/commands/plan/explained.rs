@@ -16,7 +16,7 @@ use std::fmt::{self, Display, Formatter};
 #[derive(Debug, Serialize)]
 pub(super) struct Explained {
     explained: Vec<Explanation>,
-    /// The bundles that are too big, which no strategy changes.
+    /// The bundles that are too big. Splits do not depend on the strategy.
     splits: Splits,
 }
 

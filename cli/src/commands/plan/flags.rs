@@ -15,10 +15,10 @@ use deedbook::planner::{ClusterLoad, Constraints, Mode, ModularLeader, Settings,
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-/// The greatest number of hits.
+/// The largest value of `--low-hits` and `--high-hits`.
 const HITS_MAX: i64 = 1_000;
 
-/// The settings of a strategy.
+/// The flags that change the settings of a strategy.
 #[derive(Debug, Args)]
 pub(super) struct StrategyFlags {
     /// Make only moves that reduce the imbalance (safe), or decide by Apache Pulsar's rules
@@ -52,7 +52,8 @@ pub(super) struct StrategyFlags {
     #[arg(long, value_name = "MESSAGES/S", value_parser = number)]
     min_message_rate: Option<f64>,
 
-    /// Otherwise choose bundles by bytes if more than this should move [default: 1048576]
+    /// Choose bundles by bytes if too few messages, but more than this many bytes, should move
+    /// [default: 1048576]
     #[arg(long, value_name = "BYTES/S", value_parser = number)]
     min_throughput: Option<f64>,
 
@@ -78,7 +79,7 @@ pub(super) struct StrategyFlags {
     set: Vec<(String, String)>,
 }
 
-/// The settings of splits.
+/// The flags that change the settings of splits.
 #[derive(Debug, Args)]
 pub(super) struct SplitFlags {
     /// Change a split setting, such as topics_max=500; --help lists the keys; may be repeated
@@ -86,7 +87,7 @@ pub(super) struct SplitFlags {
     set_split: Vec<(String, String)>,
 }
 
-/// A mode by its name.
+/// The value of `--mode`.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum ModeName {
     Safe,
@@ -143,8 +144,8 @@ impl StrategyFlags {
         }
     }
 
-    /// The settings of strategies: those of the brokers, changed by these flags. `--set` changes
-    /// those that have the setting.
+    /// Returns the settings of each strategy: those of `conf` or else the defaults, with these
+    /// flags applied. `--set` changes every strategy that has the key.
     pub(super) fn settings(
         &self,
         strategies: &[Strategy],
@@ -157,7 +158,8 @@ impl StrategyFlags {
         self.apply(strategies.iter().map(base))
     }
 
-    /// The same for a running cluster, whose leader has the settings of one strategy.
+    /// Returns the settings of each strategy for a running cluster, with these flags applied. The
+    /// leader's strategy starts from the leader's settings, and the others from their defaults.
     pub(super) fn settings_from_leader(
         &self,
         strategies: &[Strategy],
@@ -210,8 +212,8 @@ impl StrategyFlags {
         }
     }
 
-    /// The settings of the avg strategy with these flags. They also decide when the global planner
-    /// acts.
+    /// Applies the flags for thresholds, hits, rates and weights to the settings of `avg`. The
+    /// global planner uses those settings too.
     fn change(&self, mut config: Config) -> Config {
         let weights = &mut config.weights;
         for (flag, setting) in [
@@ -271,7 +273,8 @@ fn is_unknown(error: &Error) -> bool {
 }
 
 impl SplitFlags {
-    /// The settings of splits: those of the brokers, changed by these flags.
+    /// Returns the settings of splits: those of `conf` or else the defaults, with `--set-split`
+    /// applied.
     pub(super) fn config(
         &self,
         conf: Option<&BrokerConf>,
@@ -313,7 +316,7 @@ impl ConstraintFlags {
         Ok(constraints)
     }
 
-    /// Reference mode with the exclusions of these flags.
+    /// Returns the settings of reference mode, given the namespaces that these flags exclude.
     pub(super) fn reference(&self) -> Result<Reference, Error> {
         let text = self.constraints.as_deref().map(read_text).transpose()?;
         let table = text.and_then(|text| text.parse().ok());
@@ -321,8 +324,7 @@ impl ConstraintFlags {
         Ok(reference.excluding(self.exclude_namespace.iter().map(Namespace::as_str)))
     }
 
-    /// The constraints with the names that their patterns stand for, and warnings of names that no
-    /// report has.
+    /// Expands the patterns in the constraints, and warns of names that no report has.
     ///
     /// # Errors
     ///

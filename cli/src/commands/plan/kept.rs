@@ -1,4 +1,4 @@
-//! What stays, and why: grouped by the rule.
+//! Summarises why bundles stay in place, grouped by the rule that keeps them.
 
 use super::merge_reasons::merged;
 use super::notes::first_of;
@@ -12,19 +12,20 @@ use std::fmt::{self, Formatter};
 /// How many brokers are named for a rule.
 const NAMES_MAX: usize = 3;
 
-/// What stays by one rule.
+/// The bundles that one rule keeps in place.
 #[derive(Debug, Default)]
 struct Group {
-    /// The hottest brokers first.
+    /// The owners of the bundles, with the hottest first.
     brokers: Vec<String>,
     bundles: usize,
     texts: Vec<String>,
 }
 
-/// A row for each rule, the one of the hottest broker first.
+/// Writes a table with a row for each rule that keeps bundles in place. The rules of the hottest
+/// broker come first.
 pub(super) fn stays(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Result {
     let mut hottest: Vec<&BrokerOutput> = brokers.to_vec();
-    // The sort is stable: of equally hot brokers the names decide.
+    // The sort is stable, so equally hot brokers stay ordered by name.
     hottest.sort_by(|one, other| by_score(other, one));
     let mut groups: Vec<Group> = Vec::new();
     let mut places: BTreeMap<(bool, &str), usize> = BTreeMap::new();
@@ -46,7 +47,7 @@ pub(super) fn stays(f: &mut Formatter<'_>, brokers: &[&BrokerOutput]) -> fmt::Re
         for Staying { reason, .. } in &broker.kept {
             add((false, reason.rule()), broker, 1, reason.to_string());
         }
-        // The reasons of its bundles are more specific.
+        // Prefer the reasons of a broker's bundles, which are more specific than its own.
         if let Some(rule) = broker.stopped.as_ref().filter(|_| broker.kept.is_empty()) {
             let text = rule.to_string();
             add((true, rule.rule()), broker, broker.bundles, text);

@@ -8,7 +8,7 @@ use clap::Args;
 use deedbook::planner::{DryRunResult, Strategy};
 use std::io::Write;
 
-/// Which strategy decides, and by which rules.
+/// The flags that choose the strategy, settings and constraints for a round in a running cluster.
 #[derive(Debug, Args)]
 #[command(allow_negative_numbers = true)]
 pub(crate) struct StrategyChoice {

@@ -12,7 +12,7 @@ use std::fmt::{self, Display, Formatter};
 use std::io::Write;
 use std::str::FromStr;
 
-/// The highest score minus the lowest, in points.
+/// The highest score minus the lowest in a generated cluster, in points.
 const SPREAD_POINTS: f64 = 90.0;
 
 /// The size of the cluster.
@@ -37,7 +37,7 @@ impl FromStr for Size {
     }
 }
 
-/// The greatest number of bundles.
+/// The maximum number of bundles in a generated cluster.
 const BUNDLES_MAX: u32 = 10_000_000;
 
 /// The output of `plan --generate`. docs/json.md describes its keys.
@@ -61,9 +61,10 @@ struct Measurement {
     messages_share: f64,
     hottest_before: f64,
     hottest_after: Option<f64>,
-    /// The time of the round in which bundles move.
+    /// How long it took to plan the last round, in which any moves happen, in milliseconds.
     plan_ms: f64,
-    /// The time of the first round, in which some strategies only count hits.
+    /// How long it took to plan the first round, in milliseconds. Some strategies only count hits
+    /// in that round.
     first_ms: f64,
     peak_bytes: Option<u64>,
 }

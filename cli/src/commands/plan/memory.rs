@@ -2,17 +2,17 @@
 
 use std::fs;
 
-/// Resets the peak, where the system can.
+/// Resets the recorded peak of resident memory, if the system supports that.
 pub(super) fn reset_peak() {
     let _ = fs::write("/proc/self/clear_refs", "5");
 }
 
-/// The peak since the last reset, in bytes.
+/// Returns the peak of resident memory since the last reset, in bytes, if the system reports it.
 pub(super) fn peak_bytes() -> Option<u64> {
     status_field("VmHWM:")
 }
 
-/// The current memory, in bytes.
+/// Returns the current resident memory, in bytes, if the system reports it.
 pub(super) fn current_bytes() -> Option<u64> {
     status_field("VmRSS:")
 }

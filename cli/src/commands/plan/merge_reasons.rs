@@ -1,7 +1,8 @@
 //! One text for reasons that differ only in their numbers and names.
 
-/// Merges texts: numbers that differ become ranges, and a clause with other differences is left
-/// out. None if too little remains.
+/// Merges similar texts into one, in which numbers that differ become ranges. The result ends
+/// before the first clause with other differences. Returns `None` if nothing remains, or if the
+/// numbers of clauses differ.
 pub(super) fn merged<'a>(texts: impl Iterator<Item = &'a str>) -> Option<String> {
     let texts: Vec<Vec<Vec<&str>>> = texts.map(clauses).collect();
     let (first, rest) = texts.split_first()?;

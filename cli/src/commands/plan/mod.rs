@@ -206,7 +206,8 @@ impl Plan {
         Ok(Status::Good)
     }
 
-    /// The load of reports.
+    /// Reads the load from the given files. Returns the input of the plan, notes on what was
+    /// ignored or repaired, and the kind of source.
     fn load(
         &self,
         strategies: Vec<Settings>,
@@ -317,7 +318,8 @@ impl Plan {
         printer.print_list("commands", commands.into_iter().map(Ok))
     }
 
-    /// The strategies for a running cluster: by default its leader's, and with its settings.
+    /// Returns the strategies to plan with for a running cluster. The default is the leader's
+    /// strategy, with the leader's settings.
     fn live_strategies(&self, live: &LiveCluster) -> Result<Vec<Settings>, Error> {
         let asked = match self.strategy.as_slice() {
             [] if self.compare => Strategy::all().collect(),

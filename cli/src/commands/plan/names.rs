@@ -7,7 +7,7 @@ use deedbook::planner::ClusterLoad;
 
 use std::str::FromStr;
 
-/// The name of what a plan is to explain.
+/// The value of `--explain`: a bundle, a topic, or a broker's name or URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct SubjectName {
     text: String,
@@ -19,7 +19,7 @@ enum Named {
     Subject(Subject),
     /// The bundle that has this topic.
     Topic(Topic),
-    /// The broker at this host and port. Its name may have another of its ports.
+    /// The broker at this host and port. The reports may name the broker by another of its ports.
     Url(BrokerId),
 }
 

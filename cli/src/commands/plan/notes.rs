@@ -5,7 +5,8 @@ use deedbook::pulsar::reports::Note;
 use std::collections::HashMap;
 use std::fmt::{self, Formatter};
 
-/// A row for each note, or a few rows for those that say the same of several brokers.
+/// Writes the notes on the reports as a table. Without `--details`, equal notes share a row, and
+/// only the first rows are shown.
 pub(super) fn notes(f: &mut Formatter<'_>, notes: &[Note], details: Details) -> fmt::Result {
     let mut rows: Vec<(Vec<String>, String)> = Vec::new();
     let mut row_of_text = HashMap::new();
@@ -29,7 +30,7 @@ pub(super) fn notes(f: &mut Formatter<'_>, notes: &[Note], details: Details) -> 
     }
 }
 
-/// At most `max` names, and how many more there are.
+/// Joins the first `max` names, and says how many more there are.
 pub(super) fn first_of(names: &[String], max: usize) -> String {
     let first = joined(names.iter().take(max), ", ");
     match names.len().saturating_sub(max) {

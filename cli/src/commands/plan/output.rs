@@ -46,7 +46,7 @@ pub(super) struct BrokerOutput {
     pub(super) score: Option<f64>,
     /// The expected score after all moves.
     pub(super) score_after: Option<f64>,
-    /// The score with earlier rounds, if the strategy uses it.
+    /// The score smoothed over earlier rounds, if the strategy uses that.
     pub(super) smoothed: Option<f64>,
     pub(super) resource: Option<String>,
     pub(super) unknown_resources: Vec<String>,
@@ -60,7 +60,7 @@ pub(super) struct BrokerOutput {
 }
 
 impl Output {
-    /// The output without its verdict.
+    /// Creates the output, still without its verdict.
     pub(super) fn new(
         load: &ClusterLoad,
         result: DryRunResult,
@@ -150,7 +150,7 @@ impl BrokerOutput {
     }
 }
 
-/// The expected score of a broker after all moves; none if it is unknown.
+/// Returns the expected score of a broker after all moves, or `None` if it is unknown.
 pub(super) fn score_after(
     broker: &BrokerId,
     verdict: &BrokerVerdict,

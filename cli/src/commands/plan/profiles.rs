@@ -51,8 +51,8 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// What each strategy would do, and the findings of the first that has any. `reference`
-    /// is given if the load is that of Pulsar's brokers.
+    /// Runs each strategy on the unchanging load. Returns their results, and the findings of the
+    /// first that has any. `reference` is given if the load is that of Pulsar's brokers.
     pub(super) fn dry_runs(
         self,
         strategies: Vec<Settings>,

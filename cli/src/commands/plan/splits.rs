@@ -13,7 +13,7 @@ use std::fmt::{self, Display, Formatter};
 /// The bundles to split, and why other bundles that are too big stay whole.
 #[derive(Debug, Serialize)]
 pub(super) struct Splits {
-    /// For how many rounds the load must last.
+    /// For how many rounds the load must last before a bundle is split.
     rounds: u32,
     pub(super) planned: Vec<Planned>,
     whole: Vec<Staying<NoSplitReason>>,
@@ -24,7 +24,7 @@ pub(super) struct Splits {
 pub(super) struct Planned {
     pub(super) bundle: BundleId,
     broker: BrokerId,
-    /// The keys at which it is cut.
+    /// The keys at which the bundle is cut.
     #[serde(serialize_with = "serialize_keys")]
     pub(super) cuts: Vec<u32>,
     #[serde(flatten)]
@@ -69,7 +69,7 @@ impl Splits {
         })
     }
 
-    /// Only the splits of some bundles.
+    /// Keeps only the bundles for which `concerns` returns `true`.
     pub(super) fn only(mut self, concerns: impl Fn(&BundleId) -> bool) -> Self {
         self.planned.retain(|split| concerns(&split.bundle));
         self.whole.retain(|staying| concerns(&staying.bundle));
@@ -93,7 +93,7 @@ impl From<Split> for Planned {
     }
 }
 
-/// Keys as in the names of bundles.
+/// Formats keys in hexadecimal, as in the names of bundles.
 fn keys(keys: &[u32]) -> Vec<String> {
     keys.iter().map(|key| format!("{key:#010x}")).collect()
 }

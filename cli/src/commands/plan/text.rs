@@ -102,7 +102,7 @@ impl Output {
         })
     }
 
-    /// The brokers that are not emptied.
+    /// Returns all brokers except the drained ones that hand bundles over.
     fn staying(&self) -> Vec<&BrokerOutput> {
         let gives = |broker: &BrokerOutput| {
             let mut moves = self.drained.moves.iter();

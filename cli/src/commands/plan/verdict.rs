@@ -150,7 +150,7 @@ pub(super) fn by_score(a: &BrokerOutput, b: &BrokerOutput) -> Ordering {
     score(a).total_cmp(&score(b))
 }
 
-/// The score of a broker with the resource that made it: `90 % (cpu)`.
+/// Formats a broker's score with the resource that determines it, as in `90 % (cpu)`.
 fn score_of(broker: &BrokerOutput, unit: &str) -> String {
     let score = rounded(broker.score, unit);
     match &broker.resource {

@@ -60,7 +60,7 @@ struct Output {
     seed: u64,
     /// How many seeds were run.
     seeds: u64,
-    /// During how many events each of them had faults.
+    /// The number of events in each run during which faults were injected.
     steps: u64,
     /// The number of all events, including those after the faults.
     events: u64,
@@ -70,13 +70,14 @@ struct Output {
     faults: BTreeMap<&'static str, u64>,
     /// How many client writes the storage accepted.
     written: u64,
-    /// How many writes of former owners it refused.
+    /// How many writes of former owners the storage refused.
     refused: u64,
     /// How many client reads were checked.
     reads: u64,
     /// How many increments of counters were acknowledged.
     increments: u64,
-    /// How many of them were lost with a crash, a lost session, or a failed or overdue release.
+    /// How many acknowledged increments were lost with a crash, a lost session, or a failed or
+    /// overdue release.
     increments_lost: u64,
     /// The longest recovery after the faults, in virtual milliseconds.
     rest_ms_max: u64,
@@ -92,13 +93,13 @@ struct Output {
 #[derive(Debug, Serialize)]
 struct Broken {
     seed: u64,
-    /// After how many events.
+    /// The number of events after which the violation was found.
     step: u64,
-    /// Which guarantee, and how.
+    /// A description of the guarantee and of how it was violated.
     violation: String,
     /// The command that repeats the shortest run that breaks a guarantee.
     command: String,
-    /// The last events of that run.
+    /// The last events of the shortest failing run.
     trace: Vec<String>,
 }
 
@@ -176,7 +177,7 @@ impl Flags {
     }
 }
 
-/// The speed in real time, which differs from run to run.
+/// Describes how many events were simulated per second of real time. This differs from run to run.
 fn speed(events: u64, took: Duration) -> String {
     let per_second = events as f64 / took.as_secs_f64().max(0.001);
     format!("{events} events in {took:.1?}, {per_second:.0} per second")

@@ -11,9 +11,9 @@ use std::fmt::{self, Formatter};
 pub(super) struct Figure {
     pub(super) name: &'static str,
     unit: &'static str,
-    /// None if there was nothing to measure.
+    /// The value over the whole run, or `None` if there was nothing to measure.
     pub(super) value: Option<f64>,
-    /// The value of each round; none if the measure makes no sense for a single round.
+    /// The value of each round, or `None` if the measure makes no sense for a single round.
     rounds: Option<Vec<Option<f64>>>,
     #[serde(skip)]
     pub(super) measure: Measure,
@@ -35,7 +35,8 @@ impl Figure {
     }
 }
 
-/// The values of each measure by round; none if it makes no sense for a single round.
+/// Returns the values of each measure by round, or `None` for a measure that makes no sense for a
+/// single round.
 pub(super) fn over_time(history: &History, measures: &[Measure]) -> Vec<Option<Vec<Option<f64>>>> {
     let begin = |measure: &Measure| measure.is_of_rounds.then(Vec::new);
     let mut values: Vec<_> = measures.iter().map(begin).collect();
@@ -49,7 +50,8 @@ pub(super) fn over_time(history: &History, measures: &[Measure]) -> Vec<Option<V
     values
 }
 
-/// Writes a plot of points under a heading, which ends before its highest value.
+/// Writes a plot of scores. The heading is completed with "is N points", where N is the highest
+/// value.
 pub(super) fn write_plot(f: &mut Formatter<'_>, heading: &str, plot: &Plot) -> fmt::Result {
     let top = plot.top();
     write!(f, "\n{heading} is {top:.0} points\n\n{plot}")?;

@@ -29,13 +29,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The greatest number of seeds.
+/// The largest value of `--seeds`.
 const SEEDS_MAX: u64 = 1_000_000;
 
 /// Flags of comparisons, which write no log.
 const COMPARED: [&str; 5] = ["seeds", "strategy", "placement", "measure", "report"];
 
-/// The size of the log's segments. It is small, since a simulation writes little.
+/// The size of the log's segments, in bytes. It is small, since a simulation writes little.
 const SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Run a scenario in virtual time, and show loads and moves round by round
@@ -190,8 +190,8 @@ impl Simulate {
 }
 
 impl Output {
-    /// Runs the rounds. Ctrl-C stops after the current one. A recorded load that begins at one of
-    /// the moments counts as an event of the next round.
+    /// Runs the rounds. Ctrl-C stops after the current one. `moments` has the start time and name
+    /// of each recorded load, which is listed as an event of the next round.
     fn record_rounds(
         &mut self,
         run: &mut ClusterRun,

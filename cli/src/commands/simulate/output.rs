@@ -36,11 +36,11 @@ pub(super) struct Output {
 pub(super) struct RoundOutput {
     pub(super) round: u32,
     pub(super) at_s: u64,
-    /// The events before it.
+    /// The events that happened before this round.
     pub(super) events: Vec<String>,
     /// The brokers that are alive.
     pub(super) brokers: Vec<BrokerOutput>,
-    /// The highest score minus the lowest.
+    /// The highest score minus the lowest, in points.
     pub(super) spread: Option<f64>,
     pub(super) moves: Vec<MoveOutput>,
     pub(super) splits: Vec<SplitOutput>,
@@ -51,7 +51,7 @@ pub(super) struct RoundOutput {
 #[derive(Debug, Serialize)]
 pub(super) struct BrokerOutput {
     pub(super) broker: String,
-    /// In points; none if unknown.
+    /// The broker's score in points, or `None` if it is unknown.
     pub(super) score: Option<f64>,
     pub(super) bundles: usize,
 }
@@ -70,9 +70,9 @@ pub(super) struct MoveOutput {
     pub(super) to: Option<String>,
     pub(super) messages_per_s: f64,
     pub(super) bytes_per_s: f64,
-    /// Why its owner gave it away.
+    /// Why the owner shed the bundle, if the strategy says so.
     pub(super) reason: Option<String>,
-    /// Whether it succeeded.
+    /// Whether the move succeeded.
     pub(super) done: bool,
     pub(super) outcome: String,
 }
@@ -81,11 +81,11 @@ pub(super) struct MoveOutput {
 pub(super) struct SplitOutput {
     pub(super) bundle: String,
     pub(super) broker: String,
-    /// Why it is split.
+    /// Why the bundle is split.
     pub(super) reason: String,
-    /// The keys at which it is cut.
+    /// The keys at which the bundle is cut.
     pub(super) cuts: Vec<String>,
-    /// Whether it succeeded.
+    /// Whether the split succeeded.
     pub(super) done: bool,
     pub(super) outcome: String,
 }

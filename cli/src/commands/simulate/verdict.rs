@@ -5,7 +5,7 @@ use crate::text::count;
 use deedbook::sim::measures::EVEN_POINTS;
 
 impl Output {
-    /// What moved, and how even the cluster became.
+    /// Describes what moved, and how even the cluster became.
     pub(super) fn describe_verdict(&self) -> String {
         let differs = self.end.as_ref().is_some_and(|end| !end.agree);
         let differs = differs.then(|| {

@@ -1,4 +1,4 @@
-//! What the search does not see, so that its result can be validated.
+//! Holds load back from the search, so that the result can be validated on it.
 //!
 //! Another seed gives a described cluster another load. A recorded history is the same with every
 //! seed, so its last third is held back instead.
@@ -8,26 +8,26 @@ use crate::scenario::Loaded;
 use deedbook::sim::measures::History;
 use std::ops::Range;
 
-/// The fewest rounds of a period.
+/// The minimum number of rounds in one period of the validation.
 const PERIOD_ROUNDS_MIN: u32 = 5;
 
-/// The division of a recorded history.
+/// The division of a recorded history into rounds for the search and rounds for the validation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Holdout {
     /// The search sees this many rounds.
     pub(super) search_rounds: u32,
-    /// The validation measures the others, up to this one.
+    /// The last round of the validation, which begins after `search_rounds`.
     pub(super) last_round: u32,
-    /// Into how many periods those can be divided.
+    /// The maximum number of periods into which the rounds of the validation can be divided.
     periods_max: u32,
 }
 
-/// On what the best settings were compared with the current ones.
+/// The kind of load on which the best settings were compared with the current ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Basis {
     Seeds,
     LaterHistory,
-    /// Each scenario used one of the two.
+    /// Some scenarios used other seeds, and the rest used their later history.
     SeedsAndLaterHistory,
     /// Some scenario has no load that the search did not see.
     SameLoad,
@@ -42,7 +42,8 @@ pub(super) struct Validation {
 }
 
 impl Holdout {
-    /// None unless the scenario has a history that is long enough for two periods.
+    /// Divides a scenario's recorded history. Returns `None` if there is none, or if its last third
+    /// is too short for two periods.
     pub(super) fn of(loaded: &Loaded) -> Option<Self> {
         let recorded = loaded.recorded_rounds()?;
         // After the end of a history, its last load only repeats.
@@ -84,7 +85,7 @@ pub(super) fn search_rounds(loaded: &Loaded) -> u32 {
     Holdout::of(loaded).map_or(loaded.scenario.rounds.max, |holdout| holdout.search_rounds)
 }
 
-/// Some rounds of a history, counted from 0.
+/// Returns the part of a history in a range of rounds, which are counted from 0.
 fn part(history: &History, rounds: Range<usize>) -> History {
     let is_within = |round: u32| rounds.contains(&(round as usize - 1));
     let moves = history.moves.iter().filter(|made| is_within(made.round));
@@ -121,7 +122,7 @@ impl Basis {
         }
     }
 
-    /// What a clear gain proves.
+    /// Returns the sentence of the verdict that says what a clear gain on this basis proves.
     pub(super) const fn claim(self) -> &'static str {
         match self {
             Self::Seeds => "Held-back seeds confirm the gain.",

@@ -17,9 +17,9 @@ pub(super) struct HeldBack {
     pub(super) runs: usize,
     /// In how many runs the best settings did better.
     pub(super) better: usize,
-    /// By how much they cost less, on average.
+    /// How much lower the cost of the best settings is on average, in points.
     pub(super) gain: f64,
-    /// The standard error of that.
+    /// The standard error of `gain`, in points.
     pub(super) gain_error: f64,
     /// The measures of a summary, for both settings.
     pub(super) measures: Vec<Checked>,
@@ -36,7 +36,8 @@ pub(super) struct HeldBack {
 pub(super) struct Checked {
     name: &'static str,
     unit: &'static str,
-    /// The median over all runs; none if most had nothing to measure.
+    /// The median over all runs with the current settings, or `None` if most had nothing to
+    /// measure.
     pub(super) now: Option<f64>,
     pub(super) best: Option<f64>,
     #[serde(skip)]
@@ -55,10 +56,10 @@ pub(super) struct Output {
     pub(super) seeds: u32,
     /// The settings to change, by key; empty if nothing does better than the current ones.
     pub(super) best: BTreeMap<&'static str, f64>,
-    /// The same as keys of Apache Pulsar's `broker.conf`. Empty unless they are confirmed in mode
-    /// reference; none if it has no such strategy.
+    /// The best settings as keys of Apache Pulsar's `broker.conf`. The map is empty unless
+    /// reference mode confirms them, and `None` if Pulsar has no such strategy.
     pub(super) broker_conf: Option<BTreeMap<&'static str, String>>,
-    /// What those keys assume, or why there are none.
+    /// What the keys in `broker_conf` assume, or why there are none.
     pub(super) pulsar_verdict: Option<String>,
     /// The settings that no others beat in both deviation and traffic, the most even ones first.
     pub(super) curve: Vec<Point>,
@@ -67,7 +68,8 @@ pub(super) struct Output {
     pub(super) details: Details,
 }
 
-/// One point of the trade-off.
+/// The result of one choice of settings, as a point in the trade-off between balance and moved
+/// traffic.
 #[derive(Debug, Serialize)]
 pub(super) struct Point {
     /// Standard deviation of the scores, in points.
@@ -75,9 +77,9 @@ pub(super) struct Point {
     /// The traffic that moved, in percent of all traffic.
     pub(super) moved: f64,
     pub(super) cost: f64,
-    /// Whether it is the best one.
+    /// Whether these settings have the lowest cost.
     pub(super) is_best: bool,
-    /// Whether it is the current one, from the scenario.
+    /// Whether these are the current settings, from the scenario.
     pub(super) is_now: bool,
     pub(super) changes: BTreeMap<&'static str, f64>,
 }
@@ -181,7 +183,7 @@ impl Output {
         output
     }
 
-    /// Adds the keys for `broker.conf` if these runs in mode reference confirm the gain.
+    /// Adds the keys for `broker.conf` if these runs in reference mode confirm the gain.
     pub(super) fn advise_pulsar(
         &mut self,
         search: &Search<'_>,
@@ -266,7 +268,7 @@ impl Output {
     }
 }
 
-/// Settings in one line.
+/// Formats settings as `KEY=VALUE` pairs in one line.
 pub(super) fn settings(changes: &BTreeMap<&'static str, f64>) -> String {
     let changes = changes.iter().map(|(key, value)| format!("{key}={value}"));
     changes.collect::<Vec<_>>().join(", ")

@@ -40,7 +40,7 @@ pub(super) struct Search<'a> {
     loaded: &'a [Loaded],
     pub(super) base: Settings,
     parameters: &'static [Parameter],
-    /// Their current values.
+    /// The current value of each of the `parameters`.
     current: Vec<Option<f64>>,
     pub(super) move_price: f64,
     bar: ProgressBar,
@@ -62,7 +62,8 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// The same search with the strategy deciding as it does in Apache Pulsar.
+    /// Returns a copy of this search in reference mode, in which the strategy decides as it does in
+    /// Apache Pulsar.
     pub(super) fn as_pulsar(&self) -> Result<Self, Error> {
         let base = set(&self.base, "mode", "reference")?;
         Ok(Self {
@@ -136,7 +137,7 @@ impl<'a> Search<'a> {
         Ok((candidates, false))
     }
 
-    /// The settings of a choice.
+    /// Returns the base settings with the values of a choice applied.
     fn settings(&self, choice: &Choice) -> Result<Settings, Error> {
         let changes = self.changes(choice);
         changes

@@ -95,10 +95,10 @@ pub(super) const fn parameters(strategy: Strategy) -> &'static [Parameter] {
     }
 }
 
-/// The index of a value for each parameter; none keeps the current value.
+/// The index of a value for each parameter. `None` keeps the current value.
 pub(super) type Choice = Vec<Option<usize>>;
 
-/// A random choice.
+/// Chooses a random value for each parameter.
 pub(super) fn any(parameters: &[Parameter], rng: &mut ChaCha8Rng) -> Choice {
     parameters
         .iter()
@@ -106,7 +106,8 @@ pub(super) fn any(parameters: &[Parameter], rng: &mut ChaCha8Rng) -> Choice {
         .collect()
 }
 
-/// The same choice with one or two values one step away.
+/// Returns a copy of `choice` in which one or two random parameters have moved to a neighbouring
+/// value. A parameter without a chosen value gets a random one.
 pub(super) fn near(choice: &Choice, parameters: &[Parameter], rng: &mut ChaCha8Rng) -> Choice {
     let mut near = choice.clone();
     for _ in 0..=below(rng, 2) {

@@ -58,7 +58,7 @@ impl fmt::Display for Output {
 }
 
 impl Output {
-    /// Both settings in the validation.
+    /// Writes how the current and the best settings did in the validation.
     fn show_check(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.held_back.runs == 0 {
             return writeln!(f, "\nStopped before the validation.");
@@ -92,7 +92,7 @@ impl Output {
         }
     }
 
-    /// The settings that no others beat in both evenness and moved traffic.
+    /// Writes the settings that no others beat in both evenness and moved traffic.
     fn show_curve(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Grid::new(&self.curve)
             .text("", |point| match (point.is_best, point.is_now) {

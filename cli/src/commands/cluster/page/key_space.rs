@@ -25,7 +25,7 @@ pub(super) struct KeySpace {
     pub(super) omitted: usize,
 }
 
-/// One namespace.
+/// The row of the picture that shows one namespace.
 #[derive(Clone, Debug)]
 pub(super) struct Strip {
     pub(super) namespace: Namespace,
@@ -49,10 +49,10 @@ pub(super) struct Segment {
 pub(super) enum Condition {
     Served,
     Free,
-    /// Served, while a transfer or a merge is prepared.
+    /// The bundle is served while a transfer or a merge is prepared.
     Offered,
     InFlight,
-    /// Its owner is dead, or has not opened it.
+    /// The bundle's owner is dead, or has not opened it.
     Unserved,
 }
 

@@ -26,7 +26,7 @@ use std::time::Duration;
 /// How long a state is shown before the cluster is polled again.
 const KEPT: Duration = Duration::from_millis(900);
 
-/// What a browser may do with the page: load what this server has, and nothing else.
+/// The Content Security Policy, which lets the page load resources only from this server.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; \
                       img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
@@ -43,13 +43,14 @@ pub(super) struct Page {
 
 /// The state of the server.
 struct Site {
-    /// Held while the cluster is read, so that simultaneous requests share one read.
+    /// The last state of the cluster. The lock is held while the cluster is read, so that
+    /// simultaneous requests share one read.
     cache: Mutex<StateCache>,
 }
 
 struct StateCache {
     observer: Observer,
-    /// The last state or why it is unknown, and when that read ended.
+    /// When the last read of the cluster ended, and the state or the error message that it gave.
     seen: Option<(Tick, Result<PageState, String>)>,
 }
 
@@ -60,7 +61,7 @@ struct PageState {
     keys: KeySpace,
 }
 
-/// An answer: its status, its type and its content.
+/// The status, content type and body of an HTTP response.
 type Answer = (StatusCode, &'static str, String);
 
 impl Page {
@@ -154,7 +155,7 @@ impl Site {
 }
 
 impl StateCache {
-    /// The state, not older than a second; or why it is unknown.
+    /// Returns the state of the cluster, or why it is unknown. The result is cached for [`KEPT`].
     fn state(&mut self) -> Result<PageState, String> {
         if let Some((at, seen)) = &self.seen
             && BootClock.now().since(*at) < KEPT
@@ -175,8 +176,8 @@ impl StateCache {
     }
 }
 
-/// Whether the browser names this machine. This prevents DNS rebinding, by which a foreign page
-/// could read the responses.
+/// Returns whether the `Host` header is `localhost` or a loopback address. This prevents DNS
+/// rebinding, by which a foreign page could read the responses.
 fn is_for_this_machine(request: &Request<()>) -> bool {
     let host = request.headers().get(HOST);
     host.is_some_and(|host| host.to_str().is_ok_and(is_local))

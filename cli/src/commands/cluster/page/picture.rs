@@ -1,6 +1,6 @@
 //! Draws the key space: a strip for each namespace, coloured by owner.
 //!
-//! It is SVG with classes only, because the page's security policy forbids inline styles.
+//! The picture is SVG with classes only, because the page's security policy forbids inline styles.
 
 use super::Overview;
 use super::key_space::{Condition, KeySpace, Segment};
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How many colours page.css has for brokers. Beyond that, their numbers tell them apart.
 const COLOURS: usize = 8;
 
-/// The least width of a segment that needs attention, and of one with a label, in percent.
+/// The minimum width of a segment that needs attention, in percent of its strip.
 const VISIBLE_MIN: f64 = 0.5;
 const LABELLED_MIN: f64 = 3.0;
 
@@ -68,7 +68,8 @@ pub(super) fn picture(keys: &KeySpace, overview: &Overview) -> Markup {
     }
 }
 
-/// Hatching, so that the conditions do not depend on colour vision.
+/// Defines the hatching patterns, so that readers can tell the conditions apart without colour
+/// vision.
 fn patterns() -> Markup {
     html! {
         svg.patterns aria-hidden="true" {

@@ -1,4 +1,4 @@
-//! The HTML of the page. Names are text in it, whatever they contain.
+//! Renders the HTML of the page. All names are escaped.
 
 use super::PageState;
 use super::picture::picture;
@@ -11,12 +11,12 @@ use crate::text::{Grid, or_dash};
 use crate::web;
 use maud::{Markup, html};
 
-/// The style of all pages, and what this one has in addition.
+/// The style sheet that all pages share, followed by this page's own.
 pub(super) const STYLE: [&str; 2] = [web::STYLE, include_str!("page.css")];
 
 pub(super) const SCRIPT: &str = include_str!("page.js");
 
-/// The whole page, with the state or the reason why it is unknown.
+/// Renders the whole page, with the state or the reason why it is unknown.
 pub(super) fn page(seen: Result<&PageState, &String>) -> String {
     let head = html! {
         link rel="stylesheet" href="page.css";
@@ -31,7 +31,7 @@ pub(super) fn page(seen: Result<&PageState, &String>) -> String {
     web::page("Cluster", head, body)
 }
 
-/// The part that changes.
+/// Renders the state of the cluster, which is the part of the page that the script refreshes.
 pub(super) fn state(PageState { overview, keys }: &PageState) -> Markup {
     let problems = &overview.problems;
     let hooks = &overview.hooks;

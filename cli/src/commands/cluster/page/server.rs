@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(200);
 /// A connection that sends no complete request for this long is closed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Answers a request, whose body is ignored. It may block.
+/// A function that answers a request without reading its body. The function may block.
 type Handler = Arc<dyn Fn(&Request<()>) -> Response<String> + Send + Sync>;
 
 /// Serves until Ctrl-C.

@@ -5,13 +5,13 @@ use deedbook::sim::measures::{EVEN_POINTS, History, Moment, Moved};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
-/// The greatest number of moments in a plot; of more, every n-th is drawn.
+/// The maximum number of points in time in a plot. A longer run is sampled evenly.
 const MOMENTS_MAX: usize = 480;
 
 /// The greatest number of brokers in a plot.
 const BROKERS_MAX: usize = 60;
 
-/// The greatest number of marks for each variant; those with the most traffic are drawn.
+/// The maximum number of marks for moves in one plot. Those with the most traffic are drawn.
 const MARKS_MAX: usize = 400;
 
 #[derive(Debug, Serialize)]
@@ -28,9 +28,9 @@ struct Plot<'a> {
     /// The number of all brokers, drawn or not.
     broker_count: usize,
     brokers: Vec<&'a str>,
-    /// Seconds from the start.
+    /// The time of each drawn moment, in seconds from the start.
     at: Vec<u64>,
-    /// The lowest, the average and the highest score.
+    /// The lowest score at each moment. `mean` and `high` have the average and the highest.
     low: Vec<Option<f64>>,
     mean: Vec<Option<f64>>,
     high: Vec<Option<f64>>,
@@ -48,7 +48,7 @@ struct Mark<'a> {
     round: u32,
     from: &'a str,
     to: &'a str,
-    /// The score of the first broker before the move.
+    /// The score of the source broker before the move.
     points: Option<f64>,
     bundles: usize,
     /// The share of the cluster's traffic, in percent.
@@ -112,7 +112,8 @@ impl<'a> Plot<'a> {
     }
 }
 
-/// The marks of the moves; if there are too many, those with the most traffic.
+/// Groups the moves of a run into marks for its plot, and keeps the [`MARKS_MAX`] with the most
+/// traffic.
 fn marks(history: &History) -> Vec<Mark<'_>> {
     let mut grouped: BTreeMap<_, Vec<&Moved>> = BTreeMap::new();
     for moved in &history.moves {
@@ -166,7 +167,7 @@ fn tenths(number: f64) -> f64 {
     (number * 10.0).round() / 10.0
 }
 
-/// At most `max` elements, evenly chosen.
+/// Keeps at most `max` elements, at equal distances.
 fn downsample<T>(all: Vec<T>, max: usize) -> Vec<T> {
     let every = all.len().div_ceil(max).max(1);
     all.into_iter().step_by(every).collect()

@@ -21,7 +21,7 @@ pub(super) struct IdealRow {
 }
 
 impl IdealRow {
-    /// The row of the ideal of these runs.
+    /// Creates the row that shows the ideal itself for these runs.
     pub(super) fn ideal(runs: &[(&History, &Ideal)]) -> Self {
         let range_of = |name| range(runs, |_, ideal| ideal.of(&Measure::named(name)?));
         Self {
@@ -35,7 +35,7 @@ impl IdealRow {
         }
     }
 
-    /// The row of a strategy.
+    /// Creates the row that compares a strategy's runs with their ideals.
     pub(super) fn new(name: &str, runs: &[(&History, &Ideal)]) -> Self {
         let range_of = |name| range(runs, |run, _| Measure::named(name)?.of(run));
         Self {
@@ -48,7 +48,7 @@ impl IdealRow {
     }
 }
 
-/// The medians of each row.
+/// Builds a table with the medians of each row.
 pub(super) fn table(rows: &[IdealRow]) -> Grid<'_, &IdealRow> {
     let median = |range: &Range| shown(range.median);
     Grid::new(rows)
@@ -61,7 +61,8 @@ pub(super) fn table(rows: &[IdealRow]) -> Grid<'_, &IdealRow> {
         })
 }
 
-/// Leaves out runs with nothing to measure: one that can never be even says nothing of a strategy.
+/// Returns the range of a figure over all runs that have it. A run that can never be even says
+/// nothing about a strategy, so it is left out.
 fn range(runs: &[(&History, &Ideal)], figure: impl Fn(&History, &Ideal) -> Option<f64>) -> Range {
     let values = runs.iter().map(|(run, ideal)| figure(run, ideal));
     Range::new(values.filter(Option::is_some))

@@ -28,7 +28,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use verdict::judge;
 
-/// What to compare.
+/// The flags of a comparison of strategies.
 #[derive(Debug, Args)]
 pub(super) struct Compare {
     /// Compare these strategies with the same load and seeds, such as avg,threshold:reference, or
@@ -49,7 +49,8 @@ pub(super) struct Compare {
 /// The default number of seeds.
 const SEEDS: u64 = 5;
 
-/// Above this many rounds times shards, a table takes too long to run several times unasked.
+/// A table of load is run with only one seed by default if its rounds times its shards exceed this
+/// number, because more would take too long.
 const LARGE_TABLE_LOADS: u64 = 2_000_000;
 
 /// Qualifies the verdict on a table that ran with one seed.
@@ -61,9 +62,8 @@ const SINGLE_SEED: &str = " This may be chance, because only one first assignmen
 pub(super) struct CompareInput<'a> {
     pub(super) path: &'a Path,
     pub(super) table: &'a TableFlags,
-    /// The number of seeds.
     pub(super) seeds: u64,
-    /// The number of rounds; none is that of the scenario.
+    /// The value of `--rounds`, or `None` to use the scenario's number.
     pub(super) rounds: Option<u32>,
     pub(super) details: Details,
 }
@@ -135,7 +135,7 @@ impl Compare {
         Ok(Status::Good)
     }
 
-    /// The output without the command that repeats it.
+    /// Builds the output of the comparison, without the ideal and the command that repeats it.
     fn compared(
         &self,
         asked: &CompareInput<'_>,
@@ -281,7 +281,8 @@ pub(super) fn default_seeds(loaded: &Loaded) -> u64 {
     }
 }
 
-/// The row of the ideal, as the runs of the first variant have it, and a row for each variant.
+/// Returns a row for the ideal, which is taken from the runs of the first variant, and then a row
+/// for each variant.
 fn ideal_rows(
     variants: &[Variant],
     comparable: &Comparable,
@@ -316,9 +317,9 @@ fn ideal_rows(
 #[derive(Clone, Debug)]
 struct StrategyArg {
     text: String,
-    /// Empty for `none`.
+    /// The strategies that the value stands for. The list is empty for `none`.
     named: Vec<Strategy>,
-    /// The mode; none is that of the scenario.
+    /// The mode after the colon, or `None` to use the scenario's mode.
     mode: Option<Mode>,
 }
 

@@ -15,16 +15,16 @@ use std::fmt;
 pub(super) struct Compared {
     /// Which strategy does best, in a sentence or two.
     pub(super) verdict: String,
-    /// The best strategy; none if no strategy is clearly the best.
+    /// The best strategy, or `None` if no strategy is clearly the best.
     pub(super) best: Option<String>,
     pub(super) scenario: String,
     pub(super) about: String,
-    /// The command that repeats it.
+    /// The command that repeats the comparison.
     pub(super) command: String,
     pub(super) seeds: Vec<u64>,
     pub(super) interrupted: bool,
     pub(super) notes: Vec<String>,
-    /// What happened, for runs with the first seed.
+    /// The events of the scenario, as they happened with the first seed.
     pub(super) events: Vec<EventOutput>,
     pub(super) variants: Vec<VariantOutput>,
     /// The ideal, and then each variant compared with it.
@@ -32,7 +32,7 @@ pub(super) struct Compared {
     /// The measures in the output.
     #[serde(skip)]
     pub(super) measures: Vec<Measure>,
-    /// A summary has five measures, with a strategy in each row.
+    /// Whether to print all measures. A summary has only five, with a row for each strategy.
     #[serde(skip)]
     pub(super) details: Details,
 }
@@ -40,9 +40,9 @@ pub(super) struct Compared {
 /// Something that happened to the cluster.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub(super) struct EventOutput {
-    /// The round before which it happened.
+    /// The round before which the event happened.
     pub(super) round: u32,
-    /// In seconds from the start.
+    /// The time of the event, in seconds from the start.
     pub(super) at_s: u64,
     pub(super) text: String,
 }
@@ -67,12 +67,13 @@ pub(super) struct Figure {
     pub(super) unit: &'static str,
     #[serde(flatten)]
     pub(super) all: Range,
-    /// The same for each round; none if the measure makes no sense for a single round.
+    /// The range over all seeds for each round, or `None` if the measure makes no sense for a
+    /// single round.
     rounds: Option<Vec<Range>>,
 }
 
 impl VariantOutput {
-    /// `histories` are in order of the seeds.
+    /// Summarises the runs of one variant. `histories` are in order of the seeds.
     pub(super) fn new(
         variant: &Variant,
         measures: &[Measure],
@@ -98,7 +99,8 @@ impl VariantOutput {
 }
 
 impl Figure {
-    /// `rounds` holds the value of each round of each history.
+    /// Summarises one measure over all runs. `rounds` holds the value of each round of each
+    /// history.
     fn new(measure: &Measure, histories: &[&History], rounds: &[&[Option<f64>]]) -> Self {
         let longest = rounds.iter().map(|run| run.len()).max().unwrap_or(0);
         // A cluster that settled early has fewer rounds.
@@ -136,7 +138,7 @@ impl Compared {
         self.measures.len() < MEASURES.len() || is_in_summary(measure.name)
     }
 
-    /// Whether more traffic moved than there is, with some strategy.
+    /// Returns whether any run moved more than 100 % of the traffic.
     pub(super) fn moved_often(&self) -> bool {
         let figures = self.variants.iter().flat_map(|variant| &variant.measures);
         figures
@@ -161,7 +163,7 @@ impl Compared {
         write_plot(f, heading, &plot)
     }
 
-    /// A row for each strategy.
+    /// Writes the medians of the main measures, with a row for each strategy.
     fn show_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let headings = Vec::from_iter(self.measures.iter().map(label));
         let mut table = Grid::new(&self.variants).name("strategy", |row| &row.name);
@@ -174,7 +176,7 @@ impl Compared {
         write!(f, "{table}")
     }
 
-    /// A row for each measure.
+    /// Writes all measures with their ranges, with a row for each measure.
     fn show_all(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut table =
             Grid::new(self.measures.iter().enumerate()).name("", |(_, measure)| label(measure));

@@ -1,4 +1,4 @@
-//! The comparison as one HTML page, without anything from elsewhere.
+//! Renders a comparison as one self-contained HTML page.
 
 use super::data::Plots;
 use super::ideal;
@@ -27,7 +27,7 @@ pub(super) fn render(output: &Compared, scenario: &str, runs: &[(&str, &History)
     let body = html! {
         header {
             h1 { (title) }
-            // No line begins with a unit.
+            // A no-break space keeps the percent sign on the line of its number.
             p.verdict { (output.verdict.replace(" %", "\u{a0}%")) }
             p { (output.scenario) ", " (seeds(output)) }
             @if output.interrupted {
@@ -66,7 +66,7 @@ fn seeds(output: &Compared) -> String {
     }
 }
 
-/// The plots, and the events that are numbered in them.
+/// Renders the plots, and the events that are numbered in them.
 fn load(output: &Compared, highest: f64) -> Markup {
     let first = output.seeds.first().copied().unwrap_or_default();
     html! {
@@ -95,7 +95,7 @@ fn load(output: &Compared, highest: f64) -> Markup {
     }
 }
 
-/// The measures of the summary, and all of them in a part that is closed at first.
+/// Renders the measures of the summary, and the others in a collapsed section.
 fn measures(output: &Compared) -> Markup {
     let (few, rest): (Vec<_>, Vec<_>) = {
         let all = output.measures.iter().enumerate();
@@ -167,7 +167,8 @@ fn rows(output: &Compared, measures: &[(usize, &Measure)]) -> Markup {
     }
 }
 
-/// The index of the best median; none if another one looks the same.
+/// Returns the index of the best median, or `None` if it is the only one, or if another is printed
+/// as the same number.
 fn best(medians: &[Option<f64>], better: Better) -> Option<usize> {
     let known = medians.iter().enumerate();
     let known = known.filter_map(|(place, median)| Some((place, (*median)?)));

@@ -9,11 +9,11 @@ use deedbook::sim::measures::{History, Measure, Moment};
 pub(super) struct Performance {
     /// What each run costs, in order of the seeds.
     pub(super) costs: Vec<f64>,
-    /// The median spread of the scores, on average over the rounds.
+    /// The median over all seeds of a run's average spread, in points.
     pub(super) spread: Option<f64>,
     /// The median of the traffic that moved, in percent.
     pub(super) moved: Option<f64>,
-    /// The spread of each round; the median over the seeds.
+    /// For each round, the median spread over all seeds, in points.
     pub(super) spreads: Vec<Option<f64>>,
 }
 

@@ -5,7 +5,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::path::Path;
 
-/// How a page begins.
+/// The first bytes of an HTML page, by which an earlier report is recognised.
 const BEGINNING: &[u8] = b"<!DOCTYPE html>";
 
 /// Checks that the page can be written, and that it would replace nothing but a page.

@@ -5,7 +5,7 @@ use super::performance::Performance;
 use crate::judge::Gain;
 use crate::measures::shown;
 
-/// The verdict, and the index of the best strategy; none if no strategy is clearly the best.
+/// Returns the verdict, and the index of the best strategy if one is clearly the best.
 pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     let mut order: Vec<(usize, &VariantOutput)> = variants.iter().enumerate().collect();
     order.sort_by(|(_, one), (_, other)| one.standing.cost().total_cmp(&other.standing.cost()));
@@ -59,7 +59,7 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     }
 }
 
-/// How far apart the brokers are with these strategies, and how much traffic moves.
+/// Formats the spread and the moved traffic of these strategies, each as a number or a range.
 fn figures(variants: &[&VariantOutput]) -> [String; 2] {
     let getters: [fn(&Performance) -> Option<f64>; 2] = [
         |performance| performance.spread,
