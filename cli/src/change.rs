@@ -8,14 +8,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-/// The part of a value with this key, such as `weights.cpu`.
+/// Returns the setting with a dotted key such as `weights.cpu`, or `None` if there is no such key.
 pub(crate) fn part<T: Serialize>(settings: &T, key: &str) -> Option<Value> {
     let all = serde_json::to_value(settings).ok()?;
     let part = key.split('.').try_fold(&all, |value, name| value.get(name));
     part.cloned()
 }
 
-/// The settings of a strategy with one of them changed.
+/// Returns a copy of a strategy's settings in which `key` has the value `text`.
 pub(crate) fn set(settings: &Settings, key: &str, text: &str) -> Result<Settings, Error> {
     let changed = match key {
         "strategy" => Err(NO_SUCH_SETTING.to_owned()),
@@ -29,7 +29,8 @@ pub(crate) fn set(settings: &Settings, key: &str, text: &str) -> Result<Settings
     })
 }
 
-/// The same value with one part changed, or the reason why it cannot be.
+/// Returns a copy of `settings` in which the dotted `key` has the value `text`, read as JSON or
+/// else as a string. The error says why the key or the value is invalid.
 pub(crate) fn change<T: Serialize + DeserializeOwned>(
     settings: &T,
     key: &str,

@@ -10,7 +10,8 @@ use regex::Regex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// What makes a name a regular expression; a dot alone does not, since hosts have dots.
+/// The characters that make a name a regular expression. A dot is not among them, because host
+/// names have dots.
 const EXPRESSION: [char; 9] = ['[', ']', '(', ')', '|', '+', '?', '^', '$'];
 
 /// The names that a cluster has.
@@ -24,7 +25,7 @@ pub(crate) struct Names {
 /// A name in constraints that the cluster does not have.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Unknown {
-    /// The key that contains it.
+    /// The key of the constraint that contains the name, such as `pinned`.
     pub(crate) key: &'static str,
     pub(crate) name: String,
 }
@@ -208,8 +209,9 @@ fn matching_names<T: Clone + Ord>(
     }
 }
 
-/// The pattern that a name is, if it is one. Policies of Apache Pulsar have regular expressions,
-/// such as `broker-1.*`; people also write `broker-*`.
+/// Compiles a name as a pattern, or returns `None` if it is a plain name or an invalid pattern.
+/// Policies of Apache Pulsar have regular expressions, such as `broker-1.*`; people also write
+/// `broker-*`.
 fn pattern(text: &str) -> Option<Regex> {
     let expression = if text.contains(EXPRESSION) || text.contains(".*") {
         text.to_owned()

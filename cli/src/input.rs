@@ -5,7 +5,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use flate2::read::MultiGzDecoder;
 use std::io::{self, BufReader, Cursor, Read};
 
-/// Enough bytes to recognise an archive or an encoding.
+/// The number of leading bytes by which an archive or an encoding is recognised.
 const MAGIC_BYTES: u64 = 4;
 
 /// A stream whose start can be inspected before it is read.

@@ -17,7 +17,7 @@ impl Flag {
     }
 }
 
-/// The flag that Ctrl-C sets, from the first call on.
+/// Returns the flag that Ctrl-C sets. The first call installs the signal handler.
 pub(crate) fn flag() -> &'static Flag {
     static FLAG: Flag = Flag(AtomicBool::new(false));
     static HANDLER: Once = Once::new();

@@ -24,11 +24,11 @@ pub(crate) struct Outcome {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Gain {
     pub(crate) runs: usize,
-    /// In how many runs it costs less.
+    /// The number of runs in which the new choice costs less.
     pub(crate) better: usize,
-    /// The average.
+    /// The average reduction of the cost, in points.
     pub(crate) mean: f64,
-    /// The standard error of the average.
+    /// The standard error of `mean`, in points.
     pub(crate) error: f64,
 }
 
@@ -67,17 +67,18 @@ impl Gain {
         }
     }
 
-    /// Whether it is more than twice its standard error.
+    /// Returns whether the gain is more than twice its standard error.
     pub(crate) fn is_significant(&self) -> bool {
         self.mean > 2.0 * self.error
     }
 
-    /// Whether it is sure, and large enough to matter.
+    /// Returns whether the gain is statistically significant, and at least [`GAIN_MIN`].
     pub(crate) fn is_clear(&self) -> bool {
         self.is_significant() && self.mean >= GAIN_MIN
     }
 
-    /// Whether it is too small to matter, even if chance has hidden some of it.
+    /// Returns whether the difference is below [`GAIN_MIN`], even after adding twice its standard
+    /// error.
     pub(crate) fn is_negligible(&self) -> bool {
         self.mean.abs() + 2.0 * self.error < GAIN_MIN
     }

@@ -57,7 +57,7 @@ use text::{escape_controls, one_line};
 pub enum Status {
     /// Success; any check passed.
     Good = 0,
-    /// A check failed.
+    /// A check failed, or a change was not completed.
     False = 1,
     /// Wrong arguments, or something that cannot be read or written.
     Unusable = 2,

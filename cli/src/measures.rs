@@ -7,11 +7,11 @@ use serde::Serialize;
 /// The measures of a summary: how even the load is, and what that costs.
 pub(crate) const SUMMARY: [&str; 5] = ["spread", "even", "even_after", "moved", "unavailable"];
 
-/// What more than 100 % of moved traffic means.
+/// The note that is printed if more than 100 % of the traffic has moved.
 pub(crate) const MOVED_OFTEN: &str =
     "More than 100 % of the traffic moved: bundles that move again count again.";
 
-/// What more than 100 points mean.
+/// The note that is printed if a score exceeds 100 points.
 pub(crate) const OVERLOADED: &str =
     "More than 100 points: a broker is overloaded and would fall behind.";
 
@@ -20,7 +20,7 @@ pub(crate) fn is_in_summary(name: &str) -> bool {
     SUMMARY.contains(&name)
 }
 
-/// Whether more traffic moved than there is.
+/// Returns whether the measure is `moved`, and its value is above 100 %.
 pub(crate) fn moved_often(name: &str, value: Option<f64>) -> bool {
     name == "moved" && value > Some(100.0)
 }
@@ -33,7 +33,7 @@ pub(crate) fn label(measure: &Measure) -> String {
     }
 }
 
-/// A number with a sensible number of digits.
+/// Formats a measure, with one decimal if it is a fraction below 100. `None` is shown as "never".
 pub(crate) fn shown(number: Option<f64>) -> String {
     match number {
         None => "never".to_owned(),
@@ -45,10 +45,10 @@ pub(crate) fn shown(number: Option<f64>) -> String {
     }
 }
 
-/// A value over all seeds.
+/// The median, minimum and maximum of a value over all seeds.
 #[derive(Debug, Serialize)]
 pub(crate) struct Range {
-    /// None if most runs had nothing to measure.
+    /// The median, or `None` if at least half of the runs had nothing to measure.
     pub(crate) median: Option<f64>,
     pub(crate) least: Option<f64>,
     pub(crate) greatest: Option<f64>,
@@ -67,7 +67,7 @@ impl Range {
         }
     }
 
-    /// The median, and the least and greatest value if they differ.
+    /// Formats the median, and the least and greatest value if they differ.
     pub(crate) fn cell(&self) -> (String, Option<String>) {
         let median = shown(self.median);
         let least = shown(self.least);

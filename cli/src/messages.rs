@@ -18,12 +18,13 @@ const DUMPED_BYTES: usize = 16;
 /// The maximum size of a dump, in bytes. A longer one is cut, and so is not valid JSON.
 const DUMP_BYTES_MAX: usize = 4 << 20;
 
-/// A message.
+/// A message of a Pulsar topic, read from the output of a tool.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Message {
-    /// None if it was not printed.
+    /// The key of the message, or `None` if the tool printed none.
     pub(crate) key: Option<String>,
-    /// Empty if the message has none; such a message removes what its key had.
+    /// The payload of the message. An empty payload is a tombstone, which removes the value of its
+    /// key.
     pub(crate) content: String,
 }
 
@@ -34,7 +35,7 @@ pub(crate) enum Printed {
     Part,
     /// A whole message.
     Message(Message),
-    /// Something else.
+    /// A line that is not recognised as the output of one of Pulsar's tools.
     Other,
 }
 
@@ -43,7 +44,7 @@ pub(crate) enum Printed {
 pub(crate) struct Printout {
     /// The message of which more lines may come.
     open: Option<Dumped>,
-    /// Whether a line has shown that a tool has printed this.
+    /// Whether any line so far was recognised as the output of one of Pulsar's tools.
     is_known: bool,
 }
 
@@ -55,8 +56,8 @@ struct Dumped {
 }
 
 impl Printout {
-    /// Reads one line. A message over several lines is whole once another one begins, or at the
-    /// [`end`](Self::end): ask for it first.
+    /// Reads one line. If [`ends_at`](Self::ends_at) is true for the line, call [`end`](Self::end)
+    /// first, or the multi-line message before it is lost.
     pub(crate) fn line(&mut self, line: &str) -> Printed {
         let line = plain(line);
         let text = line.trim();
@@ -96,7 +97,7 @@ impl Printout {
         self.open.is_some() && (begins_dump(text) || text.starts_with("-----"))
     }
 
-    /// The message over several lines that ends here, if there is one.
+    /// Ends the current multi-line message and returns it, if there is one.
     pub(crate) fn end(&mut self) -> Option<Message> {
         let Dumped { key, bytes } = self.open.take()?;
         let content = String::from_utf8_lossy(&bytes).into_owned();
@@ -121,7 +122,8 @@ impl Dumped {
     }
 }
 
-/// All messages of a text; none if no tool has printed it.
+/// Returns all messages of a text, or `None` if the text is not the output of one of Pulsar's
+/// tools.
 pub(crate) fn messages(text: &str) -> Option<Vec<Message>> {
     let mut printout = Printout::default();
     let mut all = Vec::new();
@@ -142,7 +144,7 @@ pub(crate) fn messages(text: &str) -> Option<Vec<Message>> {
     is_printed.then_some(all)
 }
 
-/// The line without the colours of a terminal and the spaces of a web page.
+/// Removes terminal colour codes from a line, and replaces its no-break spaces.
 fn plain(line: &str) -> Cow<'_, str> {
     if line.contains(['\x1b', '\u{a0}']) {
         let line = strip_str(line).to_string();
@@ -151,7 +153,7 @@ fn plain(line: &str) -> Cow<'_, str> {
     Cow::Borrowed(line)
 }
 
-/// A message in one line.
+/// Parses a line in which `pulsar-client consume` has printed a message.
 fn consumed(text: &str) -> Option<Message> {
     let start = text.find("key:[")?;
     if start > 0 && !text.starts_with("publishTime:[") {

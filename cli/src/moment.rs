@@ -19,7 +19,7 @@ fn local(time: UnixTime) -> Option<ZonedDateTime> {
     Some(timestamp.to_zoned_datetime(TimeZone::system()))
 }
 
-/// A time as people read it: `14:03:12`, with the date if that is another day.
+/// Formats a time for people, in the local time zone: `14:03:12`, with the date unless it is today.
 pub(crate) fn clock(time: UnixTime) -> String {
     let Some(then) = local(time) else {
         return stamp(time);
@@ -29,19 +29,19 @@ pub(crate) fn clock(time: UnixTime) -> String {
     then.strftime(form).to_string()
 }
 
-/// A time for programs: `2026-12-24T14:03:12Z`.
+/// Formats a time for programs: `2026-12-24T14:03:12Z`.
 pub(crate) fn stamp(time: UnixTime) -> String {
     let seconds = i64::try_from(time.seconds()).unwrap_or(i64::MAX);
     Timestamp::from_second(seconds)
         .map_or_else(|_| time.seconds().to_string(), |time| time.to_string())
 }
 
-/// The same, as a part of an output.
+/// Serializes an optional time in the format of [`stamp`].
 pub(crate) fn as_stamp<S: Serializer>(time: &Option<UnixTime>, to: S) -> Result<S::Ok, S::Error> {
     time.map(stamp).serialize(to)
 }
 
-/// A length of time, in its two greatest units: `2m 5s`.
+/// Formats a duration in its two largest units, as in `2m 5s`.
 pub(crate) fn length(time: Duration) -> String {
     let text = humantime::format_duration(Duration::from_secs(time.as_secs())).to_string();
     let parts: Vec<&str> = text.split(' ').take(2).collect();
@@ -49,7 +49,8 @@ pub(crate) fn length(time: Duration) -> String {
 }
 
 impl Moment {
-    /// Reads a time. One without a date is the last one before `now`.
+    /// Parses a time, or a duration before `now`. A time without a date means its most recent
+    /// occurrence.
     fn read(text: &str, now: UnixTime) -> Option<UnixTime> {
         let text = text.trim();
         if let Ok(ago) = humantime::parse_duration(text) {
@@ -58,7 +59,7 @@ impl Moment {
         if let Ok(stamp) = text.parse::<Timestamp>() {
             return from(stamp);
         }
-        // Before the time alone, which would ignore the date.
+        // Try a date with a time first, because parsing only a time would ignore the date.
         if let Ok(local) = text.parse::<DateTime>() {
             return from(
                 local

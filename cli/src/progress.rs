@@ -18,7 +18,7 @@ pub(crate) struct Tracker {
 }
 
 impl Tracker {
-    /// Counts records, by their positions.
+    /// Creates a tracker that counts records by their positions, up to `end`.
     pub(crate) fn records(end: u64) -> Self {
         Self::new(
             "{wide_bar} {human_pos} of {human_len} records, {eta} left",
@@ -26,7 +26,8 @@ impl Tracker {
         )
     }
 
-    /// Counts records that are printed. It is hidden if standard output is a terminal.
+    /// Creates a tracker for records that are being printed. Its bar is hidden if standard output
+    /// is a terminal.
     pub(crate) fn printed_records(end: u64) -> Self {
         let tracker = Self::records(end);
         if io::stdout().is_terminal() {
@@ -35,7 +36,7 @@ impl Tracker {
         tracker
     }
 
-    /// Counts bytes.
+    /// Creates a tracker that counts bytes, up to the given total.
     pub(crate) fn bytes(bytes: u64) -> Self {
         Self::new("{wide_bar} {bytes} of {total_bytes}, {eta} left", bytes)
     }

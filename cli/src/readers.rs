@@ -13,7 +13,7 @@ use std::time::Duration;
 ///
 /// # Errors
 ///
-/// As for `plan`.
+/// The input is not valid load, is incomplete, or exceeds a limit.
 pub fn load(bytes: &[u8]) -> Result<ClusterLoad, Error> {
     let mut reports = reports_in(Path::new("input"), bytes)?;
     Ok(reports.take_cluster(None, &[])?.0)
@@ -35,7 +35,7 @@ pub fn load_table(bytes: &[u8]) -> Result<Vec<Vec<f32>>, String> {
 ///
 /// # Errors
 ///
-/// As for `--broker-conf`.
+/// The file cannot be parsed, or has an invalid or unsupported setting.
 pub fn broker_conf(bytes: &[u8], warnings: &mut Vec<u8>) -> Result<Settings, Error> {
     let path = Path::new("input");
     let conf = BrokerConf::parse(path, &as_text(path, bytes)?)?;

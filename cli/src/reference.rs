@@ -1,4 +1,4 @@
-//! Runs strategies in mode reference the way that Apache Pulsar's brokers run them.
+//! Runs strategies in reference mode, the way that Apache Pulsar's brokers run them.
 
 use crate::Error;
 use crate::broker_conf::BrokerConf;
@@ -43,7 +43,7 @@ impl Reference {
     }
 
     /// Returns what the brokers would do; `None` unless the strategy is one of the modular load
-    /// manager in mode reference.
+    /// manager in reference mode.
     pub(crate) fn dry_run(
         self,
         settings: &Settings,

@@ -12,7 +12,7 @@ pub(crate) fn strategy_keys(reason: &str, strategy: Strategy) -> String {
     key_list(reason, &strategy.settings(Mode::Safe))
 }
 
-/// The same for splits.
+/// Lists the keys of splits as the end of an error message, if the reason is an unknown key.
 pub(crate) fn split_keys(reason: &str) -> String {
     key_list(reason, &split::Config::default())
 }

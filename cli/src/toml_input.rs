@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 use std::fmt;
 use toml::de::Error;
 
-/// What is wrong with a text.
+/// An error in a TOML file, with its line number.
 #[derive(Debug)]
 pub(crate) struct SyntaxError {
     pub(crate) line: usize,
@@ -25,7 +25,7 @@ const BYTES_MAX: usize = 4 << 20;
 /// KiB.
 const OPENINGS_MAX: usize = 300_000;
 
-/// Reads a value.
+/// Parses TOML, after checking it against the size limits.
 pub(crate) fn parse<T: DeserializeOwned>(text: &str) -> Result<T, SyntaxError> {
     if text.len() > BYTES_MAX || text.matches(['.', '{', '[']).count() > OPENINGS_MAX {
         let mebibytes = BYTES_MAX >> 20;

@@ -14,7 +14,7 @@ pub(crate) const NO_STRATEGY: &str = "none";
 #[derive(Clone, Debug)]
 pub(crate) struct Variant {
     pub(crate) name: String,
-    /// None to show what happens without balancing.
+    /// The settings of the strategy, or `None` to show what happens without balancing.
     pub(crate) shedder: Option<Settings>,
     pub(crate) placement: Option<PlacementKind>,
     pub(crate) switch: Option<Switch>,
@@ -48,14 +48,14 @@ pub(crate) struct Run {
 /// How a run ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// It ran to the end of the scenario.
+    /// The run reached the end of the scenario.
     Whole,
-    /// Ctrl-C stopped it.
+    /// Ctrl-C stopped the run.
     Cut,
 }
 
 impl Variant {
-    /// A strategy under its own name.
+    /// Creates a variant that is named after its strategy.
     pub(crate) fn new(shedder: Settings, placement: Option<PlacementKind>) -> Self {
         let name = match shedder.mode() {
             Mode::Reference => format!("{} (reference)", shedder.strategy()),
@@ -87,7 +87,7 @@ impl Variant {
         self.shedder.as_ref().map_or(Mode::Safe, Settings::mode)
     }
 
-    /// The same variant with another placement, which is added to its name.
+    /// Returns this variant with another placement, which is added to its name.
     pub(crate) fn placed(self, placement: PlacementKind) -> Self {
         Self {
             name: format!("{}, placed by {placement}", self.name),

@@ -5,7 +5,7 @@ use maud::{DOCTYPE, Markup, html};
 /// The style of all pages.
 pub(crate) const STYLE: &str = include_str!("web.css");
 
-/// A whole page. `head` has its style and scripts.
+/// Renders a whole HTML page. `head` has its style and scripts.
 pub(crate) fn page(title: &str, head: Markup, body: Markup) -> String {
     let page = html! {
         (DOCTYPE)

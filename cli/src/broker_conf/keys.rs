@@ -7,11 +7,11 @@ use serde_json::Value;
 
 const MEBIBYTE: f64 = 1_048_576.0;
 
-/// A key, and the corresponding setting.
+/// A key of `broker.conf`, and the deedbook setting that corresponds to it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Key {
     pub(super) name: &'static str,
-    /// Its name in earlier releases.
+    /// The name of the key in earlier releases of Apache Pulsar, if it was renamed.
     pub(super) old_name: Option<&'static str>,
     pub(super) setting: &'static str,
     form: Form,
@@ -20,13 +20,13 @@ pub(super) struct Key {
 /// How `broker.conf` writes a value.
 #[derive(Clone, Copy, Debug)]
 enum Form {
-    /// Like the setting.
+    /// The value has the same form and unit as the setting.
     Same,
-    /// In MiB, while the setting is in bytes.
+    /// The value is in MiB, while the setting is in bytes.
     Mebibytes,
     /// A number that disables its rule unless it is positive. Our setting uses 0 for that.
     AboveZero,
-    /// A number, or -1 for no limit. Our setting uses this text for that.
+    /// A number, or -1 for no limit. The field is the value of our setting that means no limit.
     Limit(&'static str),
 }
 
@@ -152,13 +152,13 @@ const TRANSFER: &[Key] = &[
     BANDWIDTH_OUT,
 ];
 
-/// Only the extensible load manager counts hits before a split.
+/// The key for the number of rounds before a split. Only Pulsar's extensible load manager uses it.
 pub(super) const SPLIT_HITS: Key = same(
     "loadBalancerNamespaceBundleSplitConditionHitCountThreshold",
     "hits",
 );
 
-/// The keys of splits.
+/// The keys that map to the settings of splits.
 pub(super) const SPLITS: &[Key] = &[
     same("loadBalancerNamespaceBundleMaxTopics", "topics_max"),
     key(
@@ -247,7 +247,7 @@ pub(super) const REPORTING_KEYS: [&str; 8] = [
     "loadManagerServiceUnitStateTableViewClassName",
 ];
 
-/// Fields of a Kubernetes service that look like keys about load.
+/// Fields of a Kubernetes service that look like load balancer keys.
 const KUBERNETES_FIELDS: [&str; 4] = [
     "loadBalancer",
     "loadBalancerClass",
@@ -258,7 +258,7 @@ const KUBERNETES_FIELDS: [&str; 4] = [
 /// The prefix with which a container's environment adds a key to `broker.conf`.
 pub(super) const ENVIRONMENT: &str = "PULSAR_PREFIX_";
 
-/// How the names of keys about load begin.
+/// The prefixes of the load balancer keys.
 const FAMILIES: [&str; 7] = [
     "defaultNamespaceBundleSplitAlgorithm",
     "flowOrQps",
@@ -281,17 +281,18 @@ pub(super) const fn strategy_keys(strategy: Strategy) -> &'static [Key] {
     }
 }
 
-/// Whether a key is about load.
+/// Returns whether `name` looks like a load balancer key, even one that Pulsar does not have.
 pub(super) fn is_about_load(name: &str) -> bool {
     FAMILIES.iter().any(|family| name.starts_with(family)) && !KUBERNETES_FIELDS.contains(&name)
 }
 
-/// Whether a variable sets a key about load, with or without the prefix.
+/// Returns whether an environment variable sets a load balancer key, with or without the prefix
+/// [`ENVIRONMENT`].
 pub(super) fn is_variable(name: &str) -> bool {
     is_about_load(name.strip_prefix(ENVIRONMENT).unwrap_or(name))
 }
 
-/// All keys about load that Apache Pulsar has.
+/// Returns the names of all load balancer keys of Apache Pulsar, including former names.
 pub(super) fn all() -> impl Iterator<Item = &'static str> {
     let keys = [AVG, THRESHOLD, UNIFORM, TRANSFER, SPLITS].into_iter();
     let names = keys

@@ -1,4 +1,4 @@
-//! The settings of the brokers themselves: the keys of their `broker.conf` about load.
+//! Reads the load balancer settings of Apache Pulsar's brokers from their `broker.conf`.
 
 mod keys;
 mod parse;
@@ -47,7 +47,7 @@ pub(crate) struct BrokerConfFlag {
 pub(crate) struct BrokerConf {
     path: PathBuf,
     keys: BTreeMap<String, String>,
-    /// The settings whose values the file does not contain, in words.
+    /// Descriptions of the settings whose values are not in the file, such as placeholders.
     unread: BTreeSet<String>,
     /// The keys that the command has looked up.
     used: RefCell<BTreeSet<&'static str>>,
@@ -58,7 +58,7 @@ impl BrokerConfFlag {
         self.broker_conf.as_deref()
     }
 
-    /// Reads the file, if there is one.
+    /// Reads the file of `--broker-conf`, or returns `None` if the flag was not given.
     pub(crate) fn read(&self) -> Result<Option<BrokerConf>, Error> {
         self.broker_conf
             .as_deref()
@@ -98,19 +98,18 @@ impl BrokerConf {
         })
     }
 
-    /// The file.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The value of a key; none if it is missing or empty, which leaves the default.
+    /// Returns the value of a key, or `None` if it is missing or empty, which leaves the default.
     fn get(&self, name: &'static str) -> Option<&str> {
         self.used.borrow_mut().insert(name);
         let value = self.keys.get(name)?.trim();
         (!value.is_empty()).then_some(value)
     }
 
-    /// The last part of the name of a class.
+    /// Returns the Java class that the key `name` is set to, without its package.
     fn class(&self, name: &'static str) -> Option<&str> {
         let class = self.get(name)?;
         Some(class.rsplit('.').next().unwrap_or(class))
@@ -124,7 +123,8 @@ impl BrokerConf {
     pub(crate) fn strategy(&self) -> Result<Strategy, Error> {
         let named = self.class("loadBalancerLoadSheddingStrategy");
         if self.is_extensible() {
-            // It falls back to this one if the key names a strategy of the modular manager.
+            // The extensible load manager falls back to `TransferShedder` if the key names a
+            // strategy of the modular manager.
             return Ok(Strategy::Transfer);
         }
         Ok(match named {
@@ -143,7 +143,7 @@ impl BrokerConf {
         })
     }
 
-    /// A strategy with the settings of the brokers.
+    /// Returns the default settings of a strategy with the file's keys applied.
     pub(crate) fn settings(&self, strategy: Strategy, mode: Mode) -> Result<Settings, Error> {
         let prefix = match strategy {
             Strategy::Global => "avg.",
@@ -152,7 +152,7 @@ impl BrokerConf {
         self.apply(strategy.settings(mode), prefix, strategy_keys(strategy))
     }
 
-    /// The settings of splits.
+    /// Returns the default settings of splits with the file's keys applied.
     pub(crate) fn splits(&self) -> Result<split::Config, Error> {
         let mut config = self.apply(split::Config::default(), "", SPLITS)?;
         if !self.is_extensible() {
@@ -220,7 +220,8 @@ impl BrokerConf {
         Ok(constraints)
     }
 
-    /// The placement of the brokers.
+    /// Returns the placement that the brokers use, or `None` if the file names none or an
+    /// unsupported one.
     pub(crate) fn placement(&self) -> Option<PlacementKind> {
         let named = self.class("loadBalancerLoadPlacementStrategy")?;
         if self.is_extensible() {
@@ -242,7 +243,7 @@ impl BrokerConf {
         self.minutes("loadBalancerSheddingIntervalMinutes")
     }
 
-    /// How long a bundle that has moved stays.
+    /// Returns how long a bundle stays in place after a move, or `None` if the file does not say.
     pub(crate) fn cool_down(&self) -> Result<Option<Duration>, Error> {
         self.minutes("loadBalancerSheddingGracePeriodMinutes")
     }
@@ -267,7 +268,8 @@ impl BrokerConf {
         }
     }
 
-    /// The default shedder depends on the release, which a file does not name.
+    /// Returns a warning if the command had to assume a shedder. The default shedder depends on the
+    /// release, which a file does not name.
     fn assumed_shedder(&self) -> Option<String> {
         let key = "loadBalancerLoadSheddingStrategy";
         let was_needed = self.used.borrow().contains(key);
@@ -281,7 +283,8 @@ impl BrokerConf {
         })
     }
 
-    /// `AvgShedder` works only if it both sheds and places.
+    /// Returns a warning if `AvgShedder` is only the shedder or only the placement. That class
+    /// works only if it is both.
     fn mismatch(&self) -> Option<String> {
         let placement = self.class("loadBalancerLoadPlacementStrategy")?;
         let shedder = self.class("loadBalancerLoadSheddingStrategy");
@@ -301,7 +304,7 @@ impl BrokerConf {
         ))
     }
 
-    /// What the brokers do differently from a simulation of these settings.
+    /// Describes each way in which the brokers would differ from a simulation of these settings.
     pub(crate) fn unmodelled(&self) -> Vec<String> {
         let file = self.path.display();
         let is_off = |name: &&'static str| {
@@ -359,7 +362,7 @@ impl BrokerConf {
     }
 }
 
-/// The class of a strategy in Apache Pulsar; none if it has no such strategy.
+/// Returns the class of a strategy in Apache Pulsar, or `None` if it has no such strategy.
 pub(crate) const fn pulsar_class(strategy: Strategy) -> Option<&'static str> {
     Some(match strategy {
         Strategy::Avg => "AvgShedder",
@@ -380,7 +383,8 @@ pub(crate) const fn default_placement(strategy: Strategy) -> PlacementKind {
     }
 }
 
-/// The settings of a strategy as keys of `broker.conf`; none if Apache Pulsar has no such strategy.
+/// Returns the settings of a strategy as keys of `broker.conf`, or `None` if Apache Pulsar has no
+/// such strategy.
 pub(crate) fn as_keys(
     strategy: Strategy,
     settings: &BTreeMap<&'static str, f64>,
@@ -399,7 +403,7 @@ pub(crate) fn as_keys(
     Some(keys)
 }
 
-/// The key that was probably meant.
+/// Returns the known key that is most similar to a misspelled one, if any is similar enough.
 fn closest(name: &str) -> Option<&'static str> {
     const LIKE_MIN: f64 = 0.9;
     // The comparison is slow for long names, and no key is that long.

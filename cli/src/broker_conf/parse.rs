@@ -15,7 +15,7 @@ const BYTES_MAX: usize = 1 << 20;
 #[derive(Debug)]
 pub(super) struct Parsed {
     pub(super) keys: BTreeMap<String, String>,
-    /// The settings whose values the file does not contain, in words.
+    /// Descriptions of the settings whose values are not in the file, such as placeholders.
     pub(super) unread: BTreeSet<String>,
 }
 

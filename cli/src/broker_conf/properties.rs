@@ -36,8 +36,8 @@ fn is_continued(line: &str) -> bool {
     (line.len() - line.trim_end_matches('\\').len()) % 2 == 1
 }
 
-/// Whether `pulsar-admin` has printed a line. It separates key and value by four spaces and prints
-/// the value verbatim, so its lines never continue.
+/// Returns whether a line has the format of `pulsar-admin`. That tool separates key and value by
+/// four spaces and prints the value verbatim, so its lines never continue.
 fn is_printed(line: &str) -> bool {
     line.split_once("    ").is_some_and(|(key, value)| {
         !key.contains(['=', ':', ' ']) && !value.trim_start().starts_with(['=', ':'])

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) pairs: Vec<Pair>,
-    /// What the file refers to and does not contain, in words.
+    /// Descriptions of the values that the file refers to but does not contain.
     pub(super) unread: BTreeSet<String>,
 }
 
@@ -27,8 +27,8 @@ struct Walk<'a> {
 #[derive(Clone, Copy)]
 struct Place {
     depth: usize,
-    /// Whether a mapping here that others merge is only their template. That holds at the top
-    /// level, and in the `x-` sections of a compose file.
+    /// Whether a mapping at this place is only a template if a merge key includes it elsewhere.
+    /// That is so at the top level, and in the `x-` sections of a compose file.
     has_templates: bool,
 }
 
@@ -162,7 +162,8 @@ impl Walk<'_> {
     }
 }
 
-/// One file may configure several services, and nothing says which of them is meant.
+/// Fails if a load balancer key has two different values. One file may configure several services,
+/// and nothing says which of them is meant.
 fn check_unambiguous(pairs: &[Pair]) -> Result<(), String> {
     let mut seen = BTreeMap::new();
     for (key, value) in pairs {

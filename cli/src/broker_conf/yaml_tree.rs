@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The maximum expansion of aliases and merge keys, in bytes.
 const EXPANDED_BYTES_MAX: usize = 16 << 20;
 
-/// What one node costs at least, in bytes.
+/// The bytes that each node counts towards [`EXPANDED_BYTES_MAX`], in addition to its text.
 const NODE_BYTES: usize = 16;
 
 /// The index of a node.

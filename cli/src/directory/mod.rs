@@ -74,8 +74,9 @@ pub(crate) fn log_files(directory: &Path) -> Result<Vec<String>, Error> {
     Ok(names)
 }
 
-/// Whether a log writes this name. The whole name must match, because a repair removes these files,
-/// and an operator's copy of a segment begins like the segment.
+/// Returns whether `name` is the name of one of a log's own files. The whole name must match,
+/// because a repair removes these files, and an operator's copy of a segment begins like the
+/// segment.
 fn is_log_file(name: &str) -> bool {
     let is_number =
         |text: &str| text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u64>().is_ok();

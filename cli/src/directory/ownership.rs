@@ -7,12 +7,12 @@ use std::fs::{self, File, Metadata};
 use std::io;
 use std::path::Path;
 
-/// The directory and the file that new ones should resemble.
+/// The metadata of an existing log, from which new files and directories take their owner and mode.
 #[derive(Clone, Debug)]
 #[cfg_attr(not(unix), expect(dead_code, reason = "files inherit their ACL"))]
 pub(super) struct Ownership {
     directory: Metadata,
-    /// The newest segment; none if the directory has no log yet.
+    /// The metadata of the newest segment, or `None` if the directory has no log yet.
     segment: Option<Metadata>,
 }
 
@@ -40,7 +40,8 @@ impl Ownership {
     pub(super) fn adopt_empty_file(&self, path: &Path) -> io::Result<()> {
         use rustix::fs::{Mode, OFlags, open};
         use std::os::unix::fs::MetadataExt;
-        // A link of either kind must not give away a file outside the directory.
+        // A symbolic or hard link must not make this change the owner of a file outside the
+        // directory.
         let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let file = File::from(open(path, flags, Mode::empty())?);
         let found = file.metadata()?;
@@ -82,8 +83,9 @@ impl Ownership {
     }
 }
 
-/// Sets as much as this process may. Only root can give a file away, others can choose among their
-/// own groups, and some file systems have no owners at all.
+/// Gives a file the `mode`, and the owner and group of `model`, as far as this process may. Only
+/// root can change the owner, others can choose among their own groups, and some file systems have
+/// no owners at all.
 #[cfg(unix)]
 fn imitate(file: &File, model: &Metadata, mode: u32) {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};

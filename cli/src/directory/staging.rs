@@ -17,12 +17,14 @@ const LIST: &str = "FILES";
 pub(crate) struct Staging {
     target: Arc<LogDirectory>,
     staged: Arc<LogDirectory>,
-    /// Once files move, the list must outlive a failure, for the next run.
+    /// Whether a commit is moving files. If it fails, the subdirectory must then stay, because the
+    /// next run needs its list of files.
     is_moving: bool,
 }
 
 impl Staging {
-    /// Discards what an interrupted run has staged. The caller must hold the target's lock.
+    /// Creates an empty staging directory, and discards what an interrupted run has staged. The
+    /// caller must hold the target's lock.
     pub(crate) fn begin(target: Arc<LogDirectory>) -> Result<Self, Error> {
         target.check_path()?;
         let path = target.path().join(NAME);

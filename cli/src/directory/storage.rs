@@ -51,7 +51,7 @@ impl LogDirectory {
     pub(super) fn create_similar_atomically(&self, path: &Path) -> Result<Arc<Self>, Error> {
         let ownership = self.ownership.clone();
         let unnamed = with_added_extension(path, staging::NAME);
-        // What a crash leaves is empty.
+        // An earlier crash can have left this directory behind, but only empty.
         let _ = fs::remove_dir(&unnamed);
         let created = ownership.create_directory(&unnamed);
         if let Err(error) = created.and_then(|()| fs::rename(&unnamed, path)) {

@@ -15,7 +15,7 @@ pub(crate) struct Inspected {
 /// would need more than read permission, so each store is asked for its state instead.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct WriteRefusal {
-    /// A sentence without its full stop.
+    /// The cause of the refusal, as a sentence without its full stop.
     pub(crate) cause: &'static str,
     pub(crate) advice: &'static str,
 }
@@ -24,12 +24,12 @@ pub(crate) struct WriteRefusal {
 pub(crate) trait Server: Send + Sync {
     fn write_refusal(&self) -> Result<Option<WriteRefusal>, Error>;
 
-    /// The other schemas of its database that hold a cluster.
+    /// Returns the other schemas in the same database that hold a cluster.
     fn other_schemas(&self) -> Result<Vec<String>, Error> {
         Ok(Vec::new())
     }
 
-    /// Whether it may have lost commits, and no broker has rejoined since.
+    /// Returns whether the server may have lost commits, and no broker has rejoined since.
     fn is_in_recovery(&self) -> Result<bool, Error> {
         Ok(false)
     }

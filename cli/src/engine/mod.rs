@@ -76,7 +76,7 @@ pub(crate) fn without_password(argument: OsString) -> Result<OsString, Error> {
     for (spelled, plain) in [(" =", "="), ("%3a", ":"), ("%2f", "/")] {
         lower = lower.replace(spelled, plain);
     }
-    // Such as `service=orders/log`.
+    // An existing path may look like a connection string, such as `service=orders/log`.
     if !is_address(Path::new(value)) && !may_hold_password(&lower) && Path::new(value).exists() {
         return Ok(argument);
     }
@@ -118,7 +118,7 @@ fn may_hold_password(text: &str) -> bool {
     has_login || text.contains("password=") || text.contains("pwd=")
 }
 
-/// The log at an address; none if the path is a directory.
+/// Opens the log at an address for reading. Returns `None` if the path is not an address.
 pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
     let open = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::open(place),
@@ -127,7 +127,7 @@ pub(crate) fn open(place: &Path) -> Result<Option<Arc<dyn EventLog>>, Error> {
     is_address(place).then(open).transpose()
 }
 
-/// The cluster at an address, for reading; none if the path is a directory.
+/// Opens the cluster at an address for reading. Returns `None` if the path is not an address.
 pub(crate) fn inspect(place: &Path) -> Result<Option<Inspected>, Error> {
     let inspect = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::inspect(place),
@@ -147,7 +147,7 @@ pub(crate) const fn is_unavailable(error: &Error) -> bool {
     )
 }
 
-/// The cluster at an address, opened for joining; none if the path is a directory.
+/// Opens the cluster at an address for joining. Returns `None` if the path is not an address.
 pub(crate) fn join(place: &Path) -> Result<Option<Cluster>, Error> {
     let join = || match Engine::from_address(place)? {
         Engine::Etcd => etcd::join(place),
@@ -199,7 +199,8 @@ mod etcd {
     use std::env::var;
     use std::io::ErrorKind;
 
-    /// The simulated cluster keeps its own leases; those of etcd only have to outlast it.
+    /// The time to live of sessions in a log that the command creates. A simulated cluster keeps
+    /// its own leases, so those of etcd only have to outlast the run.
     const SESSION_TTL: Duration = Duration::from_secs(86_400);
 
     impl Server for EtcdCluster {
@@ -259,7 +260,7 @@ mod etcd {
         })
     }
 
-    /// What to do about a cluster that cannot be joined; none if the error says it.
+    /// Returns advice for a failed connection, or `None` if there is nothing to add to the error.
     fn advice(error: &deedbook_etcd::Error) -> Option<&'static str> {
         use deedbook_etcd::Error as Cause;
         match error {
@@ -306,7 +307,8 @@ mod etcd {
         Ok(options.tls(tls))
     }
 
-    /// The path in a variable, if it is set. The engine's error would not name a missing file.
+    /// Returns the path in an environment variable, if it is set. Fails if the file cannot be
+    /// opened, because the engine's error would not name it.
     fn file(name: &str) -> Result<Option<String>, Error> {
         let path = var(name).ok().filter(|path| !path.is_empty());
         if let Some(path) = &path {

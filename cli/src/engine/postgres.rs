@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Guards the URLs that were given with a password, by the form without it that commands see.
+/// The original URLs with their passwords, keyed by the redacted form that subcommands see.
 static URLS: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 
-/// The URL without its password, which is kept for connecting.
+/// Returns the URL without its password, and keeps the original in [`URLS`] for connecting.
 pub(super) fn redact(url: &str) -> Result<String, Error> {
     let redacted = url.parse::<Address>()?.to_string();
     if redacted != url {

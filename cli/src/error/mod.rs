@@ -23,9 +23,9 @@ pub enum Error {
     /// A file or directory cannot be read.
     #[error("cannot read {}: {source}", path.display())]
     Unreadable {
-        /// Which one.
+        /// The file or directory that cannot be read.
         path: PathBuf,
-        /// The reason from the system.
+        /// The error from the operating system.
         source: io::Error,
     },
     /// A strategy chooses no destinations, and there is no placement to choose them.
@@ -34,7 +34,7 @@ pub enum Error {
          with --placement"
     )]
     NobodyPlaces {
-        /// Which one.
+        /// The strategy that chooses no destinations.
         strategy: planner::Strategy,
     },
     /// The directory has no report.
@@ -47,19 +47,19 @@ pub enum Error {
         }
     )]
     NoReports {
-        /// The directory.
+        /// The directory that was searched for reports.
         path: PathBuf,
-        /// The first directory in it, if there is one.
+        /// The first subdirectory of `path`, if there is one.
         folder: Option<PathBuf>,
     },
     /// The directory has more reports than a cluster can have brokers.
     #[error("there are {count} reports in {}; a cluster may have at most {max} brokers", path.display())]
     TooManyReports {
-        /// The directory.
+        /// The directory with the reports.
         path: PathBuf,
-        /// How many it has.
+        /// The number of files in the directory.
         count: usize,
-        /// The limit.
+        /// The maximum number of brokers in a cluster.
         max: usize,
     },
     /// A file is too large.
@@ -69,31 +69,31 @@ pub enum Error {
         bytes_max >> 20
     )]
     TooLarge {
-        /// The file.
+        /// The file that exceeds the limit.
         path: PathBuf,
-        /// The limit.
+        /// The maximum size of such a file, in bytes.
         bytes_max: u64,
     },
-    /// A file is no load report.
+    /// A file is not a valid load report.
     #[error(
         "{} is not a load report: {reason}; fix the file, or move it out of the directory",
         path.display()
     )]
     NoReport {
-        /// The file.
+        /// The file that was read as a load report.
         path: PathBuf,
-        /// The reason.
+        /// What is wrong with the file.
         reason: String,
     },
-    /// Of the two topics with the load of a cluster one is missing.
+    /// One of the two topics in which Apache Pulsar publishes load is missing from the input.
     #[error(
         "the load of the {what} is missing; save its topic too and pass both files: pulsar-client \
          consume {topic} --subscription-name deedbook --num-messages 0"
     )]
     TopicMissing {
-        /// Whose load is missing.
+        /// Whose load is missing: `brokers` or `bundles`.
         what: &'static str,
-        /// The topic with it.
+        /// The name of the topic that has the missing load.
         topic: &'static str,
     },
     /// The load inputs are readable one by one, but unusable together.
@@ -108,53 +108,53 @@ pub enum Error {
     /// A setting of a strategy is invalid.
     #[error("--set {key}={value}: {reason} ({strategy}){}", strategy_keys(reason, *strategy))]
     NoSetting {
-        /// Which setting.
+        /// The key that was given to `--set`.
         key: String,
-        /// The value.
+        /// The value that was given for the key.
         value: String,
-        /// The strategy.
+        /// The strategy whose setting was to change.
         strategy: planner::Strategy,
-        /// The reason.
+        /// Why the key or the value is invalid.
         reason: String,
     },
-    /// A flag does not go with another one.
+    /// A flag or subcommand cannot be used with the other arguments.
     #[error("{flag} {reason}")]
     Apart {
-        /// The flag.
+        /// The flag or subcommand that cannot be used.
         flag: &'static str,
-        /// Why not, and what to do.
+        /// Why the combination is refused, and what to do instead.
         reason: &'static str,
     },
     /// A setting of splits is invalid.
     #[error("--set-split {key}={value}: {reason}{}", split_keys(reason))]
     NoSplitSetting {
-        /// Which setting.
+        /// The key that was given to `--set-split`.
         key: String,
-        /// The value.
+        /// The value that was given for the key.
         value: String,
-        /// The reason.
+        /// Why the key or the value is invalid.
         reason: String,
     },
     /// A file of constraints is invalid.
     #[error("{} is not a valid constraints file: {reason}", path.display())]
     NoConstraints {
-        /// The file.
+        /// The file that was given to `--constraints`.
         path: PathBuf,
-        /// The reason.
+        /// What is wrong with the file.
         reason: String,
     },
     /// A `broker.conf` is invalid.
     #[error("{} cannot be used as a broker.conf: {reason}", path.display())]
     NoBrokerConf {
-        /// The file.
+        /// The file that was given to `--broker-conf`.
         path: PathBuf,
-        /// The reason.
+        /// What is wrong with the file.
         reason: String,
     },
     /// No report has this broker, bundle or topic.
     #[error("no report has {name}; --explain takes the full name of a broker, a bundle or a topic")]
     NothingToExplain {
-        /// The name.
+        /// The name that was given to `--explain`.
         name: String,
     },
     /// No report has this broker, but some have one that may be meant.
@@ -163,9 +163,9 @@ pub enum Error {
         list(fitting)
     )]
     NoSuchBroker {
-        /// The flag that names it.
+        /// The flag that names the broker, without its dashes.
         flag: &'static str,
-        /// The name.
+        /// The name of the broker, as the user gave it.
         name: BrokerId,
         /// The brokers that may be meant.
         fitting: Vec<BrokerId>,
@@ -173,31 +173,31 @@ pub enum Error {
     /// A file of profiles is invalid.
     #[error("{} is not a valid profiles file: {reason}", path.display())]
     NoProfiles {
-        /// The file.
+        /// The file that was given to `--profiles`.
         path: PathBuf,
-        /// The reason.
+        /// What is wrong with the file.
         reason: String,
     },
     /// A table of time, shard and load is invalid or ambiguous.
     #[error("{} cannot be used as a table of load: {reason}", path.display())]
     NoLoadTable {
-        /// The file.
+        /// The file with the table.
         path: PathBuf,
-        /// The reason, with its line.
+        /// What is wrong with the table, with the line number if there is one.
         reason: String,
     },
     /// A scenario file is invalid.
     #[error("{} is not a valid scenario: {reason}", path.display())]
     NoScenario {
-        /// The file.
+        /// The file with the scenario.
         path: PathBuf,
-        /// The reason, in one line.
+        /// What is wrong with the scenario, in one line.
         reason: String,
     },
     /// The file for the page of a comparison is the scenario itself.
     #[error("--report would replace the scenario {}; choose another file", path.display())]
     ReportIsScenario {
-        /// The file.
+        /// The file that was given to `--report`.
         path: PathBuf,
     },
     /// The file for the page of a comparison has something else in it.
@@ -206,13 +206,13 @@ pub enum Error {
         path.display()
     )]
     ReportIsNoPage {
-        /// The file.
+        /// The file that was given to `--report`.
         path: PathBuf,
     },
     /// The directory for a new log is not empty.
     #[error("{} is not empty; choose an empty or new directory", path.display())]
     FolderInUse {
-        /// The directory.
+        /// The directory that was chosen for the new log.
         path: PathBuf,
     },
     /// The directory for a temporary log cannot be created.
@@ -227,7 +227,7 @@ pub enum Error {
     /// A directory has no log.
     #[error("{} holds no log", path.display())]
     NoLog {
-        /// The directory.
+        /// The directory in which a log was expected.
         path: PathBuf,
     },
     /// A log cannot be opened.
@@ -254,7 +254,7 @@ pub enum Error {
     /// Ownership at this position can no longer be rebuilt.
     #[error("position {position} was trimmed; ownership is known from position {oldest} on")]
     TrimmedAway {
-        /// The position.
+        /// The requested position.
         position: Position,
         /// The lowest position at which ownership is known.
         oldest: Position,
@@ -262,7 +262,7 @@ pub enum Error {
     /// The records at this position were trimmed.
     #[error("position {position} was trimmed; the log begins at position {first}")]
     NotRetained {
-        /// The position.
+        /// The requested position.
         position: Position,
         /// The first position that is retained.
         first: Position,
@@ -270,9 +270,9 @@ pub enum Error {
     /// The log ends before this position.
     #[error("there is no position {position} yet; the log ends at position {last}")]
     NotWritten {
-        /// The position.
+        /// The requested position.
         position: Position,
-        /// The last position.
+        /// The position of the log's last record.
         last: Position,
     },
     /// An interrupted run left its temporary directory.
@@ -281,7 +281,7 @@ pub enum Error {
         path.display()
     )]
     InTheWay {
-        /// The directory.
+        /// The temporary directory that was left behind.
         path: PathBuf,
     },
     /// A log has neither its first records nor an intact snapshot.
@@ -290,7 +290,8 @@ pub enum Error {
         /// The records that are missing.
         gap: deedbook::log::ReadError,
     },
-    /// The time does not bound the positions that a log may have issued since a backup.
+    /// A log's positions are ahead of the clock, so a new log that continues at the current time
+    /// could repeat fencing tokens.
     #[error(
         "position {end} of the log is ahead of this machine's clock, in microseconds, so a new log \
          could repeat fencing tokens; correct the clock, or pass --above with the highest position \
@@ -303,11 +304,11 @@ pub enum Error {
     /// A file cannot be renamed.
     #[error("cannot rename {} to {}: {source}", from.display(), to.display())]
     Rename {
-        /// Its old name.
+        /// The old path of the file.
         from: PathBuf,
-        /// Its new name.
+        /// The new path of the file.
         to: PathBuf,
-        /// The reason from the system.
+        /// The error from the operating system.
         source: io::Error,
     },
     /// A command that needs the files of a log was given an address.
@@ -317,7 +318,7 @@ pub enum Error {
         address.display()
     )]
     OnlyFiles {
-        /// The address.
+        /// The address that was given in place of a directory.
         address: PathBuf,
     },
     /// This build has no support for etcd.
@@ -326,16 +327,17 @@ pub enum Error {
         address.display()
     )]
     NoEngine {
-        /// The address.
+        /// The address that needs etcd.
         address: PathBuf,
     },
     /// No engine handles addresses of this kind.
     #[error("unknown scheme {scheme}://; expected a directory, postgres://, etcd:// or etcds://")]
     UnknownScheme {
-        /// The scheme.
+        /// The unknown scheme, without `://`.
         scheme: String,
     },
-    /// An argument resembles a connection string. It is not repeated, as it may hold a password.
+    /// An argument resembles a connection string, but is not a valid address. The message does not
+    /// repeat it, because it may hold a password.
     #[error("invalid address; write it as postgres://USER:PASSWORD@HOST/DATABASE")]
     MalformedAddress,
     /// An etcd address has a password, which the command's output would repeat.
@@ -344,10 +346,10 @@ pub enum Error {
     /// PostgreSQL cannot be reached, or has no log there.
     #[error(transparent)]
     Postgres(#[from] deedbook_postgres::Error),
-    /// The address for a new log has one already.
+    /// There is already a log at the address that was chosen for a new one.
     #[error("there is already a log at {}; choose another prefix or schema", address.display())]
     AddressInUse {
-        /// The address.
+        /// The address that already has a log.
         address: PathBuf,
     },
     /// A command that changes a cluster was given a directory.
@@ -357,32 +359,32 @@ pub enum Error {
         address.display()
     )]
     OnlyLook {
-        /// The directory.
+        /// The directory that was given in place of an address.
         address: PathBuf,
     },
     /// There is no cluster at an address, or it cannot be joined.
     #[error("{reason}; {advice}")]
     NoCluster {
-        /// The reason.
+        /// Why connecting or joining failed.
         reason: String,
-        /// What to do.
+        /// What the user should do about the failure.
         advice: &'static str,
     },
-    /// The page of a cluster is for this machine only.
+    /// The status page was asked to listen on an address that is not a loopback address.
     #[error(
         "{address} is reachable from other machines, and the page has no authentication; listen \
          on 127.0.0.1, and use ssh -L for remote access"
     )]
     NotLocal {
-        /// The address.
+        /// The address that was given to `--listen`.
         address: SocketAddr,
     },
-    /// Nothing can be served at an address.
+    /// The status page cannot listen on its address.
     #[error("cannot listen on {address}: {reason}; choose another port with --listen")]
     NoPort {
-        /// The address.
+        /// The address that was given to `--listen`.
         address: SocketAddr,
-        /// The reason from the system.
+        /// The error from the operating system.
         reason: String,
     },
     /// No broker reports its load.
@@ -392,13 +394,13 @@ pub enum Error {
         address.display()
     )]
     NoLoad {
-        /// The cluster.
+        /// The address of the cluster.
         address: PathBuf,
     },
     /// No live broker has this name.
     #[error("no broker {name} is alive; live brokers: {}", list(known))]
     NoMember {
-        /// The name.
+        /// The name of the broker, as the user gave it.
         name: BrokerId,
         /// The live brokers.
         known: Vec<BrokerId>,
@@ -406,15 +408,15 @@ pub enum Error {
     /// There is no such namespace.
     #[error("there is no namespace {namespace}; known namespaces: {}", list(known))]
     NoNamespace {
-        /// The name.
+        /// The namespace that does not exist.
         namespace: Namespace,
-        /// Some that exist.
+        /// Some of the namespaces that exist.
         known: Vec<Namespace>,
     },
     /// There is no such job.
     #[error("there is no job {name}; --keep applies only to jobs")]
     NoJob {
-        /// The name.
+        /// The name of the job that does not exist.
         name: Namespace,
     },
     /// A name that is to be deleted is ambiguous.
@@ -423,21 +425,21 @@ pub enum Error {
          delete the namespace"
     )]
     JobAndNamespace {
-        /// The name.
+        /// The name that both a job and a namespace have.
         name: Namespace,
     },
     /// A command about one bundle was given a name that matches several.
     #[error("{name} matches several bundles; choose one: {}", list(bundles))]
     SeveralBundles {
-        /// The name.
+        /// The name that matches several bundles.
         name: String,
-        /// Some of them.
+        /// Some of the matching bundles.
         bundles: Vec<BundleId>,
     },
     /// A command that changes a bundle was given a key range that no bundle has.
     #[error("there is no bundle {name}; did you mean {nearest}?")]
     InexactBundle {
-        /// The name.
+        /// The name of the bundle that does not exist.
         name: BundleId,
         /// The bundle with the most similar name.
         nearest: BundleId,
@@ -448,15 +450,15 @@ pub enum Error {
          write persistent://{name}"
     )]
     MistypedBundle {
-        /// The name.
+        /// The name as the user typed it.
         name: String,
         /// The bundle with the most similar name.
         nearest: BundleId,
     },
-    /// A bundle has fewer keys than it should get parts.
+    /// A bundle has too few keys to be split into the requested number of parts.
     #[error("{bundle} has too few keys for {parts} parts; choose fewer")]
     TooSmall {
-        /// The bundle.
+        /// The bundle that was to be split.
         bundle: BundleId,
         /// How many parts were asked for.
         parts: u32,
@@ -471,17 +473,17 @@ pub enum Error {
         }
     )]
     NoHistory {
-        /// The time.
+        /// The requested time, formatted for the message.
         at: String,
-        /// The start of its history.
+        /// When the retained history starts, or `None` if its entries have no timestamps.
         from: Option<String>,
     },
     /// A user gives too many commands at once.
     #[error("{user} already has {max} commands running; wait for one to finish")]
     TooManyOperators {
-        /// The user.
+        /// The user who runs the commands, usually as `USER@HOST`.
         user: String,
-        /// The limit.
+        /// The maximum number of concurrent commands of one user.
         max: u32,
     },
     /// The threads for taking part in a cluster cannot be started.
@@ -490,10 +492,10 @@ pub enum Error {
     /// A command was not carried out.
     #[error(transparent)]
     Command(#[from] CommandError),
-    /// A wait ended because the connection did.
+    /// The connection to the cluster was closed while the command waited for a result.
     #[error("the connection to the cluster was closed; check its status, and try again")]
     Disconnected(#[from] Abandoned),
-    /// A log on etcd does not answer.
+    /// The log has not answered within the timeout.
     #[error("the log is not responding; check that its servers are running")]
     Silent,
     /// An address is invalid.
@@ -504,7 +506,7 @@ pub enum Error {
     #[cfg(feature = "etcd")]
     #[error(transparent)]
     Etcd(#[from] deedbook_etcd::Error),
-    /// The name of a broker is invalid.
+    /// The name of a broker or a namespace is invalid, or the keys at which to cut a bundle are.
     #[error(transparent)]
     Name(#[from] deedbook::ids::Error),
     /// The user pressed Ctrl-C.
@@ -519,16 +521,17 @@ pub enum Error {
     /// A file for an import has no events.
     #[error("{} has no events; check the command that wrote it", path.display())]
     NoEvents {
-        /// The file.
+        /// The file that was to be imported.
         path: PathBuf,
     },
     /// The rules accept none of the events.
     #[error("the rules {rules} accept none of these events; choose others with --rules")]
     NothingAccepted {
-        /// The rules.
+        /// The rule set under which the events were replayed.
         rules: deedbook::pulsar::ownership::RuleSet,
     },
-    /// The events lack the compacted part of their topic.
+    /// No log was written, because the export is partial, or because the chosen rules give other
+    /// owners than Apache Pulsar's.
     #[error("no log was written: {0}")]
     MissingHistory(String),
     /// The imported events cannot become a log.
@@ -540,12 +543,12 @@ pub enum Error {
     /// A file cannot be written.
     #[error("cannot write {}: {source}", path.display())]
     Unwritable {
-        /// Which one.
+        /// The file or directory that cannot be written.
         path: PathBuf,
-        /// The reason from the system.
+        /// The error from the operating system.
         source: io::Error,
     },
-    /// The members of a log cannot be written.
+    /// The registry of members cannot be read or changed.
     #[error(transparent)]
     Registry(#[from] registry::Error),
     /// Another process is the leader of the log.

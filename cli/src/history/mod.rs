@@ -27,13 +27,13 @@ const ONE_UNLOADS_IN: u64 = 8;
 pub struct Shape {
     /// How many bundles there are at the start.
     pub bundles: u64,
-    /// How many entries change one of them, or try to.
+    /// How many entries change a bundle, or try to.
     pub changes: u64,
-    /// How many percent of these entries are invalid.
+    /// The percentage of the `changes` that are invalid.
     pub invalid_percent: u8,
     /// How many brokers there are; at least two.
     pub brokers: u32,
-    /// Equal seeds give equal histories.
+    /// The random seed. Equal seeds give equal histories.
     pub seed: u64,
 }
 
@@ -70,11 +70,11 @@ pub fn broker_name(number: u32) -> BrokerId {
 }
 
 impl History {
-    /// A history of these brokers, with their sessions. The first one is the leader.
+    /// Creates a history of these brokers, with their sessions. The first one is the leader.
     ///
     /// # Panics
     ///
-    /// If there are fewer than two.
+    /// If there are fewer than two brokers.
     #[must_use]
     pub fn new(shape: Shape, brokers: Vec<Holder>, epoch: Epoch) -> Self {
         assert!(brokers.len() >= 2, "a bundle needs somewhere to go");
@@ -121,7 +121,7 @@ impl History {
         self.rejected
     }
 
-    /// The entry to write at `position`; none after the last.
+    /// Returns the entry to write at `position`, or `None` after the last.
     ///
     /// # Errors
     ///
@@ -218,7 +218,8 @@ impl History {
         self.entry(author, epoch, Body::Changes(vec![change]))
     }
 
-    /// A valid next step of a bundle, and its author.
+    /// Chooses a valid next step of a bundle. Returns the index of its author, and the new record,
+    /// which is `None` for a removal.
     fn step(&mut self, bundle: &BundleId, row: &Row) -> (usize, Option<Record>) {
         let anyone = self.below(self.brokers.len());
         let number = |broker: &BrokerId| self.numbers.get(broker).copied().unwrap_or(0);
@@ -298,18 +299,18 @@ impl History {
         match self.below(6) {
             // Another change came first.
             0 => change.expected = row.version.previous(),
-            // It changes nothing.
+            // The change leaves the record as it is.
             1 => change.next = Some(row.record.clone()),
-            // By a broker that may not do it.
+            // A broker other than the destination confirms the assignment.
             2 if row.record.state() == State::Assigning => {
                 author = (author + 1) % self.brokers.len();
             }
-            // In a namespace that does not exist.
+            // The namespace does not exist.
             3 => {
                 let namespace = Namespace::new("tenant-00/gone").ok()?;
                 change.bundle = BundleId::new(namespace, range);
             }
-            // With keys of another bundle.
+            // The key range belongs to another bundle.
             4 => {
                 let upper = range.lower() + (range.upper() - range.lower()) / 3;
                 let narrow = KeyRange::new(range.lower(), upper.max(range.lower() + 1)).ok()?;
@@ -317,7 +318,7 @@ impl History {
                 let there = self.table.get(&change.bundle);
                 change.expected = there.map_or(Position::ZERO, |there| there.version.next());
             }
-            // By a former leader.
+            // The author claims the epoch of a former leader.
             _ => epoch = Some(Epoch::new(self.epoch.get() - 1)),
         }
         self.entry(author, epoch, Body::Changes(vec![change]))

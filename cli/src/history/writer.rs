@@ -23,7 +23,7 @@ const ENTRIES_PER_CHECK: u64 = 8_192;
 ///
 /// # Errors
 ///
-/// [`Error`] if the log does not take it.
+/// [`Error`] if an append fails.
 pub fn write_log(
     log: &FileLog,
     shape: Shape,

@@ -9,11 +9,12 @@ use std::fmt;
 /// The deepest nesting of JSON and YAML.
 pub(crate) const DEPTH_MAX: usize = 64;
 
-/// The maximum number of values in one file or event, and of objects among them.
+/// The maximum number of JSON values in one file or event. At most [`OBJECTS_MAX`] of them may be
+/// objects.
 const VALUES_MAX: usize = 3_000_000;
 const OBJECTS_MAX: usize = 300_000;
 
-/// Counts what the texts of one file contain.
+/// Counts the JSON values, objects and nesting of one file, and enforces their limits.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     depth: usize,
@@ -46,7 +47,7 @@ impl Budget {
         self.outcome()
     }
 
-    /// Parses one JSON5 value; none if the text is not JSON5.
+    /// Parses one JSON5 value, or returns `None` if the text is not JSON5.
     ///
     /// # Errors
     ///

@@ -23,7 +23,7 @@ pub(crate) fn explain(error: &serde_json::Error, text: &str) -> String {
     }
 }
 
-/// The same without the line.
+/// Describes what is wrong with a JSON text, without the line number.
 pub(crate) fn reason(error: &serde_json::Error, text: &str) -> String {
     match error.classify() {
         Category::Eof if text.trim().is_empty() => "it is empty".to_owned(),
@@ -54,7 +54,7 @@ fn unexpected(error: &serde_json::Error, text: &str) -> Option<String> {
     (!quote.is_empty()).then_some(quote)
 }
 
-/// A value of the wrong kind, or a missing one.
+/// Describes an error about a missing value, or a value of the wrong type.
 fn mismatch(error: &serde_json::Error) -> String {
     let text = error.to_string();
     simplify_message(
@@ -63,7 +63,7 @@ fn mismatch(error: &serde_json::Error) -> String {
     )
 }
 
-/// The message of a parser, of JSON or another format, without the parser's terms.
+/// Rewrites a message of serde, for JSON or another format, without the names of Rust types.
 pub(crate) fn simplify_message(text: &str) -> String {
     let parts = text.strip_prefix("invalid type: ");
     let parts = parts.or_else(|| text.strip_prefix("invalid value: "));

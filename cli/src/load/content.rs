@@ -15,7 +15,7 @@ use std::io::Read;
 /// 40 MiB.
 pub const REPORT_BYTES_MAX: u64 = 64 << 20;
 
-/// Why a message cannot be used.
+/// The error for printed messages that have no keys.
 const NO_KEY: &str =
     "its messages have no keys, which name the brokers; `pulsar-client consume` prints them";
 
@@ -137,9 +137,9 @@ fn add_messages(messages: Vec<Message>, topics: &mut LoadTopics) -> Result<(), S
     Ok(())
 }
 
-/// The topics of a file with one recording, or two after each other, each with the index of its
-/// last message that has content. Only this identifies the topic of an empty message. Returns
-/// nothing if the topics are interleaved.
+/// Returns the topics whose messages follow each other in a file, each with the index of its last
+/// message that has content. Only this order identifies the topic of an empty message. The result
+/// is empty if the topics are interleaved.
 fn recorded_topics(messages: &[Message]) -> Vec<(LoadTopic, usize)> {
     let mut recorded: Vec<(LoadTopic, usize)> = Vec::new();
     for (index, Message { content, .. }) in messages.iter().enumerate() {
@@ -168,7 +168,8 @@ fn message_reason(error: &ReadError<serde_json::Error>) -> String {
     }
 }
 
-/// A message as an object with `key` and `value`, which may be a text with JSON.
+/// Reads a message from an object with `key` and `value`, where the value may be a string that
+/// contains JSON. Returns `None` for any other JSON.
 fn as_message(value: &Value) -> Option<Message> {
     let fields = value.as_object()?;
     let key = fields.get("key")?.as_str()?;
@@ -207,7 +208,8 @@ pub(super) fn decode(bytes: &[u8]) -> Result<String, String> {
     Ok(without_code_fence(with_newlines(text)))
 }
 
-/// The text with line ends as usual. Some spreadsheets and old editors write `\r` alone.
+/// Converts line endings to `\n` if the text has only `\r`, as some spreadsheets and old editors
+/// write.
 fn with_newlines(text: String) -> String {
     if text.contains('\r') && !text.contains('\n') {
         return text.replace('\r', "\n");

@@ -11,11 +11,11 @@ use std::path::{Path, PathBuf};
 /// The kind of a file, by its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// It must be a load report.
+    /// The file must be a load report, and anything else is an error.
     Report,
-    /// It may be a load report.
+    /// The file may be a load report, and is skipped with a warning if it is not.
     Unknown,
-    /// It is a backup copy, which must not count in addition to the original.
+    /// The file is a backup copy, which must not count in addition to the original.
     Backup,
 }
 
@@ -63,9 +63,9 @@ impl Listing {
     }
 }
 
-/// The directories with the reports of one moment each, in the order of their names: the
-/// directories in this one, or this one if it has reports itself or is a file. The text says what
-/// was not read.
+/// Returns one path for each point in time, in the order of their names, and a note on files that
+/// are skipped. The paths are the subdirectories of `directory`, or only `directory` itself if it
+/// has reports or is a file.
 pub(crate) fn moments(directory: &Path) -> Result<(Vec<PathBuf>, Option<String>), Error> {
     if directory.is_file() {
         return Ok((vec![directory.to_owned()], None));
@@ -99,8 +99,8 @@ fn by_name(a: &Path, b: &Path) -> Ordering {
     parts.then_with(|| first.cmp(second))
 }
 
-/// The parts of a name, each a text and the number after it. Without leading zeros, the longer
-/// number is the larger one.
+/// Splits a name into sort keys: a text, the length of the number after it, and that number's
+/// digits. Leading zeros are dropped, so the longer number is the larger one.
 fn parts(name: &str) -> impl Iterator<Item = (&str, usize, &str)> {
     let mut rest = name;
     std::iter::from_fn(move || {

@@ -6,10 +6,10 @@ use deedbook::planner::BrokerLoad;
 use deedbook::pulsar::reports::{Issue, Note};
 use std::collections::BTreeMap;
 
-/// The messages per second of some brokers.
+/// The total message rate of some brokers, and how much of it their bundles do not account for.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct UnlistedTraffic {
-    /// The part that belongs to no bundle with load data.
+    /// The messages per second that belong to no bundle with load data.
     pub(crate) unlisted: f64,
     total: f64,
 }

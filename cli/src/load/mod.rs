@@ -97,11 +97,11 @@ pub(crate) fn read_text(path: &Path) -> Result<String, Error> {
     as_text(path, &read_bytes(path)?)
 }
 
-/// The same for the content of a file.
+/// Decodes the content of a hand-written file, in any common encoding.
 pub(crate) fn as_text(path: &Path, bytes: &[u8]) -> Result<String, Error> {
     let text = decode(bytes).map_err(io::Error::other);
     let text = text.map_err(Error::reading(path))?;
-    // A space from a web page looks like any other.
+    // Text that was copied from a web page may have no-break spaces, which look like ordinary ones.
     Ok(text.replace('\u{a0}', " "))
 }
 
@@ -317,9 +317,9 @@ impl Collector {
     }
 }
 
-/// Values that a person would read as a number, such as `400,0`, and CPUs whose use is
-/// unknown. A plan without them may be wrong, so they are named before it. Brokers write `NaN` for
-/// other resources as well, which is only a note.
+/// Returns warnings about unreadable values that a person would read as a number, such as `400,0`,
+/// and about unknown CPU usage. A plan without these values may be wrong, so the warnings come
+/// before it. Brokers routinely write `NaN` for other resources, which gets only a note.
 fn unreadable_values(readings: &[Reading]) -> Vec<String> {
     let mut warnings = Vec::new();
     for Reading { notes, .. } in readings {

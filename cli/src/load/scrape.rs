@@ -21,7 +21,7 @@ const RESOURCES: [(&str, &str); 5] = [
     ("pulsar_lb_bandwidth_out_usage", "bandwidthOut"),
 ];
 
-/// The metrics of a bundle, likewise.
+/// The metrics of a bundle, and the corresponding fields of a load report.
 const STATS: [(&str, &str); 7] = [
     ("pulsar_bundle_msg_rate_in", "msgRateIn"),
     ("pulsar_bundle_msg_rate_out", "msgRateOut"),
@@ -32,17 +32,18 @@ const STATS: [(&str, &str); 7] = [
     ("pulsar_bundle_consumer_count", "consumerCount"),
 ];
 
-/// Only the extensible load manager exports this metric.
+/// The metric by which the extensible load manager is recognised, because no other exports it.
 const EXTENSIBLE_METRIC: &str = "pulsar_lb_resource_usage";
 
 /// The longest sample that is parsed, in bytes.
 const SAMPLE_BYTES_MAX: usize = 16 << 10;
 
-/// A bundle whose samples are older than its broker's by more than this has left the broker.
-/// Prometheus keeps a series for minutes after its end.
+/// A bundle whose samples are older than its broker's by more than this many milliseconds has left
+/// the broker. Prometheus keeps a series for minutes after its end.
 const STALE_MS: u64 = 30_000;
 
-/// The newest value of a series, with its time.
+/// The newest sample of a series, if any: its timestamp in milliseconds, if it has one, and its
+/// value.
 type Newest = Option<(Option<u64>, f64)>;
 
 /// What the scrapes of a cluster have shown so far.

@@ -22,10 +22,10 @@ const LISTED_MAX: usize = 6;
 /// A column that changes this many times less often than another may be a setting.
 const SETTING_CHANGE_RATIO: usize = 10;
 
-/// As in `rate_limit`.
+/// Words that mark a heading as a limit rather than a load, as in `rate_limit`.
 const LIMIT_WORDS: &[&str] = &["limit", "limited", "quota", "capacity"];
 
-/// As in `messages_ready`.
+/// Words that mark a heading as a backlog rather than a load, as in `messages_ready`.
 const BACKLOG_WORDS: &[&str] = &[
     "backlog",
     "lag",
@@ -39,7 +39,7 @@ const BACKLOG_WORDS: &[&str] = &[
 #[derive(Debug)]
 pub(super) struct Columns {
     pub(super) time: usize,
-    /// A column of dates beside one of times of day.
+    /// The column of dates, if `time` holds only times of day.
     pub(super) date: Option<usize>,
     pub(super) layout: Layout,
 }
@@ -69,7 +69,7 @@ impl Columns {
         columns.map_err(|reason| at_line(header.line, reason))
     }
 
-    /// Empty if each shard has a column.
+    /// Returns the heading of the load column, or an empty string if each shard has its own column.
     pub(super) fn load_heading<'a>(&self, header: &'a Header) -> &'a str {
         match self.layout {
             Layout::Long { load, .. } => header.heading(load),
@@ -109,8 +109,8 @@ struct Table<'a> {
 }
 
 impl Table<'_> {
-    /// Takes cells such as `250m` for numbers if their heading says so, or if the table has no other
-    /// load. Otherwise they are names, or spare.
+    /// Takes cells such as `250m` for numbers if their heading says so, or if the table has no
+    /// other load. Otherwise they are names, or are ignored.
     fn resolve_unknown_units(&mut self) {
         let Ok(time) = self.time() else { return };
         let has_load = self.beside(time).into_iter().any(|column| {
@@ -172,7 +172,8 @@ impl Table<'_> {
         }
     }
 
-    /// Accepts a time, a name and a load. Three numbers could also be a time and two loads.
+    /// Chooses the columns of a table without a header. Only a time, a name and a load are
+    /// accepted, because three numbers could also be a time and two loads.
     fn without_header(&self) -> Result<Columns, String> {
         match self.preview.columns.as_slice() {
             [_, shard, _] if shard.kind == Kind::Text || Kind::of(shard.first()) == Kind::Text => {
@@ -296,7 +297,7 @@ impl Table<'_> {
         dates.pop().filter(|_| time.kind == Kind::TimeOfDay)
     }
 
-    /// The column that names the shards; none if each shard has its own.
+    /// Returns the column that names the shards, or `None` if each shard has its own.
     fn shard(&self, time: &Column) -> Result<Option<&Column>, String> {
         let rows = self.preview.rows;
         let moment = self.moment(time);
@@ -490,7 +491,8 @@ impl Table<'_> {
         self.header.width > 3 && column.kind == Kind::Number && (is_row_number || is_time)
     }
 
-    /// pandas and R write the index of a data frame first, without a heading.
+    /// Returns whether a column is the index of a data frame, which pandas and R write first and
+    /// without a heading.
     fn is_index(&self, column: &Column) -> bool {
         column.index == 0
             && column.kind == Kind::Number
@@ -538,7 +540,7 @@ fn prefer(candidates: &mut Vec<&Column>, test: impl Fn(&Column) -> bool) {
     }
 }
 
-/// Columns for a message.
+/// Lists the labels of up to [`LISTED_MAX`] columns, for a message.
 fn listed(header: &Header, columns: &[usize]) -> String {
     let labels = columns
         .iter()

@@ -5,7 +5,7 @@
 use super::preview::{Column, Kind, Preview};
 use super::times::is_unix_time;
 
-/// A column of instants that contradicts the plain numbers in `time`, which may be durations.
+/// Finds a column of instants that contradicts the plain numbers in `time`, which may be durations.
 pub(super) fn better_time<'a>(
     preview: &'a Preview,
     time: &Column,
@@ -26,8 +26,8 @@ pub(super) fn better_time<'a>(
     })
 }
 
-/// A column that tells the rows of each `moment` apart with far fewer values than `shard`, which
-/// may be a measurement.
+/// Finds a column that tells the rows of each `moment` apart with far fewer values than `shard`,
+/// which may be a measurement.
 pub(super) fn better_shard<'a>(
     preview: &'a Preview,
     moment: &[&Column],
@@ -51,7 +51,8 @@ const fn recurs_more(column: &Column, than: &Column) -> bool {
     column.distinct.len() * 2 <= than.distinct.len()
 }
 
-/// Whether the numbers often fall while the instants advance. Two forms of one time do not.
+/// Whether the numbers often fall while the instants advance. That does not happen if both are
+/// forms of the same time.
 fn disagree(instants: Vec<f64>, numbers: Vec<f64>) -> bool {
     let mut rows = Vec::from_iter(instants.into_iter().zip(numbers));
     rows.sort_by(|a, b| a.0.total_cmp(&b.0));

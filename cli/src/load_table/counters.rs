@@ -13,7 +13,8 @@ use clap::ValueEnum;
 /// A counter rises at least this often for each reset. A rate falls about as often as it rises.
 const RISES_PER_RESET_MIN: usize = 10;
 
-/// A measured rate fluctuates, so it does not keep rising for this many samples.
+/// A series that rises this many times, and hardly falls, is taken for a counter. A measured rate
+/// would fluctuate.
 const LONG_RISE: usize = 200;
 
 /// A fall to below this share of the previous value looks like the restart of a counter.
@@ -79,13 +80,15 @@ impl Trend {
         self.rises >= self.falls.max(1) * RISES_PER_RESET_MIN
     }
 
-    /// A series that hardly changes is neither this nor a counter.
+    /// Returns whether the series falls often enough to be a rate. A series that hardly changes is
+    /// neither a rate nor a counter.
     const fn is_rate(&self) -> bool {
         self.falls >= 3 && self.falls * 2 > self.rises
     }
 }
 
-/// Converts the table if it is `stated` to hold counters, or clearly does. Doubt gets a note.
+/// Converts the table to rates if it is `stated` to hold counters, or clearly does. A doubtful
+/// table is left as it is, with a note.
 pub(super) fn convert(
     samples: &mut Samples,
     stated: Option<Values>,

@@ -8,11 +8,11 @@ use super::records::{Record, Records};
 
 const DELIMITERS: [u8; 4] = *b",\t;|";
 
-/// The search ends after this many rows, or once enough of them have values.
+/// The search for the header ends after this many rows, or once enough of them have values.
 const ROWS_MAX: usize = 1_000;
 const DATA_ROWS_MAX: usize = 40;
 
-/// A time, a shard and a load, or a time and two shards.
+/// The minimum number of columns: a time, a shard and a load, or a time and two shards.
 const COLUMNS_MIN: usize = 3;
 
 pub(super) const EXPECTED: &str = "expected a header, and then rows of time, shard and load, or \
@@ -21,11 +21,11 @@ pub(super) const EXPECTED: &str = "expected a header, and then rows of time, sha
 pub(super) const SINGLE_SERIES: &str = "it has only one series, but balancing needs the load of \
     several shards over time; export all of them (in Grafana, choose \"Series joined by time\")";
 
-/// How a table begins.
+/// The delimiter and headings of a table, and the line at which its data begins.
 #[derive(Debug)]
 pub(super) struct Header {
     pub(super) delimiter: u8,
-    /// Empty if the table has no header.
+    /// The heading of each column. The list is empty if the table has no header.
     pub(super) headings: Vec<String>,
     /// The line of the headings, or else of the first row.
     pub(super) line: u32,
@@ -108,12 +108,12 @@ impl Header {
         })
     }
 
-    /// Empty if the column has none.
+    /// Returns the heading of a column, or an empty string if it has none.
     pub(super) fn heading(&self, column: usize) -> &str {
         self.headings.get(column).map_or("", String::as_str)
     }
 
-    /// A column for a message.
+    /// Names a column for a message, by its heading or else by its number.
     pub(super) fn label(&self, column: usize) -> String {
         match self.heading(column) {
             "" => format!("column {}", column + 1),
@@ -126,7 +126,8 @@ impl Header {
         record.line >= self.first_data_line && !record.is_decoration()
     }
 
-    /// Concatenated exports repeat their header, and its byte order mark.
+    /// Returns whether a row repeats the header. Concatenated exports repeat their header, and its
+    /// byte order mark.
     pub(super) fn is_repeated_by(&self, record: &Record) -> bool {
         let mut headings = self.headings.iter().enumerate().rev();
         !self.headings.is_empty()
@@ -162,7 +163,8 @@ impl Row {
         self.record.cell(0).starts_with('#')
     }
 
-    /// The load may have an unknown unit.
+    /// Returns whether the row has at least two values, which could be a time and a load. The load
+    /// may have an unknown unit.
     fn has_time_and_load(&self) -> bool {
         let is_load = |cell: &str| Kind::of(cell) == Kind::Text && with_suffix(cell).is_some();
         self.values >= 2 || (self.values == 1 && self.record.cells().any(|cell| is_load(&cell)))
@@ -172,8 +174,9 @@ impl Row {
         self.values > 0 && self.record.has_cell(COLUMNS_MIN - 1)
     }
 
-    /// Whether it has the same kinds of values as the model. Some may be missing, but not the first
-    /// and not all others, as in a title that is only a date.
+    /// Returns whether this row has the same kinds of values as `model`, a typical row of data.
+    /// Some values may be missing, but not the first one, and not all the others, as in a title
+    /// that is only a date.
     fn resembles(&self, model: &Self) -> bool {
         let mut matches = 0;
         for column in model.value_columns() {
@@ -186,7 +189,8 @@ impl Row {
         self.may_be_data() && matches >= model.values.min(2)
     }
 
-    /// Shards may be numbered, so only the first column of values cannot have a number above it.
+    /// Returns whether this row could be the header above the data row `model`. Shards may be
+    /// numbered, so only the first column of values cannot have a number above it.
     fn may_be_header_of(&self, model: &Self) -> bool {
         let first = model.value_columns().next().unwrap_or(0);
         self.kinds.len() >= COLUMNS_MIN
@@ -194,7 +198,8 @@ impl Row {
             && !self.kinds.contains(&Kind::Date)
     }
 
-    /// How many of the model's values have text above them. An empty corner counts too.
+    /// Counts the values of the data row `model` for which this row has text. The first column
+    /// always counts, because its heading may be empty.
     fn labels_above(&self, model: &Self) -> usize {
         let is_label = |column: &usize| *column == 0 || self.kind(*column) == Kind::Text;
         model.value_columns().filter(is_label).count()

@@ -17,13 +17,13 @@ pub(super) enum Role {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Match {
     None,
-    /// As in `request_count`.
+    /// A word after the first one names the role, as in `request_count`.
     LaterWord,
-    /// As in `cpu_usage`, but also in `rate_limit`.
+    /// The first of several words names the role, as in `cpu_usage`, but also in `rate_limit`.
     FirstWord,
-    /// As in `CPU %`.
+    /// The heading's only word is a synonym of the role, as in `CPU %`.
     Synonym,
-    /// `time`, `shard` or `load`.
+    /// The heading is the name of the role: `time`, `shard` or `load`.
     Exact,
 }
 
@@ -36,7 +36,8 @@ impl Role {
         }
     }
 
-    /// Tables with several possible columns rely on these words, so none can be removed.
+    /// Returns the other words by which headings name this role. Tables with several possible
+    /// columns rely on these words, so none can be removed.
     const fn synonyms(self) -> &'static [&'static str] {
         match self {
             Self::Time => &["timestamp", "ts", "date", "datetime", "seconds", "minute"],

@@ -61,9 +61,10 @@ pub(super) struct Loads {
     evidence: Evidence,
     /// The first unit, and its cell.
     unit: Option<(String, String)>,
-    /// The unknown unit of the first load above zero, which is empty if it has none, and its cell.
+    /// The unrecognised unit of the first load above zero, and the quoted cell. The unit is empty
+    /// if that load has no such unit.
     unknown_unit: Option<(String, String)>,
-    /// See [`Self::rounding`].
+    /// The result of [`Self::rounding`] if the table turns out to use the American notation.
     american_rounding: f64,
     european_rounding: f64,
     has_percent: bool,
@@ -75,7 +76,7 @@ pub(super) struct Loads {
 }
 
 impl Separator {
-    /// Corrects a load that was read in the American notation.
+    /// Converts a load that was read in the American notation to its value in the European one.
     pub(super) fn in_european(self, load: f64) -> f64 {
         match self {
             Self::Unambiguous => load,
@@ -149,7 +150,8 @@ impl Loads {
             .notation(|| self.implied_notation(delimiter), NUMBER_AMBIGUITY)
     }
 
-    /// For loads such as `1.234`, where no single cell shows the notation.
+    /// Infers the notation from the table as a whole, for loads such as `1.234` where no single
+    /// cell shows it. Returns `None` if it stays ambiguous.
     fn implied_notation(&self, delimiter: u8) -> Option<Notation> {
         if self.has_point && self.has_comma {
             return None;
@@ -235,7 +237,7 @@ pub(super) fn with_suffix(text: &str) -> Option<(Readings, &str)> {
     Some((number(digits)?, suffix))
 }
 
-/// Bytes, bits, or anything per second or minute.
+/// Returns whether a suffix is empty or a known unit: bytes, or a rate per second or minute.
 fn is_unit(text: &str) -> bool {
     match text.split_once('/') {
         Some((what, "s" | "sec" | "m" | "min")) => what.chars().all(char::is_alphabetic),

@@ -104,7 +104,8 @@ pub(crate) fn has_table(input: &Input<'_>, is_expected: bool) -> bool {
     is_tabular && parse_toml::<toml::Table>(&start).is_err()
 }
 
-/// Reads a file for rounds of this interval. A stream that is `opened` already takes its place.
+/// Reads a table, and resamples it to rounds of this interval. If `opened` is given, that stream is
+/// read instead of the file.
 pub(crate) fn read(
     path: &Path,
     opened: Option<Input<'_>>,
@@ -168,14 +169,14 @@ fn at_line(line: u32, reason: impl Display) -> String {
     format!("line {line}: {reason}")
 }
 
-/// A cell for a message: in quotes, and shortened.
+/// Quotes a cell for a message, shortened to 60 characters.
 fn quoted(cell: &str) -> String {
     let shown: String = cell.chars().take(60).collect();
     let ellipsis = if shown.len() < cell.len() { "..." } else { "" };
     format!("\"{shown}{ellipsis}\"")
 }
 
-/// Shards for a note, as in `3 shards such as "a"`. None if there are none.
+/// Describes shards for a note, as in `3 shards such as "a"`. Returns `None` for an empty list.
 fn some_shards(names: &[impl AsRef<str>]) -> Option<String> {
     let first = quoted(names.first()?.as_ref());
     Some(match names.len() {

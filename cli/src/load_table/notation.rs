@@ -11,7 +11,7 @@ pub(super) enum Notation {
     European,
 }
 
-/// What a cell means in each notation; none where it is invalid.
+/// The value of a cell in each notation, or `None` for a notation in which it is invalid.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Readings {
     pub(super) american: Option<f64>,
@@ -38,7 +38,7 @@ impl Readings {
         american.or(european).map(|_| Self { american, european })
     }
 
-    /// The value; 0 in a notation that this cell rules out.
+    /// Returns the value in a notation, or 0 if the cell is invalid in it.
     pub(super) fn get(self, notation: Notation) -> f64 {
         match notation {
             Notation::American => self.american.unwrap_or(0.0),
@@ -48,7 +48,8 @@ impl Readings {
 }
 
 impl Evidence {
-    /// Fails if the cell contradicts an earlier one.
+    /// Records what a cell reveals about the notation. Fails if the cell contradicts an earlier
+    /// one.
     pub(super) fn add(&mut self, readings: Readings, text: &str, line: u32) -> Result<(), String> {
         let cell = || Cell {
             line,
@@ -96,7 +97,7 @@ impl Evidence {
     }
 }
 
-/// Why a number is ambiguous.
+/// The explanation and advice in the error about an ambiguous number.
 pub(super) const NUMBER_AMBIGUITY: &str = "its separator may mark decimals or thousands; save the \
                                            column without thousands separators, or with four \
                                            decimals";

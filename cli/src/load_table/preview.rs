@@ -7,7 +7,8 @@ use super::records::Records;
 use super::times::{date, is_time_of_day};
 use std::collections::{HashMap, HashSet};
 
-/// Enough rows to see three shards, if a week of minutes is sorted by shard.
+/// The maximum number of rows in a preview. This is enough to see three shards, if a week of
+/// minutes is sorted by shard.
 const ROWS_MAX: usize = 30_000;
 const CELLS_MAX: usize = 200_000;
 
@@ -158,12 +159,14 @@ impl Column {
         self.distinct.len() > 1
     }
 
-    /// Whether its values appear at least twice on average, as the names of shards do.
+    /// Returns whether the column's values appear at least twice on average, as the names of shards
+    /// do.
     pub(super) const fn recurs(&self) -> bool {
         self.distinct.len() * 2 <= self.cells.len()
     }
 
-    /// Whether it has several whole numbers that all appear equally often, which loads rarely do.
+    /// Returns whether the column has several whole numbers that all appear equally often, which
+    /// loads rarely do.
     pub(super) fn cycles(&self) -> bool {
         let mut counts = vec![0_usize; self.distinct.len()];
         for cell in &self.cells {
@@ -178,7 +181,7 @@ impl Column {
             && self.distinct.iter().all(|text| text.parse::<u64>().is_ok())
     }
 
-    /// How often its value differs from the previous one of the same shard.
+    /// Counts the rows in which this column differs from the previous row of the same shard.
     pub(super) fn changes_within(&self, shard: &Self) -> usize {
         let mut latest = HashMap::new();
         let rows = shard.cells.iter().zip(&self.cells);
@@ -187,7 +190,7 @@ impl Column {
     }
 }
 
-/// A number or a date, in the American notation if both are possible.
+/// Parses a number, or a date as seconds since 1970, in the American notation if both are possible.
 fn value(text: &str) -> Option<f64> {
     let readings = match quantity(text) {
         Some((readings, _)) => readings,

@@ -10,7 +10,7 @@ use std::io::{Cursor, Read, Take};
 /// The longest row, in bytes. Without a limit, a stray quote would buffer the rest of the file.
 const ROW_BYTES_MAX: u64 = 1 << 20;
 
-/// The most lines of a table.
+/// The maximum number of lines in a table.
 const LINES_MAX: u32 = 25_000_000;
 
 /// The largest table, in bytes after decompression.
@@ -23,11 +23,11 @@ pub(super) struct Records<'a> {
     current: Record,
 }
 
-/// One row.
+/// One row of a table, split into cells.
 #[derive(Clone, Default)]
 pub(super) struct Record {
     cells: ByteRecord,
-    /// The line on which it starts, from 1.
+    /// The line on which the row starts, counted from 1.
     pub(super) line: u32,
 }
 
@@ -119,7 +119,8 @@ impl Record {
         Vec::from_iter(&self.cells).join(&0)
     }
 
-    /// Whether it is empty, a rule, a comment, the fence of a Markdown block, or psql's footer.
+    /// Returns whether the row is empty, a horizontal rule, a comment, the fence of a Markdown
+    /// block, or psql's footer.
     pub(super) fn is_decoration(&self) -> bool {
         let bytes = self.cells.as_slice();
         if bytes.first().is_some_and(u8::is_ascii_alphanumeric) {

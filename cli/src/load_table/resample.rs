@@ -6,13 +6,14 @@ use crate::text::count;
 use humantime::format_duration;
 use std::time::Duration;
 
-/// The most rounds of a table: a year of minutes.
+/// The maximum number of rounds in a table: a year of minutes.
 const ROUNDS_MAX: u64 = 366 * 24 * 60;
 
-/// The most rounds times shards. Each takes four bytes of memory.
+/// The maximum number of loads, which is rounds times shards. Each takes four bytes of memory.
 const LOADS_MAX: u64 = 50_000_000;
 
-/// A shard that appears regularly, but less often than this, is taken for a periodic job.
+/// The longest sampling interval of a shard, in milliseconds. A shard that appears regularly, but
+/// less often, is taken for a periodic job.
 pub(super) const SLOW_STEP_MAX: u64 = 15 * 60 * 1000;
 
 pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTable, String> {
@@ -101,12 +102,14 @@ pub(super) fn to_rounds(samples: Samples, interval: Duration) -> Result<LoadTabl
     })
 }
 
-/// Samples are not taken at exact instants, so one that is half a step late is not missing.
+/// Returns the longest time between two samples that is not a gap. Samples are not taken at exact
+/// instants, so one that is half a step late is not missing.
 const fn gap_max(step: u64) -> u64 {
     step + step / 2
 }
 
-/// The step of a shard that is sampled throughout the table, but less often than is usual.
+/// Returns the sampling interval in milliseconds of a shard that is sampled throughout the table,
+/// but less often than is usual. Returns `None` for any other shard.
 fn slower_step(samples: &[Sample], usual: u64, end: u64) -> Option<u64> {
     let [first, second, .., last] = samples else {
         return None;
@@ -134,8 +137,8 @@ fn describe_outages(times: &[u64], step: u64) -> Option<String> {
     ))
 }
 
-/// The time between two samples of a shard. It is a low quantile, because omitted rows make many
-/// gaps longer, while an extra sample makes only a few shorter.
+/// Returns the usual time between two samples of a shard, in milliseconds. This is a low quantile,
+/// because omitted rows make many gaps longer, while an extra sample makes only a few shorter.
 fn usual_step(shards: &[Series]) -> Option<u64> {
     let mut gaps = Vec::new();
     for Series { samples, .. } in shards {

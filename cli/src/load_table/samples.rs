@@ -12,10 +12,10 @@ use super::{at_line, quoted, some_shards};
 use crate::text::count;
 use std::collections::HashMap;
 
-/// The most shards of a table.
+/// The maximum number of shards in a table.
 const SHARDS_MAX: usize = 100_000;
 
-/// The most samples of a table, including missing ones. Each takes 17 bytes of memory.
+/// The maximum number of samples in a table, including missing ones. Each takes 17 bytes of memory.
 const SAMPLES_MAX: usize = 25_000_000;
 
 /// The longest name of a shard, in bytes.
@@ -23,9 +23,9 @@ const NAME_BYTES_MAX: usize = 1_000;
 
 /// The content of a table.
 pub(super) struct Samples {
-    /// By name. Each has at least one load.
+    /// The series of all shards, sorted by name. Each has at least one load.
     pub(super) shards: Vec<Series>,
-    /// The different times of all samples, in order.
+    /// The different times of all samples, in order, in milliseconds since the first load.
     pub(super) times: Vec<u64>,
     /// Whether each load is known to hold until the shard's next sample, however late that is.
     pub(super) is_continuous: bool,
@@ -38,15 +38,15 @@ pub(super) struct Samples {
 
 pub(super) struct Series {
     pub(super) name: String,
-    /// By time.
+    /// The samples of the shard, sorted by time.
     pub(super) samples: Vec<Sample>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Sample {
-    /// In milliseconds since the first load of the table.
+    /// The time of the sample, in milliseconds since the first load of the table.
     pub(super) at: u64,
-    /// NaN if it is missing. The differences of a large counter need double precision.
+    /// The load, or NaN if it is missing. The differences of a large counter need double precision.
     pub(super) load: f64,
 }
 
@@ -55,7 +55,8 @@ pub(super) struct Sample {
 struct RawSeries {
     name: String,
     samples: Vec<RawSample>,
-    /// One for each sample, where padding would make it eight times as large.
+    /// The separator of each sample's load. Inside [`RawSample`], padding would make it take eight
+    /// times the memory.
     separators: Vec<Separator>,
 }
 

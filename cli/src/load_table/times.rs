@@ -9,10 +9,10 @@ use jiff::tz::Offset;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// The most different times of a table.
+/// The maximum number of different times in a table.
 const TIMES_MAX: usize = 2_000_000;
 
-/// No time is longer than this many bytes.
+/// The maximum length of a cell that is read as a time, in bytes.
 const TIME_BYTES_MAX: usize = 80;
 
 /// The seconds since 1970 that are taken for a Unix time: the years 2001 to 2128.
@@ -29,7 +29,7 @@ const DAY_FIRST: &[&str] = &["%d/%m/%Y", "%d-%m-%Y", "%d.%m.%Y"];
 const NAMED_MONTH: &[&str] = &["%d-%b-%Y", "%d %b %Y", "%d %B %Y", "%b %d, %Y", "%B %d, %Y"];
 const TIMES_OF_DAY: &[&str] = &["%H:%M:%S%.f", "%H:%M", "%I:%M:%S%.f %p", "%I:%M %p"];
 
-/// Times of different kinds cannot be put in order.
+/// The form in which a time is written. Times of different kinds cannot be put in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     Number,
@@ -43,7 +43,7 @@ pub(super) struct Times {
     /// The seconds in one unit of a number, if the heading names it.
     unit: Option<f64>,
     indexes: HashMap<String, u32>,
-    /// In seconds.
+    /// The value of each distinct time in both notations, in seconds.
     readings: Vec<Readings>,
     /// For each time, whether some shard has a load at it.
     is_loaded: Vec<bool>,
@@ -56,14 +56,16 @@ pub(super) struct Times {
 
 /// The times of a table, once their notation is known.
 pub(super) struct Timeline {
-    /// In milliseconds since the first load. None for a time before that, or after the last load.
+    /// The offset of each distinct time from the first load, in milliseconds. `None` for a time
+    /// before the first load or after the last.
     pub(super) offsets: Vec<Option<u64>>,
     /// A note on the first and the last time.
     pub(super) period: String,
 }
 
 impl Times {
-    /// Numbers are seconds, unless the heading names another unit.
+    /// Creates an empty set of times for a column with this heading. Numbers are seconds, unless
+    /// the heading names another unit.
     pub(super) fn new(heading_words: &[String]) -> Self {
         let unit = heading_words.iter().find_map(|word| match word.as_str() {
             "ms" | "millis" | "milliseconds" => Some(0.001),
@@ -184,7 +186,7 @@ impl Times {
         }
     }
 
-    /// None if there is no load.
+    /// Converts the times to offsets from the first load, or returns `None` if there is no load.
     fn timeline(&self, notation: Notation) -> Option<Timeline> {
         let seconds = self.readings.iter().map(|time| time.get(notation));
         let loaded = seconds.clone().zip(&self.is_loaded);
@@ -232,8 +234,9 @@ fn skips_a_day(mut offsets: Vec<u64>) -> bool {
     pairs.any(|(earlier, later)| later - earlier >= DAY_MILLISECONDS)
 }
 
-/// The size of a Unix time shows its unit. Other large numbers, such as 202601311405, do not count
-/// time evenly.
+/// Converts a Unix time in seconds, milliseconds, microseconds or nanoseconds to seconds. Its size
+/// shows the unit. Returns `None` for other numbers, such as 202601311405, which do not count time
+/// evenly.
 fn unix_seconds(value: f64) -> Option<f64> {
     let scaled = [1.0, 1e3, 1e6, 1e9].map(|per_second| value / per_second);
     scaled.into_iter().find(|time| UNIX_TIMES.contains(time))

@@ -1,4 +1,4 @@
-//! Finds a total among the shards. It would be one shard with half of all load.
+//! Finds a series that is the total of the others. Read as a shard, it would have half of all load.
 
 use super::headings::words;
 use super::{LoadTable, quoted};
@@ -6,7 +6,7 @@ use super::{LoadTable, quoted};
 /// A total may differ from the sum by this share, because formatted values are rounded.
 const TOLERANCE: f64 = 0.02;
 
-/// About this many rounds are compared.
+/// The approximate number of rounds that are sampled to find a total.
 const ROUNDS_COMPARED: usize = 100;
 
 /// Removes a shard if both its name and its load show a total. Either alone gets a note.
@@ -34,7 +34,8 @@ pub(super) fn check(table: &mut LoadTable) {
     table.notes.push(note);
 }
 
-/// The shard whose load is the sum of the others in most rounds. Missing values spoil some.
+/// Returns the index of the shard whose load is the sum of the others in over three quarters of the
+/// sampled rounds. Missing values can spoil the rest.
 fn summing_shard(table: &LoadTable) -> Option<usize> {
     if table.shards.len() < 3 {
         return None;

@@ -32,23 +32,24 @@ use std::time::Duration;
 /// A scenario with its strategies.
 #[derive(Debug)]
 pub(crate) struct Loaded {
-    /// What it shows, in one line.
+    /// What the scenario shows, in one line.
     pub(crate) about: String,
     pub(crate) scenario: Scenario,
     pub(crate) shedder: Settings,
-    /// Other strategies to compare it with.
+    /// The alternatives with which the scenario's own strategy is compared.
     pub(crate) variants: Vec<Variant>,
     /// The text of the file.
     pub(crate) text: String,
     /// What was ignored or repaired in load reports.
     pub(crate) notes: Vec<String>,
-    /// The directory whose reports are the load from each moment on, if there are several.
+    /// For a history of reports, the start time and directory name of each recorded load. Otherwise
+    /// empty.
     pub(crate) moments: Vec<(Duration, String)>,
     /// Whether the load comes from a table of time, shard and load.
     pub(crate) is_trace: bool,
     sampling: Option<Sampling>,
     pub(crate) reference: Reference,
-    /// The settings of the brokers themselves.
+    /// The settings from `--broker-conf`, if that flag was given.
     conf: Option<BrokerConf>,
 }
 
@@ -78,7 +79,8 @@ pub(crate) struct RecordedRounds {
 }
 
 impl Loaded {
-    /// None unless the load is a trace or a history of reports.
+    /// Returns the length of the recorded load in rounds, or `None` unless the load is a table or a
+    /// history of reports.
     pub(crate) fn recorded_rounds(&self) -> Option<RecordedRounds> {
         let Sampling { length, step } = self.sampling?;
         let interval = self.scenario.rounds.interval;
@@ -143,7 +145,8 @@ impl Loaded {
         self.warn_of_unseen_load(err);
     }
 
-    /// Without an interval no reports are sent, so none can be late or lost.
+    /// Warns if the scenario delays or loses reports, but sets no interval for them. Without an
+    /// interval no reports are sent, so none can be late or lost.
     pub(crate) fn warn_of_unused_reporting(&self, err: &mut dyn Write) {
         let reporting = &self.scenario.reporting;
         let needs_interval = reporting.offset.is_some()
@@ -177,8 +180,8 @@ impl Loaded {
         self.conf.as_ref()
     }
 
-    /// The settings of a strategy: the scenario's for its own one, else those of the brokers, else
-    /// the defaults.
+    /// Returns the scenario's settings if it has this strategy and mode. Otherwise returns those of
+    /// `--broker-conf`, or else the defaults.
     pub(crate) fn settings(&self, strategy: Strategy, mode: Mode) -> Result<Settings, Error> {
         if self.shedder.strategy() == strategy && self.shedder.mode() == mode {
             return Ok(self.shedder.clone());
@@ -206,12 +209,12 @@ struct File {
     /// Load reports, relative to this file: a file, a directory, or a directory of such
     /// directories, one for each moment.
     reports: Option<PathBuf>,
-    /// The time from one of those directories to the next.
+    /// The time from one of the directories in `reports` to the next.
     #[serde(default = "minute", with = "humantime_serde")]
     reports_every: Duration,
     /// A table of time, shard and load, relative to this file.
     trace: Option<PathBuf>,
-    /// The average CPU usage to which its load is scaled.
+    /// The average CPU usage to which the load of `trace` is scaled, in percent.
     trace_cpu_percent: Option<f64>,
     #[serde(default)]
     brokers: Vec<DescribedBroker>,
@@ -219,7 +222,7 @@ struct File {
     namespaces: Vec<DescribedNamespace>,
     #[serde(default)]
     reporting: Reporting,
-    /// By label and value, the brokers that have it.
+    /// The brokers that have each value of each label.
     #[serde(default)]
     labels: BTreeMap<String, BTreeMap<String, Vec<BrokerId>>>,
     #[serde(default)]
@@ -265,9 +268,9 @@ struct File {
 #[serde(deny_unknown_fields)]
 struct VariantForm {
     name: String,
-    /// Default: that of the scenario.
+    /// The strategy and its settings. Default: those of the scenario.
     shedder: Option<toml::Table>,
-    /// Default: that of the scenario.
+    /// The placement of this variant. Default: that of the scenario.
     placement: Option<PlacementKind>,
 }
 
@@ -339,7 +342,7 @@ pub(crate) fn read(path: &Path, conf: Option<&Path>) -> Result<Loaded, Error> {
     read_with(path, conf, &TableFlags::default())
 }
 
-/// The same, with the user's choices for a table of load.
+/// Reads a scenario like [`read`], with the flags that say how to read a table of load.
 pub(crate) fn read_with(
     path: &Path,
     conf: Option<&Path>,
@@ -413,7 +416,8 @@ pub(crate) fn read_with(
     })
 }
 
-/// The text of a scenario. A table or load reports are one with defaults for everything else.
+/// Returns the TOML of a scenario. For a table or load reports, returns a scenario that names them
+/// and has defaults for everything else.
 fn read_file(path: &Path) -> Result<String, Error> {
     match path.components().next_back().zip(key_for_load(path)) {
         Some((name, key)) => {
@@ -424,7 +428,8 @@ fn read_file(path: &Path) -> Result<String, Error> {
     }
 }
 
-/// The same for standard input. It cannot be opened twice, so a table is returned too.
+/// Reads the TOML of a scenario from standard input. If the input is a table, returns a scenario
+/// that names it, and the open stream, because standard input cannot be opened twice.
 fn read_standard_input(path: &Path) -> Result<(String, Option<Input<'static>>), Error> {
     let input = load_table::open(io::stdin()).map_err(Error::reading(path))?;
     let has_no_keys = !input.head().contains(&b'=');
@@ -457,7 +462,8 @@ impl VariantForm {
     }
 }
 
-/// The key by which a scenario would name the load at a path; none if it is a scenario itself.
+/// Returns the key by which a scenario would name the load at a path, or `None` if the path is a
+/// scenario itself.
 fn key_for_load(path: &Path) -> Option<&'static str> {
     if load_table::is_table(path) {
         return Some("trace");
@@ -557,7 +563,8 @@ impl File {
         Ok(())
     }
 
-    /// Adds everything but the cluster.
+    /// Applies all settings of the file other than its cluster to `scenario`, and validates the
+    /// result.
     fn complete(self, mut scenario: Scenario, shedder: &Settings) -> Result<Scenario, String> {
         self.add_profiles(&mut scenario)?;
         scenario.placement = self.placement.map(|kind| (kind, shedder.mode()));
@@ -615,11 +622,11 @@ impl File {
     }
 }
 
-/// The reason for a strategy that needs a placement and has none.
+/// The end of the error message for a strategy that needs a placement and has none.
 const NEEDS_PLACEMENT: &str =
     "in mode reference chooses no destinations; set `placement` to choose them";
 
-/// The settings of a strategy. The default is the avg strategy.
+/// Parses the settings of a strategy. The default is the avg strategy.
 fn settings(mut table: toml::Table) -> Result<Settings, String> {
     let name = || Strategy::default().name().into();
     table.entry("strategy").or_insert_with(name);

@@ -15,7 +15,7 @@ pub(super) struct Recording {
     pub(super) scenario: Scenario,
     pub(super) notes: Vec<String>,
     pub(super) moments: Vec<(Duration, String)>,
-    /// None unless the load was recorded over time.
+    /// The length and interval of the recording, or `None` unless the load was recorded over time.
     pub(super) sampling: Option<Sampling>,
 }
 

@@ -14,8 +14,9 @@ use std::time::Duration;
 /// The average CPU usage to which a table's load is scaled by default, in percent.
 pub(super) const CPU_PERCENT: f64 = 50.0;
 
-/// Strategies ignore differences of few messages or bytes. A table's load has no unit, so it
-/// becomes traffic that is well above those minimums.
+/// The messages per second that stand for one busy core. Strategies ignore differences of few
+/// messages or bytes. A table's load has no unit, so it becomes traffic that is well above those
+/// minimums.
 const MESSAGES_PER_CORE: f64 = 25_000.0;
 const BYTES_PER_MESSAGE: f64 = 1_000.0;
 

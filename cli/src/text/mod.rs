@@ -30,7 +30,7 @@ impl Details {
     }
 }
 
-/// The width of the terminal; none if standard output is no terminal.
+/// Returns the width of the terminal in columns, or `None` if standard output is not a terminal.
 fn terminal_width() -> Option<usize> {
     let (Width(width), _) = terminal_size_of(io::stdout())?;
     Some(width.into())
@@ -68,8 +68,8 @@ impl fmt::Display for Notes<'_> {
     }
 }
 
-/// The text in lines of at most `width` characters, broken between words; one line without a width.
-/// A longer word has a line of its own.
+/// Wraps text between words, into lines of at most `width` characters. A longer word gets a line of
+/// its own. Without a width, the result is one line.
 fn wrap(text: &str, width: Option<usize>) -> Vec<String> {
     let Some(width) = width else {
         return vec![text.to_owned()];
@@ -93,12 +93,14 @@ pub(crate) fn escape_controls(text: &str) -> Cow<'_, str> {
     escaped(text, |c| c != '\n' && controls(c))
 }
 
-/// Also escapes line feeds, so that a file name or other user text cannot forge a line of output.
+/// Escapes control characters including line feeds, so that a file name or other user text cannot
+/// forge a line of output.
 pub(crate) fn one_line(text: &str) -> Cow<'_, str> {
     escaped(text, controls)
 }
 
-/// Control characters, Unicode's line separators, and its overrides of the writing direction.
+/// Returns whether a character is a control character other than a tab, a Unicode line separator,
+/// or an override of the writing direction.
 fn controls(c: char) -> bool {
     (c.is_control() && c != '\t') || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -118,12 +120,12 @@ fn escaped(text: &str, is_command: fn(char) -> bool) -> Cow<'_, str> {
     Cow::Owned(shown)
 }
 
-/// Warns of something. If standard error is closed, nothing else changes.
+/// Writes a warning as one line. A failure to write it is ignored.
 pub(crate) fn warn(err: &mut dyn Write, warning: &str) {
     let _ = writeln!(err, "warning: {}", one_line(warning));
 }
 
-/// A time since the beginning, in hours and minutes, and seconds if there are any.
+/// Formats elapsed seconds as `H:MM`, or as `H:MM:SS` if they are not whole minutes.
 pub(crate) fn time(seconds: u64) -> String {
     let hours = seconds / 3600;
     let minutes = seconds / 60 % 60;
@@ -133,17 +135,17 @@ pub(crate) fn time(seconds: u64) -> String {
     }
 }
 
-/// A value, or a dash in its place.
+/// Formats a value, or `None` as a dash.
 pub(crate) fn or_dash(value: Option<impl fmt::Display>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| value.to_string())
 }
 
-/// Points, with one decimal.
+/// Formats a score with one decimal, or `None` as a dash.
 pub(crate) fn points(points: Option<f64>) -> String {
     or_dash(points.map(|points| format!("{points:.1}")))
 }
 
-/// A share as a percentage, with one decimal.
+/// Formats a fraction as a percentage, with one decimal.
 pub(crate) fn percent(share: f64) -> String {
     format!("{:.1} %", share * 100.0)
 }
@@ -153,7 +155,7 @@ pub(crate) fn joined(items: impl IntoIterator<Item = impl fmt::Display>, by: &st
     Vec::from_iter(items.into_iter().map(|item| item.to_string())).join(by)
 }
 
-/// Names for a sentence, or `none`.
+/// Joins names with commas. An empty list gives the word "none".
 pub(crate) fn list(names: &[impl fmt::Display]) -> String {
     match names {
         [] => "none".to_owned(),
@@ -168,7 +170,7 @@ pub(crate) fn count(count: impl TryInto<u64>, thing: &str) -> String {
     format!("{count} {thing}{plural}")
 }
 
-/// A rate: in groups of three digits, or with one decimal if it is small.
+/// Formats a rate with thousands separators, or with one decimal if it is below 100.
 pub(crate) fn rate(rate: f64) -> String {
     if rate.abs() < 99.95 {
         return format!("{rate:.1}");
@@ -179,12 +181,12 @@ pub(crate) fn rate(rate: f64) -> String {
     sign.to_owned() + &joined(groups.map(String::from_utf8_lossy), ",")
 }
 
-/// A size, in the largest unit that gives at least 1.
+/// Formats a size in the largest binary unit that gives at least 1, as in `1.5 MiB`.
 pub(crate) fn bytes(bytes: u64) -> String {
     scaled(bytes as f64)
 }
 
-/// A throughput, in the largest unit that gives at least 1.
+/// Formats a byte rate in the largest binary unit that gives at least 1, as in `1.5 MiB/s`.
 pub(crate) fn bytes_per_second(bytes: f64) -> String {
     scaled(bytes) + "/s"
 }

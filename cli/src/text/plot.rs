@@ -17,21 +17,20 @@ const LEVELS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█
 /// Values over the rounds of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Plot {
-    /// The number of rounds.
     rounds: usize,
     /// The value of a full column.
     top: f64,
     lines: Vec<Line>,
-    /// What happened before a round, which counts from 0.
+    /// The events, each with the index of the round before which it happened.
     events: Vec<(usize, String)>,
 }
 
 #[derive(Debug)]
 struct Line {
     name: String,
-    /// None where there is nothing to show.
+    /// The value in each round, or `None` where there is nothing to show.
     values: Vec<Option<f64>>,
-    /// Chooses from the rounds that share a column.
+    /// Chooses the value to show if several rounds share a column, such as `f64::max`.
     choose: fn(f64, f64) -> f64,
 }
 
@@ -75,7 +74,8 @@ impl Plot {
         (0..columns).map(|at| column(at).unwrap_or(' ')).collect()
     }
 
-    /// The numbers of the events, each where it happened or a little later.
+    /// Returns the line that marks each event with its number, in the column of its round or in the
+    /// next free one.
     fn marks(&self, columns: usize) -> String {
         let mut marks = String::new();
         for (number, (round, _)) in (1..=EVENTS_MAX).zip(&self.events) {

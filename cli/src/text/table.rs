@@ -1,4 +1,5 @@
-//! Tables for people, with one row a line for other programs.
+//! Formats tables as text and as HTML. Piped output has one line for each row, so that other
+//! programs can search it.
 
 use super::{WIDTH_MAX, one_line, terminal_width, wrap};
 use comfy_table::{CellAlignment, ColumnConstraint, LineStyle, Width, presets};
@@ -87,7 +88,7 @@ impl<'a, T: Clone> Grid<'a, T> {
         write!(f, "\n{title}\n\n{self}")
     }
 
-    /// The table for a page. The first column heads the rows.
+    /// Renders the table as HTML. The first column heads the rows.
     pub(crate) fn html(&self) -> maud::Markup {
         maud::html! {
             div.scroll { table {
@@ -171,7 +172,8 @@ fn needs(columns: &[Column<'_>], rows: &[Vec<String>]) -> Vec<Need> {
     needs.collect()
 }
 
-/// Divides the width of a table among its columns; none if there is too little.
+/// Divides the width of a table among its columns. Returns `None` if their minimum widths do not
+/// fit.
 fn share(needs: &[Need], width: usize) -> Option<Vec<usize>> {
     let least: usize = needs.iter().map(|need| need.least + GAP).sum();
     let mut left = width.checked_sub(least + 1)?;
@@ -189,7 +191,8 @@ fn share(needs: &[Need], width: usize) -> Option<Vec<usize>> {
     Some(widths)
 }
 
-/// The shown columns as a table, as wide as it must be or with these widths.
+/// Renders the columns whose indexes are in `shown`. Without `widths`, each is as wide as its
+/// content.
 fn render(
     columns: &[Column<'_>],
     rows: &[Vec<String>],
@@ -211,7 +214,7 @@ fn render(
         }
     }
     for (width, shown) in widths.into_iter().flatten().zip(table.column_iter_mut()) {
-        // The padding counts.
+        // The width of a column includes one space of padding on each side.
         let width = u16::try_from(width + 2).unwrap_or(u16::MAX);
         shown.set_constraint(ColumnConstraint::Absolute(Width::Fixed(width)));
     }
@@ -231,7 +234,8 @@ fn omitted(columns: &[Column<'_>], shown: &[usize]) -> String {
     format!("  (a wider terminal also shows {})\n", missing.join(", "))
 }
 
-/// Each row as a paragraph that begins with its name.
+/// Renders each row as a paragraph that begins with its name, for a terminal that is too narrow for
+/// a table.
 fn paragraphs(columns: &[Column<'_>], rows: &[Vec<String>], width: usize) -> String {
     let is_name = |column: &Column<'_>| matches!(column, Column::Name(_));
     let name = columns.iter().position(is_name).unwrap_or(0);
