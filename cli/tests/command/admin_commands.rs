@@ -41,7 +41,7 @@ fn bundle_without_a_destination_is_only_unloaded() {
     assert_eq!(found.get(..expected.len()), Some(expected.as_slice()));
 }
 
-/// A bundle that is split has no name any more, so all moves come before.
+/// A split bundle no longer exists under its name, so all moves must come before the splits.
 #[test]
 fn splits_name_their_keys_and_come_last() {
     let split = "pulsar-admin namespaces split-bundle acme/clicks --bundle 0x00000000_0x20000000 \

@@ -124,7 +124,7 @@ fn drain_or_plan_says_how_many_bundles_it_leaves_out() {
     assert!(moved(&complete).is_empty());
 }
 
-/// Events as (bundle number, state, version).
+/// Builds a file of ownership events from tuples of bundle number, state and version.
 fn events(events: &[(u32, &str, u32)]) -> Vec<u8> {
     let lines = events.iter().map(|(bundle, state, version)| {
         let key = format!("a/b/0x{bundle}0000000_0x{}0000000", bundle + 1);

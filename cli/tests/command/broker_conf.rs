@@ -203,7 +203,7 @@ fn missing_shedder_is_a_warning() {
 
 const EXCLUDED: &str = "loadBalancerSheddingExcludedNamespaces";
 
-/// Whether bundles move with these settings, and the warnings.
+/// Plans with these broker settings. Returns whether any bundle moves, and the warnings.
 fn with_settings(text: &str) -> (bool, String) {
     let (_directory, path) = conf(text);
     let args = [

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 
 const CHAOS: [&str; 2] = ["simulate", "--chaos"];
 
-/// The time of a short run depends mostly on the cluster that its seed draws. Seed 0 draws a small one.
+/// Returns the output of a chaos run. The time of a short run depends mostly on the cluster that
+/// its seed draws. Seed 0 draws a small one.
 fn printed(seed: &str, flags: &[&str]) -> Vec<u8> {
     let command = deedbook().args(CHAOS).args(["--seed", seed]);
     let run = command.args(flags).assert().code(0);

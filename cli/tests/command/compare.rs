@@ -30,7 +30,7 @@ fn json(args: &[&str], codes: &[i32]) -> Value {
     serde_json::from_slice(&run.stdout).unwrap()
 }
 
-/// The variants of an experiment, over seeds that the page does not use.
+/// Compares the variants of a scenario in `scenarios/evidence`, with other seeds than the manual's.
 fn experiment(name: &str) -> Value {
     experiment_with(name, &case_count(5).to_string())
 }
@@ -179,7 +179,7 @@ fn added_broker_is_filled_by_few_sheddings() {
     assert!(most <= Some(5.0) && most.is_some(), "{most:?}");
 }
 
-/// Compares strategies on a scenario, over seeds that the page does not use.
+/// Compares strategies on a scenario, with other seeds than the manual's.
 fn contest(name: &str, flags: &str) -> Value {
     let line = format!("simulate scenarios/{name}.toml --seed 1001 {flags}");
     json(&line.split(' ').collect::<Vec<_>>(), &[0])
@@ -224,7 +224,7 @@ fn leases_are_spread_in_one_round() {
     assert_eq!(median(&found, "greedy", "moves"), 120.0);
 }
 
-/// Days of 1440 minutes.
+/// Each run simulates a day of 1440 minutes.
 #[test]
 #[ignore = "slow; part of scripts/verify slow"]
 fn spread_stays_low_unless_few_bundles_carry_most_load() {
@@ -329,8 +329,8 @@ fn page_replaces_only_a_page() {
     assert_eq!(fs::read(&page).unwrap(), first);
 }
 
-/// A strategy that waits for a thousand hits never acts, and leaves the new broker idle. One that
-/// is there twice does not beat itself.
+/// A strategy that waits for a thousand hits never acts, and leaves the new broker idle. Two
+/// variants with the same settings must tie.
 #[test]
 fn best_strategy_is_named_unless_there_is_a_tie() {
     let directory = tempfile::tempdir().unwrap();

@@ -29,7 +29,8 @@ fn owners(plan: &Value) -> Vec<&str> {
         .collect()
 }
 
-/// The same brokers run in a simulated cluster, with the real protocol.
+/// Compares the plan with a drain of the same brokers in a simulated cluster, which runs the real
+/// protocol.
 #[test]
 fn plan_names_the_owners_that_a_real_drain_chooses() {
     let brokers: [(f64, &[f64]); 4] = [
@@ -89,8 +90,8 @@ fn plan_names_the_owners_that_a_real_drain_chooses() {
     }
 }
 
-/// The bundles make 30, 20 and 10 of 60 points. One after the other they lead to 50 against 63, 70
-/// against 53, and 60 against 63 points.
+/// The bundles account for 30, 20 and 10 of 60 points. In turn, they would bring brokers 2 and 3 to
+/// 50 or 63 points, to 70 or 53, and to 60 or 63.
 #[test]
 fn each_bundle_goes_where_the_score_stays_lowest() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);
@@ -125,7 +126,8 @@ fn each_bundle_goes_where_the_score_stays_lowest() {
     assert_eq!(commands(path(&cluster), &DRAIN_BY_SCORE), expected);
 }
 
-/// Twice the CPUs fill half as fast: 35, 45 and 50 points against 63, 53 and 43.
+/// Broker 2 has twice the CPUs, so it fills half as fast. The three bundles would bring it to 35,
+/// 45 and 50 points, against 63, 53 and 43 for broker 3.
 #[test]
 fn larger_machine_takes_more() {
     let cluster = cluster(&[(60.0, &[3000.0, 2000.0, 1000.0]), (20.0, &[]), (33.0, &[])]);

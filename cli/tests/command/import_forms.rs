@@ -13,7 +13,8 @@ fn today() -> Vec<Value> {
     events.collect()
 }
 
-/// Events as `pulsar-client consume` prints them, between what some releases add.
+/// Formats events as `pulsar-client consume` prints them. `begin` and `end` are the text that some
+/// releases add around each message.
 fn consumed(events: &[Value], begin: &str, end: &str) -> String {
     let messages = events.iter().map(|event| {
         let key = event["key"].as_str().unwrap();
@@ -157,7 +158,7 @@ fn dump_without_keys_is_refused_with_advice() {
     assert_eq!(output["events"], 0);
 }
 
-/// The native rules know no split without its children.
+/// The native rules reject a split that does not name its children.
 #[test]
 fn import_that_accepts_nothing_writes_no_log() {
     let value = json!({"state": "Splitting", "sourceBroker": "a:8080", "versionId": 1});

@@ -46,7 +46,7 @@ pub(crate) fn file_with(content: &[u8]) -> (TempDir, String) {
     (directory, path)
 }
 
-/// The snapshots were checked by hand, line by line, against the events.
+/// The snapshots were checked line by line against the events.
 #[test]
 fn text_shows_owners_dropped_events_and_other_rules() {
     deedbook()
@@ -109,7 +109,8 @@ fn all_keys_are_documented() {
     assert_eq!(known, documented("export pulsar"));
 }
 
-/// Only its own rules understand the first form.
+/// Events in the original form of PIP-192 are all accepted under the rule set `pip-192`, whereas
+/// the default rules drop some.
 #[test]
 fn pip_192_events_replay_under_their_own_rules() {
     let output = import(&events("first-form"), &["--rules", "pip-192"], 0);

@@ -57,7 +57,7 @@ pub(crate) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The command, from the root of the repository.
+/// Returns the built command, set to run in the root of the repository.
 pub(crate) fn deedbook() -> Command {
     Command::new(env!("CARGO_BIN_EXE_deedbook")).current_dir(root())
 }
@@ -76,7 +76,7 @@ pub(crate) fn plan(directory: &str, flags: &[&str]) -> Value {
     serde_json::from_slice(&run.get_output().stdout).unwrap()
 }
 
-/// What the command prints as text. It has nothing to warn of.
+/// Runs a command that must succeed without warnings, and returns its standard output.
 pub(crate) fn text(args: &[&str]) -> String {
     let run = deedbook().args(args).assert().code(0).stderr_eq("");
     String::from_utf8(run.get_output().stdout.clone()).unwrap()

@@ -43,8 +43,8 @@ fn plan_reports_metrics_placement_rules_and_headroom() {
         .stderr_eq("error: [..]stranger has no load report[..]\n");
 }
 
-/// The index has eight bundles in the zone that it may not use. They move at five minutes each, and
-/// no other of its bundles earns that.
+/// The index has eight bundles in a zone that it may not use, so they must move, at a cost of five
+/// minutes each. No other move of its bundles repays that cost.
 #[test]
 fn scenario_sets_labels_and_move_costs() {
     let flags = ["--seeds", "1", "--measure", "unavailable", "--json"];

@@ -134,12 +134,12 @@ fn constraints_and_weights_take_effect() {
     assert_eq!(drained["moves"][0]["to"], "broker-3:8080");
     let half = plan_of(&cluster, &["--cpu-weight", "0.5"]);
     assert_eq!(broker_row(&half, "broker-1:8080")["score"], 45.0);
-    // A share of 0.1 of 9,000 messages: nothing of 900 and less is there.
+    // A tenth of 9,000 messages is 900, and no bundle is that small.
     let little = ["--max-unload-ratio", "0.1", "--min-message-rate", "0"];
     assert_eq!(moved(&plan_of(&cluster, &little)), [""; 0]);
 }
 
-/// It does not follow load, so by default it moves nothing.
+/// Direct memory does not follow the load, so by default it causes no moves.
 #[test]
 fn direct_memory_counts_only_with_a_weight() {
     let cluster = cluster(&[(30.0, &[9e5, 8e5, 7e5]), (30.0, &[9e4, 8e4, 7e4])]);

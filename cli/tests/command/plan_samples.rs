@@ -103,7 +103,7 @@ fn six_brokers_move_from_both_hot_ones_in_round_eight() {
         assert_eq!(ends("to").len(), 2);
         assert!(ends("to").is_disjoint(&ends("from")));
     }
-    // One round less is not enough to wait for, one more is.
+    // The plan waits for exactly as many rounds as `--low-hits` says.
     let waits = |hits: &str| plan(&sample("six-brokers"), &["--low-hits", hits])["rounds"].clone();
     assert_eq!(
         [waits("1"), waits("7"), waits("9")],

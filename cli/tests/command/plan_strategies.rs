@@ -76,7 +76,8 @@ fn all_strategies_are_compared() {
     assert_eq!(found, documented("plan --compare"));
 }
 
-/// 90 and 10 points: all strategies act, and `--set` changes the one that has the setting.
+/// The brokers are at 90 and 10 points, so all strategies act, and `--set` changes the one that has
+/// the setting.
 #[test]
 fn some_strategies_are_compared_with_settings() {
     let compare = |flags: &[&str]| {

@@ -1,4 +1,4 @@
-//! Mode reference applies exclusions and placement rules after the strategy has chosen, as the
+//! Reference mode applies exclusions and placement rules after the strategy has chosen, as the
 //! leader of Pulsar's modular load manager does.
 
 use crate::cases::selected_locally;
@@ -10,7 +10,8 @@ use tempfile::TempDir;
 /// A broker's CPU usage, and the namespace and messages per second of each bundle.
 type Broker<'a> = (f64, &'a [(&'a str, f64)]);
 
-/// The difference is 10,000 messages/s, so `avg` takes bundles for 5,000: the first two.
+/// A hot broker. Its lead over an idle one is 10,000 messages/s, so `avg` takes bundles for 5,000:
+/// the first two.
 const HOT: Broker<'_> = (
     80.0,
     &[

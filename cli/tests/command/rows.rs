@@ -16,7 +16,8 @@ fn load(rate: i32) -> Value {
     })
 }
 
-/// Two brokers with names as in Kubernetes. Of 40, 30 and 20 points the first fits.
+/// Writes the reports of two brokers with long names, as in Kubernetes. The hot one has bundles of
+/// 40, 30 and 20 points, of which the first should move.
 fn long_names() -> TempDir {
     let directory = tempfile::tempdir().unwrap();
     for (name, cpu, rates) in [(HOT, 90, &[4000, 3000, 2000][..]), (COLD, 10, &[])] {

@@ -59,7 +59,8 @@ fn sum(found: &Value, round: usize) -> f64 {
     brokers.iter().map(|broker| number(&broker["score"])).sum()
 }
 
-/// 6,000 messages of 1,000 a core are 600 % of a core: 150 points of brokers with four.
+/// At 1,000 messages per core, 6,000 messages need six cores. On brokers with four cores each, the
+/// scores add up to 150 points.
 #[test]
 fn every_event_changes_the_load() {
     let directory = tempfile::tempdir().unwrap();
@@ -167,7 +168,8 @@ fn load_that_changes_is_simulated_to_the_last_round() {
     }
 }
 
-/// Reports of three moments, two minutes from each other: each comes back as it was.
+/// The history has three sets of reports, two minutes apart. The simulation must reproduce the
+/// scores of each.
 #[test]
 fn recorded_history_is_simulated_as_recorded() {
     let directory = tempfile::tempdir().unwrap();
@@ -204,7 +206,7 @@ fn recorded_history_is_simulated_as_recorded() {
     assert_eq!(events, expected);
 }
 
-/// A few words could need all memory, or run for ever.
+/// Without limits, a short scenario could exhaust the memory, or run forever.
 #[test]
 fn scenario_that_is_too_large_is_refused_before_it_is_built() {
     let rounds = |interval: &str| format!("[rounds]\ninterval = \"{interval}\"\n{THREE_BROKERS}");

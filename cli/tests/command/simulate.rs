@@ -147,7 +147,7 @@ fn same_seed_prints_the_same_bytes() {
     assert_eq!(run(), run());
 }
 
-/// As text it is a summary: a verdict, the events below the plot, and a few measures.
+/// The default text output is a summary: a verdict, the events below the plot, and a few measures.
 #[test]
 fn text_is_a_summary_unless_details_are_wanted() {
     let text = |flags: &[&str]| text(&[&["simulate", &file("scale-out")][..], flags].concat());
@@ -183,7 +183,7 @@ fn text_is_a_summary_unless_details_are_wanted() {
     }
 }
 
-/// 90 and 10 points at first.
+/// The brokers of the scenario start at 90 and 10 points.
 #[test]
 fn verdict_reports_moves_and_balance() {
     let found = simulate("scale-out");
@@ -339,7 +339,7 @@ fn damage_is_reported_with_its_place_and_other_commands_refuse_the_log() {
         .map(|entry| entry.unwrap().path());
     let segment = paths.find(|path| is_segment(path)).unwrap();
     let mut bytes = fs::read(&segment).unwrap();
-    // After the header, in the first frames, before sound ones.
+    // Damage one of the first frames after the header, which intact frames follow.
     bytes[200] ^= 1;
     fs::write(&segment, bytes).unwrap();
     let verified = json(&["log", "verify", &log], 1);

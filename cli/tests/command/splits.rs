@@ -9,7 +9,7 @@ fn splits(flags: &[&str]) -> Value {
     plan(&sample("hot-bundle"), flags)["splits"].clone()
 }
 
-/// 55 000 messages a second are more than the 30 000 that a bundle may have. It has 40 topics.
+/// The hot bundle has 40 topics and 55,000 messages per second, which exceeds the limit of 30,000.
 #[test]
 fn bundle_that_is_too_big_is_cut_in_the_middle() {
     let found = splits(&[]);

@@ -13,7 +13,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStrExt;
 use std::process::{Command, Stdio};
 
-/// Both ends of a terminal with this many columns.
+/// Opens a pseudo-terminal with this many columns. Returns the end that the test reads, and the end
+/// to which the command writes.
 fn terminal(columns: u16) -> (File, File) {
     let shown = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).unwrap();
     // macOS cannot set this flag while opening.
@@ -81,7 +82,7 @@ fn interrupted(args: &str, is_enough: impl Fn(&str) -> bool) -> (String, Value) 
     (text, serde_json::from_slice(&found).unwrap())
 }
 
-/// This many rounds would take days.
+/// The arguments of a simulation that would take days.
 const ENDLESS: &str = "simulate scenarios/day.toml --rounds 100000000";
 
 #[test]
@@ -151,7 +152,7 @@ fn printed(args: &str, columns: u16) -> String {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    // It holds the other end of the terminal.
+    // The `Command` still holds the writing end of the terminal.
     drop(command);
     let mut text = Vec::new();
     // Reading fails once the terminal is closed.

@@ -20,7 +20,7 @@ pub(crate) struct Browser {
     socket: WebSocket<MaybeTlsStream<TcpStream>>,
     session: Value,
     next: u64,
-    /// The events that it sent unprompted.
+    /// The events that the browser has sent, apart from answers to requests.
     pub(crate) events: Vec<Value>,
     _profile: TempDir,
 }
@@ -47,7 +47,7 @@ impl Browser {
         let output = BufReader::new(process.stderr.take().unwrap()).lines();
         let mut output = output.map(Result::unwrap_or_default);
         let address = output.find_map(|line| Some(line.split_once("listening on ")?.1.to_owned()));
-        // It keeps writing, so the pipe must stay open.
+        // The browser keeps writing, so the pipe must stay open.
         std::thread::spawn(move || output.for_each(drop));
         let (socket, _) = connect(address.unwrap()).unwrap();
         if let MaybeTlsStream::Plain(stream) = socket.get_ref() {
@@ -149,7 +149,7 @@ impl Drop for Browser {
     }
 }
 
-/// The page logged no error, and requested nothing outside of `own`.
+/// Asserts that the page logged no error, and requested nothing outside of `own`.
 pub(crate) fn assert_no_errors_or_foreign_requests(events: &[Value], own: &str) {
     let is_fault = |event: &&Value| {
         event["method"] == "Runtime.exceptionThrown"

@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// The name of a broker that would be an element, if it were not text.
+/// A broker name that would become an HTML element if the page did not escape it.
 const NAME: &str = "<img/src=x/onerror=alert(1)>:1";
 
 /// Waits until an expression is true.
@@ -77,7 +77,7 @@ fn page_of_a_cluster_follows_it() {
     browser.take_picture("cluster-phone");
     assert_no_errors_or_foreign_requests(&browser.events, url);
 
-    // Without the command the page says so, and keeps what it has.
+    // Once the command has exited, the page says so, and keeps showing the last state.
     command.kill().unwrap();
     command.wait().unwrap();
     wait_for(&mut browser, "!document.getElementById('silence').hidden");

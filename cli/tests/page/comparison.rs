@@ -103,7 +103,7 @@ fn assert_events_are_named(browser: &mut Browser) {
     );
 }
 
-/// On a phone, too: its column comes first.
+/// Asserts that the winner's column is within the width of a phone's screen.
 fn assert_winner_is_visible(browser: &mut Browser) {
     let edges = "[...document.querySelectorAll('section > .scroll td.winner')]\
         .map(cell => cell.getBoundingClientRect().right)";
@@ -114,7 +114,7 @@ fn assert_winner_is_visible(browser: &mut Browser) {
     assert!(in_sight, "{edges:?}");
 }
 
-/// Light and dark, wide and as narrow as a phone: nothing overflows.
+/// Asserts that the page does not overflow in light or dark mode, on a wide screen or on a phone.
 fn assert_fits_all_sizes(browser: &mut Browser) {
     let mut papers = Vec::new();
     for (name, width, scheme) in [

@@ -1,4 +1,5 @@
-//! The status of a log in files whose membership records were trimmed. Unknown is not absent.
+//! The status of a log in files whose membership records were trimmed. An unknown leader or broker
+//! must not be reported as missing.
 
 use super::{Day, LOWER, TWO, afternoon, cluster, release, text};
 use deedbook::clock::UnixTime;
@@ -17,7 +18,8 @@ fn trim(day: &mut Day, author: &Holder, epoch: Epoch) {
     trim_until(day, author, epoch, 3600);
 }
 
-/// The same, with the heartbeat this many seconds after two o'clock.
+/// Trims all records so far, so that the history starts with a heartbeat of `author`, `start`
+/// seconds after 14:00.
 fn trim_until(day: &mut Day, author: &Holder, epoch: Epoch, start: u64) {
     for after in [1800, start] {
         day.write(after, author, None, Body::Changes(Vec::new()));

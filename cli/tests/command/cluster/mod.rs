@@ -122,6 +122,8 @@ impl Day {
     }
 }
 
+/// Writes a short history, and returns its log, the sessions of `a:1` and `b:1`, and the epoch.
+///
 /// `a:1` leads. At 14:00 it creates a namespace, at 14:01 it gets the lower bundle and `b:1` the
 /// upper one. At 14:05 it gives the lower bundle to `b:1`, which is done at 14:06.
 fn afternoon() -> (Day, Holder, Holder, Epoch) {
@@ -148,7 +150,7 @@ fn afternoon() -> (Day, Holder, Holder, Epoch) {
     (day, a, b, epoch)
 }
 
-/// `b:1` begins to release the lower bundle, which it has after the afternoon.
+/// Lets `b:1` begin to release the lower bundle, which it owns at the end of [`afternoon`].
 fn release(day: &mut Day, b: &Holder) {
     let next = Record::Releasing {
         source: b.clone(),
@@ -370,7 +372,7 @@ fn unknown_names_are_refused_with_alternatives() {
     );
 }
 
-/// Reads what was written before, and then what is written while it runs.
+/// `watch` prints the retained changes first, and then those that are written while it runs.
 #[cfg(unix)]
 #[test]
 fn watch_prints_changes_as_they_come() {
@@ -443,7 +445,7 @@ fn top_shows_a_death_while_it_runs() {
     assert_eq!(worst.next(), Some(Value::Null));
     day.member(Member::Left { session: b.session });
     assert_eq!(worst.find(Value::is_string).unwrap(), "dead_broker");
-    // It ends when its reader does.
+    // The command exits when its output is closed.
     drop(worst);
     assert_eq!(child.wait().unwrap().code(), Some(0));
 }

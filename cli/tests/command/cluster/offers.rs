@@ -8,11 +8,11 @@ use deedbook::table::Notice;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// Where `b:1` took the two bundles in the afternoon.
+/// The position at which `b:1` became the owner of the lower bundle in [`afternoon`].
 const LOWER_TAKEN: Position = Position::new(13);
 const UPPER_TAKEN: Position = Position::new(10);
 
-/// After the afternoon the protocol version is raised.
+/// Writes the history of [`afternoon`], and then raises the protocol version to 2.
 fn raised() -> (Day, Holder, Holder) {
     let (mut day, a, b, epoch) = afternoon();
     day.write(400, &a, Some(epoch), Body::RaiseRules { version: 2 });

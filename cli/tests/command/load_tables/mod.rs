@@ -15,8 +15,8 @@ use std::fs;
 use std::io::Write;
 use tempfile::TempDir;
 
-/// Two brokers get one shard each. The mean total is 2,000, which is scaled to 50 % of both, so a
-/// load of 20 is one point.
+/// A table of two shards over two minutes. Two brokers get one shard each. The mean total is 2,000,
+/// which is scaled to 50 % of both, so a load of 20 is one point.
 const CLEAN: &str = "time,shard,load\n0,a,1500\n0,b,500\n60,a,1199.5\n60,b,800.5\n";
 const CLEAN_SPREADS: [f64; 2] = [50.0, 19.95];
 

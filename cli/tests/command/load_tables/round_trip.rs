@@ -60,7 +60,7 @@ const NUMBERS: &[fn(u32) -> String] = &[
     |load| format!("0.{load:06} Mil"),
 ];
 
-/// Each list is sorted, as the shards of a table are.
+/// Sets of names for the shards. Each list is sorted, as the shards of a table are.
 const NAMES: &[[&str; 4]] = &[
     ["orders-1", "orders-2", "orders-3", "orders-4"],
     ["0", "1", "2", "3"],
@@ -86,7 +86,8 @@ fn pick<T: Copy>(rng: &mut ChaCha8Rng, choices: &[T]) -> T {
     choices[rng.next_u32() as usize % choices.len()]
 }
 
-/// A row for each minute. Loads have three significant digits, so that `1.42 K` is exact.
+/// Generates the load of each shard, with a row for each minute. Loads have three significant
+/// digits, so that `1.42 K` is exact.
 fn random_load(rng: &mut ChaCha8Rng) -> Vec<Vec<u32>> {
     let shards = pick(rng, &[2, 3, 4]);
     let mut load = vec![vec![0; shards]; pick(rng, &[5, 8, 10])];

@@ -99,7 +99,7 @@ impl Closed {
 fn repair_drops_records_after_damage_only_with_apply() {
     let log = Closed::new();
     let last = segments(&log.dir).pop().unwrap();
-    // In the first frame of the last segment, before sound ones.
+    // Damage the first frame of the last segment, which intact frames follow.
     flip(&last, 80);
     let first: u64 = last.file_stem().unwrap().to_str().unwrap().parse().unwrap();
     for command in ["digest", "stat", "dump", "compact"] {

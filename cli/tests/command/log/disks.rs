@@ -20,7 +20,7 @@ fn on_a_small_disk(script: &str) -> String {
     String::from_utf8(run.stdout).unwrap()
 }
 
-/// A small log of a simulation, on a disk that is nearly full.
+/// A script that writes the small log of a simulation to the test's disk.
 const LOG: &str = r#"
 "$1" simulate scenarios/scale-out.toml --log "$2/log" >/dev/null 2>&1 && echo "simulated"
 "#;

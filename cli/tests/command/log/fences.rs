@@ -202,7 +202,8 @@ fn fences_increase_if_the_backup_is_slightly_ahead_of_the_clock() {
     }
 }
 
-/// As after the machine's clock was set back.
+/// A log is ahead of the clock after the machine's clock was set back. `--above` imitates that
+/// here.
 #[test]
 fn fences_increase_across_the_repair_of_a_log_that_is_ahead_of_the_clock() {
     let directory = tempfile::tempdir().unwrap();

@@ -13,7 +13,7 @@ use tempfile::TempDir;
 pub(crate) const LOWER: &str = "t/n/0x00000000_0x80000000";
 pub(crate) const UPPER: &str = "t/n/0x80000000_0xffffffff";
 
-/// The size of a segment: a few entries.
+/// The size of a segment in bytes, which is enough for only a few entries.
 const SEGMENT_BYTES: u64 = 512;
 
 /// The log, open for writing as in a broker.

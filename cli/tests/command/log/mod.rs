@@ -23,7 +23,7 @@ pub(crate) fn json(args: &[&str], code: i32) -> Value {
     serde_json::from_slice(&run.get_output().stdout).unwrap()
 }
 
-/// The error of a command: one line.
+/// Runs a command that must exit with 2 and print an error of one line. Returns that line.
 pub(crate) fn refused(args: &[&str]) -> String {
     let run = deedbook().args(args).assert().code(2).stdout_eq("");
     let text = String::from_utf8(run.get_output().stderr.clone()).unwrap();

@@ -140,7 +140,7 @@ fn stat_counts_records_and_names_the_oldest_bundle_in_flight() {
     assert_eq!(found["dead_percent"].as_f64(), Some(0.0));
 }
 
-/// Compared with a table of the test, at every position that is still known.
+/// Compares `log at` with a table that the test rebuilds, at positions across the retained history.
 #[test]
 fn at_shows_ownership_at_every_known_position() {
     let fixture = Fixture::trimmed();
@@ -191,7 +191,8 @@ fn dump_begins_at_a_position_and_has_a_line_for_each_record() {
         gone.contains(&format!("the log begins at position {first}")),
         "{gone}"
     );
-    // From the middle of a frame, of a segment, of the log: the same records.
+    // A dump prints the same records wherever it starts, even in the middle of a frame or a
+    // segment.
     let all = all["records"].as_array().unwrap();
     for (index, record) in all.iter().enumerate().step_by(5) {
         let from = record["position"].to_string();

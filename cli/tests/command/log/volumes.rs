@@ -14,7 +14,8 @@ fn files(dir: &str) -> Vec<PathBuf> {
     paths.filter(|path| path.is_file()).collect()
 }
 
-/// Only root can change the owner. For other users, the tests still check the mode.
+/// Makes the service's user the owner of a path, and sets its mode. Only root can change the owner.
+/// For other users, the tests still check the mode.
 fn give_to_service(path: impl AsRef<Path>, mode: u32) {
     let _ = chown(&path, Some(SERVICE_USER), Some(SERVICE_USER));
     fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
@@ -148,7 +149,8 @@ fn interrupted_repair_can_be_repeated() {
     }
 }
 
-/// Builds what root leaves if it is killed after it creates a file and before it gives it away.
+/// Builds what root leaves if it is killed after it creates a file and before it changes the file's
+/// owner.
 #[test]
 fn repeated_restore_leaves_nothing_to_root() {
     let fixture = Fixture::trimmed();
