@@ -198,7 +198,7 @@ impl Shared {
     fn compact(&self, request: &Request) -> Result<Report, Error> {
         let end = match request.goal {
             Goal::UpTo(end) => Some(end),
-            Goal::Keep(changes) => self.find_history(changes)?.map(End::At),
+            Goal::Keep(changes) => self.find_history_start(changes)?.map(End::At),
             Goal::Trim => None,
         };
         let Some(end) = end else {
@@ -227,7 +227,7 @@ impl Shared {
     /// Returns the position from which the log holds its newest `changes_kept` changes, or `None`
     /// if no older record follows the snapshot. This reads the log, because positions have gaps and
     /// an entry can have many changes.
-    fn find_history(&self, changes_kept: u64) -> Result<Option<Position>, Error> {
+    fn find_history_start(&self, changes_kept: u64) -> Result<Option<Position>, Error> {
         let mut feed = Feed::new(Arc::clone(&self.log), self.horizon()?);
         let mut history = History::new(changes_kept);
         loop {

@@ -16,7 +16,7 @@ use std::collections::HashSet;
 
 /// The minimum number of departed brokers that justifies a scan of the rows and a write to remove
 /// them.
-const NAMES_MIN: usize = 500;
+const DEPARTED_MIN: usize = 500;
 
 /// The maximum number of sessions that are added back after old sessions are removed. Even with the
 /// longest names, their entries fit into one frame with the signal, so a crash cannot separate
@@ -32,13 +32,13 @@ pub(super) struct Departed {
 }
 
 impl Departed {
-    /// Returns whether to search for departed brokers again: the table knows at least [`NAMES_MIN`]
-    /// more brokers than `names_before`.
+    /// Returns whether to search for departed brokers again: the table knows at least
+    /// [`DEPARTED_MIN`] more brokers than `names_before`.
     pub(super) fn is_search_due(table: &Table, names_before: usize) -> bool {
-        table.facts().sessions.len() >= names_before + NAMES_MIN
+        table.facts().sessions.len() >= names_before + DEPARTED_MIN
     }
 
-    /// Finds the brokers that hold no bundle. Returns `None` if fewer than [`NAMES_MIN`] can be
+    /// Finds the brokers that hold no bundle. Returns `None` if fewer than [`DEPARTED_MIN`] can be
     /// removed.
     pub(super) fn find(table: &Table) -> Option<Self> {
         // `Table::holders` would build indexes, which every later write has to maintain.
@@ -53,7 +53,7 @@ impl Departed {
         if let Some((_, limit)) = holding.get(RESTORED_MAX) {
             departed.retain(|(_, session)| session < limit);
         }
-        if departed.len() < NAMES_MIN {
+        if departed.len() < DEPARTED_MIN {
             return None;
         }
         let newest = *departed.last()?.1;

@@ -80,7 +80,7 @@ impl LogRegistry {
     }
 
     /// Ends the sessions whose leases have expired.
-    fn end_overdue(&self, state: &mut State) -> Result<(), Error> {
+    fn end_expired_sessions(&self, state: &mut State) -> Result<(), Error> {
         let now = self.clock.now();
         let expired: Vec<SessionToken> = state
             .leases
@@ -113,7 +113,7 @@ impl LogRegistry {
 
     /// Starts a session, and ends the earlier one of the same broker.
     fn join(&self, state: &mut State, broker: &BrokerId) -> Result<SessionToken, Error> {
-        self.end_overdue(state)?;
+        self.end_expired_sessions(state)?;
         let earlier = state.members.session_of(broker);
         let end = self.clock.now().after(self.ttl);
         let position = self.write(
@@ -132,7 +132,7 @@ impl LogRegistry {
 
     /// Ends expired sessions, then checks that this session is alive.
     fn check(&self, state: &mut State, session: SessionToken) -> Result<(), Error> {
-        self.end_overdue(state)?;
+        self.end_expired_sessions(state)?;
         if state.members.is_alive(session) {
             Ok(())
         } else {
@@ -187,7 +187,7 @@ impl Registry for LogRegistry {
 
     fn members(&self) -> Result<Members, Error> {
         let state = &mut *self.state.lock();
-        self.end_overdue(state)?;
+        self.end_expired_sessions(state)?;
         let ends = state
             .ended
             .iter()

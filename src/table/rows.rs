@@ -100,7 +100,11 @@ impl Rows {
 
     /// Adds hints for the bundles that these entries introduce. No guess depends on another one, so
     /// their cache misses overlap.
-    pub(super) fn guess_new(&self, SlotHints(hints): &mut SlotHints, entries: Entries<'_>) {
+    pub(super) fn add_hints_for_new_bundles(
+        &self,
+        SlotHints(hints): &mut SlotHints,
+        entries: Entries<'_>,
+    ) {
         let names = entries.bundle_names();
         let older = names.len().saturating_sub(entries.bundles().len());
         hints.resize(hints.len().clamp(older, names.len()), NO_SLOT);
@@ -226,7 +230,7 @@ impl Rows {
         if self.by_bundle.len() == self.by_bundle.capacity() {
             // The hash table's own rehash would read the rows in random order, with a cache miss
             // for each.
-            self.index_with_room(self.slots.len() * 3 / 2).ok()?;
+            self.reindex_with_capacity(self.slots.len() * 3 / 2).ok()?;
         }
         let slot = self.place(bundle.clone(), row)?;
         let slots = &self.slots;
@@ -300,12 +304,12 @@ impl Rows {
         }
         drop(rows);
         // Rows in any other order may repeat a bundle.
-        self.index_with_room(self.slots.len()).map(|()| 0)
+        self.reindex_with_capacity(self.slots.len()).map(|()| 0)
     }
 
-    fn index_with_room(&mut self, room: usize) -> Result<(), BundleId> {
+    fn reindex_with_capacity(&mut self, capacity: usize) -> Result<(), BundleId> {
         let slots = &self.slots;
-        self.by_bundle = HashTable::with_capacity(room);
+        self.by_bundle = HashTable::with_capacity(capacity);
         for (slot, bundle, _) in slots.iter() {
             let matches = |other: &SlotId| bundle_in(slots, *other) == Some(bundle);
             let hasher = |other: &SlotId| hash_of(slots, *other);

@@ -38,7 +38,7 @@ pub fn is_log_full(storage: &Arc<dyn Storage>, snapshot_bytes: u64) -> Result<bo
     if spare.is_reserved(size, stat.last_used_bytes) {
         return Ok(true);
     }
-    let fits_segment = size >= stat.last_used_bytes + WRITE_BYTES && reserve.is_left();
+    let fits_segment = size >= stat.last_used_bytes + WRITE_BYTES && reserve.has_free_margin();
     let fits_spare = stat.spare_bytes >= WRITE_BYTES && !spare.is_reserved(stat.spare_bytes, 0);
     Ok(!fits_segment && !fits_spare)
 }

@@ -80,12 +80,13 @@ impl Reserve {
     /// Records that entries were refused for lack of space. If other programs have taken the
     /// reserve too, a compaction would only fail.
     pub(super) fn record_refusal(&self) {
-        self.is_reached.store(self.is_left(), Ordering::Relaxed);
+        self.is_reached
+            .store(self.has_free_margin(), Ordering::Relaxed);
     }
 
     /// Returns whether at least half of the margin is known to be free, which shows that other
     /// programs have not taken the reserved disk space.
-    pub(super) fn is_left(&self) -> bool {
+    pub(super) fn has_free_margin(&self) -> bool {
         let free = self.storage.free_bytes();
         // Segments for membership records come out of the margin, so not all of it need be left.
         (self.margin.zip(free)).is_some_and(|(margin, free)| free >= margin / 2)

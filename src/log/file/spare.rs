@@ -20,7 +20,7 @@ const GROWTH: u64 = 4;
 /// The growth factor of segments after their size was reset, for example by a compaction. Each
 /// compaction discards the unused zeroes of the current segment and of the spare, and slower growth
 /// wastes fewer of them.
-const REGROWTH: u64 = 2;
+const GROWTH_AFTER_RESET: u64 = 2;
 
 /// The size, in bytes, of a segment that is taken from the reserved space when the disk is full. It
 /// holds hundreds of membership records.
@@ -79,7 +79,7 @@ impl State {
     fn restart_at(&mut self, bytes: u64) {
         self.is_ready &= self.bytes == bytes;
         self.bytes = bytes;
-        self.growth = REGROWTH;
+        self.growth = GROWTH_AFTER_RESET;
     }
 }
 

@@ -144,7 +144,8 @@ impl Table {
         first: Position,
         entries: Entries<'_>,
     ) -> Result<(), Error> {
-        self.rows.guess_new(&mut replay_state.hints, entries);
+        self.rows
+            .add_hints_for_new_bundles(&mut replay_state.hints, entries);
 
         // In a large table, most lookups miss the CPU cache twice: for the hint that says where
         // the row is, and for the row. Two cursors run ahead of the changes and prefetch both.
