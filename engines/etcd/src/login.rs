@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 
 /// How long to wait before retrying a password that was refused. It costs the server as much as a
 /// correct one.
-const REFUSAL_RETENTION: Duration = Duration::from_secs(3);
+const DENIED_LOGIN_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The pause before each probe of a server with a login in flight. Most logins take less.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -132,7 +132,7 @@ impl Latest {
         let outcome = self.outcome.borrow();
         outcome.as_ref().is_some_and(|outcome| match outcome.token {
             Ok(_) => false,
-            Err(Fault::Denied) => BootClock.now().since(outcome.at) >= REFUSAL_RETENTION,
+            Err(Fault::Denied) => BootClock.now().since(outcome.at) >= DENIED_LOGIN_BACKOFF,
             Err(_) => true,
         })
     }

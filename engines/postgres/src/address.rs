@@ -12,7 +12,7 @@ use tokio_postgres::Config;
 /// The parameters that are passed to tokio-postgres unchanged, and their defaults. The
 /// application's statements have no timeout, so without keepalive probes they would wait up to two
 /// hours for a server that has vanished.
-const PASSED: [(&str, &str); 13] = [
+const PASSTHROUGH_PARAMETERS: [(&str, &str); 13] = [
     ("application_name", "deedbook"),
     ("channel_binding", ""),
     ("connect_timeout", ""),
@@ -186,7 +186,7 @@ fn default_host() -> &'static str {
 /// Returns the settings that all hosts share.
 fn common(parameters: &Parameters) -> Result<Config, Error> {
     let mut list = String::new();
-    for (name, default) in PASSED {
+    for (name, default) in PASSTHROUGH_PARAMETERS {
         let value = parameters.get(name).or_else(|| match name {
             "application_name" => parameters.get("fallback_application_name"),
             "keepalives_retries" => parameters.get("keepalives_count"),

@@ -163,7 +163,7 @@ impl Database {
     /// Whether the log must share the heartbeat connection, because it cannot open its own. If so,
     /// this reports the failure and retries connecting in the background.
     fn must_share(&self) -> bool {
-        let cause = self.pool.supply.why_cut_off();
+        let cause = self.pool.supply.error_if_disconnected();
         let Some(cause) = cause.filter(|_| self.heartbeats.pool.supply.has_open()) else {
             self.failures.clear(CONNECT);
             return false;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// How many times per TTL a broker reads the heartbeat counts of the others. A takeover can be late
 /// by one such interval.
-const LOOKS_PER_TTL: u32 = 10;
+const POLLS_PER_TTL: u32 = 10;
 
 const EXPIRE: &str = "end the sessions of dead brokers";
 const RECOVER: &str = "recover from a failover or restore of the database";
@@ -37,7 +37,7 @@ pub(crate) struct PostgresRegistry {
 
 impl PostgresRegistry {
     pub(crate) fn new(log: Arc<PostgresLog>, ttl: Duration) -> Self {
-        let observer = Mutex::new(Observer::new(ttl / LOOKS_PER_TTL));
+        let observer = Mutex::new(Observer::new(ttl / POLLS_PER_TTL));
         Self {
             log,
             ttl,
@@ -58,7 +58,7 @@ impl PostgresRegistry {
         let mut observer = self.observer.lock();
         let mut listing = listing.inspect_err(|_| observer.note_failure())?;
         let leases = Vec::from_iter(listing.leases.iter().copied().chain(listing.recovery));
-        let mut next_look = self.ttl / LOOKS_PER_TTL;
+        let mut next_look = self.ttl / POLLS_PER_TTL;
         for (lease, left) in observer.observe(sent_at..BootClock.now(), &leases) {
             if left.is_zero() {
                 listing.expired.push(lease);

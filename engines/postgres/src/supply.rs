@@ -203,7 +203,7 @@ impl Supply {
     }
 
     /// Returns why the last attempt to connect has failed, if no connection is open.
-    pub(crate) fn why_cut_off(&self) -> Option<Error> {
+    pub(crate) fn error_if_disconnected(&self) -> Option<Error> {
         self.failure_since(Tick::ZERO).filter(|_| !self.has_open())
     }
 

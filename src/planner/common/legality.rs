@@ -151,7 +151,7 @@ impl<'a> Legality<'a> {
         &mut self,
         proposed: ProposedMove<'a>,
     ) -> Option<DenyReason> {
-        if self.is_free() {
+        if self.is_unrestricted() {
             return None;
         }
         let mut first = None;
@@ -163,7 +163,7 @@ impl<'a> Legality<'a> {
     }
 
     /// Whether every bundle may go to every broker.
-    pub(crate) fn is_free(&self) -> bool {
+    pub(crate) fn is_unrestricted(&self) -> bool {
         self.constraints.is_unrestricted()
     }
 

@@ -192,7 +192,7 @@ impl<'a> Rebalancer<'a> {
             self.draft.stop(broker, StopReason::TooLittle { wanted });
             return 0.0;
         }
-        let shed = self.give(participant, demand);
+        let shed = self.shed_bundles(participant, demand);
         if shed > 0.0 || !demand.may_overshoot {
             return shed;
         }
@@ -201,14 +201,14 @@ impl<'a> Rebalancer<'a> {
                 .guard
                 .next_larger(participant.broker.load, demand.measure, demand.amount);
         larger.map_or(0.0, |amount| {
-            self.give(participant, Demand { amount, ..demand })
+            self.shed_bundles(participant, Demand { amount, ..demand })
         })
     }
 
     /// Sheds a broker's bundles, the biggest one that fits first. Each goes to the first
     /// destination that may have it, if both brokers are better off. Records why the other bundles
     /// stay. Returns the traffic shed, per second.
-    fn give(&mut self, participant: &Participant<'a>, demand: Demand) -> f64 {
+    fn shed_bundles(&mut self, participant: &Participant<'a>, demand: Demand) -> f64 {
         let mut kept_bundles =
             KeptBundles::new(self.draft.explained, participant.broker.load.bundles.len());
         let mut candidates =

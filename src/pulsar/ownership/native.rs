@@ -47,7 +47,7 @@ pub(super) fn judge(
     // Only the broker that holds a bundle can take it over in a newer session.
     let is_same_holder = kept.observed.record.holder() == next.record.holder();
     if next.record.forced
-        && needs_version_2(&kept.observed.record, &next.record, || {
+        && is_deedbook_only_transition(&kept.observed.record, &next.record, || {
             creation(event, around).is_ok()
         })
     {
@@ -95,7 +95,11 @@ pub(super) fn judge(
 
 /// Whether `kept` to `next` is a transition that Apache Pulsar lacks, and an export forces: a split
 /// that is given up, a part of a merge, or a bundle that a merge or a split brings back.
-fn needs_version_2(kept: &PulsarRecord, next: &PulsarRecord, has_room: impl Fn() -> bool) -> bool {
+fn is_deedbook_only_transition(
+    kept: &PulsarRecord,
+    next: &PulsarRecord,
+    has_room: impl Fn() -> bool,
+) -> bool {
     match (kept.state, next.state) {
         (State::Splitting, State::Owned) => kept.holder() == next.holder(),
         (State::Owned, State::Deleted) => true,

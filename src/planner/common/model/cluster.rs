@@ -97,7 +97,7 @@ impl<'a> Model<'a> {
     }
 
     /// Lets bundles in their cool-down move to the brokers that have joined since.
-    pub(in crate::planner) const fn admit(&mut self, newcomers: &'a Newcomers) {
+    pub(in crate::planner) const fn admit_newcomers(&mut self, newcomers: &'a Newcomers) {
         self.legality.newcomers = Some(newcomers);
     }
 

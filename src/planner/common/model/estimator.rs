@@ -225,12 +225,12 @@ impl Estimator {
             }
             track.forget_throttled_levels(report);
             track.series.resize(width, Series::default());
-            arrived.push(track.list(report.load.bundles.keys(), width, &mut departed));
+            arrived.push(track.replace_bundles(report.load.bundles.keys(), width, &mut departed));
             self.tracks.insert(report.id.clone(), track);
         }
         for (broker, mut left) in before {
             let bundles = left.bundles.clone();
-            left.list([].iter(), width, &mut departed);
+            left.replace_bundles([].iter(), width, &mut departed);
             let series = left.series;
             self.absences.insert(broker, Absence { bundles, series });
         }
@@ -304,7 +304,7 @@ impl Track {
 
     /// Replaces the broker's list of bundles, and moves the history of those that left to
     /// `departed`. Returns the indexes of the new bundles.
-    fn list<'b>(
+    fn replace_bundles<'b>(
         &mut self,
         bundles: impl ExactSizeIterator<Item = &'b BundleId> + Clone,
         width: usize,

@@ -46,7 +46,7 @@ impl HitCounter {
     /// Counting only for the coldest one's partner would never finish, because noise keeps
     /// reordering brokers of similar load. For the same reason a cold broker needs no hits. So a
     /// brief, deep dip can attract bundles, as far as that lowers the imbalance.
-    pub(super) fn count_leads(&mut self, ranking: &[RankedBroker<'_>], config: &Config) {
+    pub(super) fn count_safely(&mut self, ranking: &[RankedBroker<'_>], config: &Config) {
         let mut before = std::mem::take(&mut self.counts);
         let Some(&cold) = ranking.first() else {
             return;

@@ -104,7 +104,7 @@ impl AvgShedder {
             lasting.limit_points = f64::INFINITY;
         }
         let mut round = Round::new(self, &lasting, constraints, basis);
-        round.admit(&context.newcomers);
+        round.admit_newcomers(&context.newcomers);
         let mut plan = round.plan();
         lasting.restore_reported(&mut plan);
         self.await_reports(&plan);

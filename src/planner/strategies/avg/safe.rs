@@ -100,14 +100,14 @@ impl<'a> Round<'a> {
     }
 
     /// Lets bundles in their cool-down move to the brokers that have joined since.
-    pub(super) const fn admit(&mut self, newcomers: &'a Newcomers) {
+    pub(super) const fn admit_newcomers(&mut self, newcomers: &'a Newcomers) {
         self.draft.guard.legality.newcomers = Some(newcomers);
     }
 
     pub(super) fn plan(mut self) -> Plan {
         self.shedder
             .hits
-            .count_leads(&self.ranking, &self.shedder.config);
+            .count_safely(&self.ranking, &self.shedder.config);
         let mut decisions = self.pair_brokers();
         if decisions.iter().any(Decision::has_barred_bundles) {
             self = self.divert_barred_bundles(&mut decisions);

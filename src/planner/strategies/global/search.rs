@@ -66,7 +66,7 @@ impl<'a> SearchState<'a> {
             else {
                 continue;
             };
-            self.open(from);
+            self.collect_bundles(from);
             let sources = &self.sources;
             let known = items.entry(from).or_insert_with(|| {
                 let items = sources.get(&from).map_or(&[][..], |source| &source.items);
@@ -97,7 +97,7 @@ impl<'a> SearchState<'a> {
             if let Some(candidate) = self.next(move_size, bound, &mut stuck) {
                 self.make(candidate);
                 moved_since = true;
-                if self.is_eligible(best.0, bound) {
+                if self.has_better_outcome(best.0, bound) {
                     best = (self.outcome, self.made.len());
                 }
             } else if std::mem::take(&mut moved_since) {
@@ -112,7 +112,7 @@ impl<'a> SearchState<'a> {
 
     /// Whether the current outcome is better than `best`. An outcome whose imbalance is within
     /// `bound` beats one whose imbalance is not.
-    fn is_eligible(&self, best: Outcome, bound: Imbalance) -> bool {
+    fn has_better_outcome(&self, best: Outcome, bound: Imbalance) -> bool {
         let within = |outcome: Outcome| outcome.imbalance.is_no_worse_than(bound);
         match (within(self.outcome), within(best)) {
             (true, false) => true,
@@ -140,13 +140,13 @@ impl<'a> SearchState<'a> {
             if hotness <= coldest || self.steps_left == 0 {
                 return None;
             }
-            if hotness <= self.top() && !beyond_bound {
+            if hotness <= self.tolerated_score() && !beyond_bound {
                 return None;
             }
             if stuck.contains(&from) {
                 continue;
             }
-            self.open(from);
+            self.collect_bundles(from);
             for to in self.destinations(from) {
                 if self.score(to) < hotness
                     && let Some(candidate) = self.fit(from, to, move_size)
@@ -164,7 +164,7 @@ impl<'a> SearchState<'a> {
     fn fit(&mut self, from: usize, to: usize, move_size: MoveSize) -> Option<SearchMove> {
         let hot = self.score(from);
         let cold = self.score(to);
-        let top = self.top();
+        let top = self.tolerated_score();
         let items = &self.sources.get(&from)?.items;
         let stands = |item: &usize| items.get(*item).is_some_and(|item| !item.is_moved);
         // Biggest first: items before the middle are bigger than `size`, the nearest one last.

@@ -220,14 +220,14 @@ impl<'a> SearchState<'a> {
     }
 
     /// Returns the highest score within the tolerance.
-    pub(super) fn top(&self) -> f64 {
+    pub(super) fn tolerated_score(&self) -> f64 {
         self.level + self.config.tolerance_points
     }
 
     /// Returns the destinations to try: the coldest brokers and those with the most room. With
     /// constraints, returns all colder brokers.
     pub(super) fn destinations(&self, from: usize) -> Vec<usize> {
-        if !self.guard.legality.is_free() {
+        if !self.guard.legality.is_unrestricted() {
             let colder = self.order.range(..(self.score(from).to_bits(), 0));
             return colder.map(|&(_, index)| index).collect();
         }
@@ -247,7 +247,7 @@ impl<'a> SearchState<'a> {
         destinations
     }
 
-    pub(super) fn open(&mut self, index: usize) {
+    pub(super) fn collect_bundles(&mut self, index: usize) {
         if let (false, Some(broker)) = (self.sources.contains_key(&index), self.brokers.get(index))
         {
             // A bundle takes along its share of the reported load, not of the projected one.
@@ -335,7 +335,7 @@ impl<'a> SearchState<'a> {
     }
 
     fn room_of(&self, index: usize) -> Option<(u64, usize)> {
-        let below = self.top() - self.score(index);
+        let below = self.tolerated_score() - self.score(index);
         let capacity = self
             .brokers
             .get(index)
@@ -345,7 +345,7 @@ impl<'a> SearchState<'a> {
 
     /// Returns the square of the points by which a broker exceeds the highest tolerated score.
     fn squared_excess(&self, projection: &Projection) -> f64 {
-        let beyond = (projection.scores().worst() - self.top()).max(0.0);
+        let beyond = (projection.scores().worst() - self.tolerated_score()).max(0.0);
         beyond * beyond
     }
 

@@ -93,7 +93,7 @@ impl<'a> Layout<'a> {
 
     /// Returns the placement rule that forbids moving one of the namespace's bundles between two
     /// brokers, if there is one.
-    pub(super) fn bar(&self, from: &Node<'a>, to: &Node<'a>) -> Option<DenyReason> {
+    pub(super) fn deny_reason(&self, from: &Node<'a>, to: &Node<'a>) -> Option<DenyReason> {
         let Some(there) = self.count(to) else {
             return Some(DenyReason::LacksLabel);
         };
@@ -108,7 +108,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Updates the counts for the move of one bundle.
-    pub(super) fn note(&mut self, from: &Node<'a>, to: &Node<'a>) {
+    pub(super) fn record_move(&mut self, from: &Node<'a>, to: &Node<'a>) {
         *self.count_mut(from) -= 1;
         *self.count_mut(to) += 1;
     }

@@ -88,7 +88,7 @@ impl Shedder for PaybackPlanner {
         }
         self.surge.observe(&model, smoothing);
         let scores = model.scores();
-        model.admit(&context.newcomers);
+        model.admit_newcomers(&context.newcomers);
         let config = config.for_round(&model, context);
         let mut round = Round::new(&config, context, model, &self.surge);
         round.repair();

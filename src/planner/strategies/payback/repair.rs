@@ -36,11 +36,11 @@ impl<'a> Round<'a> {
     ) -> bool {
         let before = self.model.steps.len();
         for (from, item) in self.items_on(namespace, breaks) {
-            if self.is_exhausted() || !self.is(namespace, breaks, from) {
+            if self.is_exhausted() || !self.node_matches(namespace, breaks, from) {
                 continue;
             }
             let mut destinations = self.nodes(namespace, Layout::is_sparse, usize::MAX);
-            let is_misplaced = !self.is(namespace, Layout::admits, from);
+            let is_misplaced = !self.node_matches(namespace, Layout::admits, from);
             self.keep_with_room(&mut destinations, item, from);
             if destinations.is_empty() {
                 destinations = self.sparser(namespace, from);
@@ -72,7 +72,7 @@ impl<'a> Round<'a> {
     /// spread is strict. The margin keeps a bundle from moving back and forth at the limit.
     fn keep_with_room(&mut self, destinations: &mut Vec<usize>, item: Item<'a>, from: usize) {
         let namespace = item.bundle.namespace();
-        if self.is(namespace, |layout, _| layout.places.strict_spread, from) {
+        if self.node_matches(namespace, |layout, _| layout.places.strict_spread, from) {
             return;
         }
         let ceiling = self.spread_limit() - self.config.tolerance_points;
@@ -149,7 +149,7 @@ impl<'a> Round<'a> {
         }
     }
 
-    fn is(&self, namespace: &Namespace, filter: Filter<'a>, node: usize) -> bool {
+    fn node_matches(&self, namespace: &Namespace, filter: Filter<'a>, node: usize) -> bool {
         self.layouts
             .get(namespace)
             .is_some_and(|layout| filter(layout, self.model.node(node)))
@@ -162,7 +162,7 @@ impl<'a> Round<'a> {
             .saturating_sub(self.model.nodes.len().min(count) as u64);
         let nodes = self.model.coldest_first();
         nodes
-            .filter(|node| self.is(namespace, filter, *node))
+            .filter(|node| self.node_matches(namespace, filter, *node))
             .take(count)
             .collect()
     }
@@ -178,7 +178,7 @@ impl<'a> Round<'a> {
         let nodes = nodes.filter(|items| {
             items
                 .first()
-                .is_some_and(|first| self.is(namespace, filter, first.0))
+                .is_some_and(|first| self.node_matches(namespace, filter, first.0))
         });
         let mut turns: Vec<_> = nodes.flat_map(|items| items.iter().enumerate()).collect();
         turns.retain(|(_, (_, item))| {

@@ -164,7 +164,7 @@ impl<'a> Round<'a> {
         let layout = self.layouts.get(step.item.bundle.namespace());
         let barred = layout.and_then(|layout| {
             let yields = !layout.places.strict_spread && from.score() > self.spread_limit();
-            let barred = layout.bar(from, to);
+            let barred = layout.deny_reason(from, to);
             barred.filter(|rule| *rule != DenyReason::Skew || !yields)
         });
         if let Some(barred) = barred {
@@ -186,14 +186,14 @@ impl<'a> Round<'a> {
         if let Some(layout) = self.layouts.get_mut(namespace) {
             let from = self.model.node(step.from);
             let to = self.model.node(step.to);
-            if layout.bar(from, to).is_some() {
+            if layout.deny_reason(from, to).is_some() {
                 self.yielded.insert(namespace.clone());
             }
-            layout.note(from, to);
+            layout.record_move(from, to);
         }
         self.count_move(&step, 1);
         if let Some(peaks) = &mut self.peaks {
-            peaks.note(&step.item, step.from, step.to);
+            peaks.record_move(&step.item, step.from, step.to);
         }
         self.triggers.push(trigger);
         self.model.make(step);
@@ -207,10 +207,10 @@ impl<'a> Round<'a> {
         {
             self.count_move(&step, -1);
             if let Some(peaks) = &mut self.peaks {
-                peaks.note(&step.item, step.to, step.from);
+                peaks.record_move(&step.item, step.to, step.from);
             }
             if let Some(layout) = self.layouts.get_mut(step.item.bundle.namespace()) {
-                layout.note(self.model.node(step.to), self.model.node(step.from));
+                layout.record_move(self.model.node(step.to), self.model.node(step.from));
             }
         }
     }

@@ -147,7 +147,7 @@ impl Peaks<'_> {
     }
 
     /// Transfers a moved bundle's part of the burst to its new broker.
-    pub(super) fn note(&mut self, item: &Item<'_>, from: usize, to: usize) {
+    pub(super) fn record_move(&mut self, item: &Item<'_>, from: usize, to: usize) {
         let rise = self.rise(item);
         for (node, change) in [(from, -rise), (to, rise)] {
             if let Some(sum) = self.rises.get_mut(node) {
