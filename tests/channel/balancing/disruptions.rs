@@ -75,7 +75,7 @@ fn until(channel: &Channel, wanted: impl Fn(&Balancing) -> bool) -> Balancing {
     }
 }
 
-/// Calls the test in each round, and then balances by count.
+/// A strategy that calls the test in each round, and then balances by count.
 #[derive(Clone)]
 struct Scripted(Arc<dyn Fn(&ClusterLoad) + Send + Sync>);
 
@@ -306,7 +306,7 @@ fn balancer_uses_the_current_constraints() {
     }
 }
 
-/// Moves the one bundle to `b`.
+/// A strategy that moves the only bundle to `b`.
 #[derive(Clone, Debug)]
 struct MoveToB;
 
@@ -384,7 +384,7 @@ fn non_leader_tracks_recent_moves() {
     assert!(b.balancing().unwrap().last.is_none());
 }
 
-/// Blocks in `plan` until the test releases it.
+/// A strategy that blocks in `plan` until the test releases it.
 #[derive(Clone, Debug)]
 struct SlowStrategy {
     began: Arc<AtomicBool>,
@@ -429,7 +429,7 @@ fn slow_plan_does_not_block_commands_or_status() {
     until(&a, |balancing| balancing.last.is_some());
 }
 
-/// Answers a request for the load reports only when the test allows it.
+/// A load store that answers a request for the load reports only when the test allows it.
 #[derive(Clone, Debug, Default)]
 struct SlowStore {
     was_called: Arc<AtomicBool>,

@@ -129,7 +129,7 @@ fn placement_uses_the_reports_of_all_brokers() {
     }
 }
 
-/// Sends the load that placement observes to the test.
+/// A placement that sends the load that placement observes to the test.
 #[derive(Debug)]
 struct Observer(mpsc::Sender<ClusterLoad>);
 

@@ -393,7 +393,7 @@ fn restarted_broker_reclaims_its_bundles_from_a_file_log() {
     assert_eq!(follower.row(&whole()), Some(row));
 }
 
-/// Moves one bundle from the broker with more to the one without any.
+/// A strategy that moves one bundle from the broker with more to the one without any.
 #[derive(Clone, Debug)]
 struct MoveOneToIdleBroker;
 

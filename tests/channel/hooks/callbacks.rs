@@ -87,7 +87,7 @@ fn faulty_placement_falls_back_to_the_default() {
     a.close(LIMIT).wait().unwrap();
 }
 
-/// Declines every bundle, and sends the candidates to the test.
+/// A placement that declines every bundle, and sends the candidates to the test.
 #[derive(Debug)]
 struct DecliningPlacement(mpsc::Sender<Vec<BrokerId>>);
 
@@ -107,7 +107,7 @@ fn placement_that_declines_is_asked_once() {
     assert_eq!(Vec::from_iter(asked.try_iter()), [[name("a")]]);
 }
 
-/// Routes two keys during a protocol step, and sends the results to the test.
+/// A placement that routes two keys during a protocol step, and sends the results to the test.
 #[derive(Debug)]
 struct RoutingPlacement(Arc<OnceLock<Channel>>, mpsc::Sender<[Route; 2]>);
 
@@ -171,7 +171,7 @@ fn read_may_switch_the_balancer_while_a_step_waits_for_the_table() {
     });
 }
 
-/// Switches the balancer of its own channel off.
+/// A placement that switches the balancer of its own channel off.
 #[derive(Debug)]
 struct SwitchingPlacement(Arc<OnceLock<Channel>>);
 
@@ -194,7 +194,8 @@ fn placement_that_waits_for_the_balancer_is_replaced() {
     a.close(LIMIT).wait().unwrap();
 }
 
-/// Reads its own channel when load is reported, while that channel has a bundle to place.
+/// A placement that reads its own channel when load is reported, while that channel has a bundle to
+/// place.
 #[derive(Debug)]
 struct Observer(Arc<OnceLock<Channel>>);
 
@@ -296,7 +297,7 @@ fn starting_broker_does_not_report_an_unknown_namespace() {
     }
 }
 
-/// Waits for a dry run of its own channel's balancer.
+/// A placement that waits for a dry run of its own channel's balancer.
 #[derive(Debug)]
 struct PlanningPlacement(Arc<OnceLock<Channel>>);
 

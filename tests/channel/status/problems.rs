@@ -183,7 +183,7 @@ fn panics_of_callbacks_and_threads_are_listed() {
     }
 }
 
-/// Prepares forever, and panics when that is cancelled.
+/// A handler that prepares forever, and panics when that is cancelled.
 struct BrokenCancel(mpsc::Sender<Completion>);
 
 impl OwnershipHandler for BrokenCancel {

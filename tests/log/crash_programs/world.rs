@@ -36,7 +36,7 @@ pub(crate) const STEPS: [Step; 5] = [
 pub(crate) struct Oracle {
     /// The payloads that are certainly there, from position 1 on.
     pub(crate) certain: Vec<Payload>,
-    /// The later payloads, whose outcome is unknown, in order.
+    /// The payloads after the certain ones, in order. Each may or may not be in the log.
     pub(crate) indeterminate: Vec<Payload>,
     /// The horizon of the last committed snapshot.
     pub(crate) committed: Position,

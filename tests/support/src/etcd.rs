@@ -298,7 +298,7 @@ impl Etcd {
         });
     }
 
-    /// The number of keys.
+    /// Returns how many keys etcd holds, under any prefix.
     pub fn key_count(&self) -> i64 {
         self.operate(0, |mut client| async move {
             let all = GetOptions::new().with_all_keys().with_count_only();

@@ -215,7 +215,7 @@ fn advice_on_an_imbalance_shows_why_the_bundles_stay() {
     assert!(plan.contains("pinned"), "{plan}");
 }
 
-/// Fails to open `shop/fails`, and never ends opening anything else.
+/// A handler that fails to open `shop/fails`, and never ends opening anything else.
 struct Broken;
 
 impl AsyncHandler for Broken {

@@ -13,7 +13,7 @@ use std::time::Duration;
 pub struct Fixture<E> {
     processes: Vec<Process>,
     bundles: Vec<BundleId>,
-    /// The end of the journal when all bundles were in place.
+    /// The byte offset of the journal's end at the moment when the setup had placed all bundles.
     settled_at: usize,
     pub cluster: ProcessCluster<E>,
 }

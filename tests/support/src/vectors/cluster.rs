@@ -42,7 +42,7 @@ pub struct RoundInput {
     pub recent: Vec<String>,
 }
 
-/// The state after some rounds.
+/// The state of a recorded cluster after the rounds so far.
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     /// The latest report of each broker, with unchanged bundles carried over from earlier rounds.
