@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tower::BoxError;
 
-/// How much of a request's body is held in memory.
+/// The most bytes of a request's body that are held in memory for a retry.
 pub(crate) const BUFFER_BYTES_MAX: usize = 1024 * 1024;
 
 /// How long an unwanted body is read before its connection is closed.
@@ -55,7 +55,7 @@ impl Body {
         Self(Content::Streamed(body.map_err(Into::into).boxed_unsync()))
     }
 
-    /// Shares the content, if it is all in memory.
+    /// Returns a clone that shares the content, or `None` if the body is streamed.
     pub(crate) fn try_clone(&self) -> Option<Self> {
         match &self.0 {
             Content::Buffered(data) => Some(Self(Content::Buffered(data.clone()))),
@@ -97,8 +97,8 @@ impl Body {
         })
     }
 
-    /// Reads the rest in the background. Closing a connection with unread data would reset it, and
-    /// the sender might never see our response.
+    /// Reads and drops the rest of the body in the background. Closing a connection with unread
+    /// data would reset it, and the sender might never see our response.
     pub(crate) fn discard(mut self) {
         if matches!(&self.0, Content::Streamed(body) if !body.is_end_stream())
             && let Ok(runtime) = Handle::try_current()
@@ -136,7 +136,7 @@ impl HttpBody for Body {
     }
 }
 
-/// A body whose unread rest is [discarded](Body::discard).
+/// A body whose unread part is [discarded](Body::discard) when the body is dropped.
 pub(crate) struct DiscardOnDrop(pub(crate) Body);
 
 impl Drop for DiscardOnDrop {

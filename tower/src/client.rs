@@ -10,20 +10,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tower::{BoxError, ServiceExt};
 
-/// Shorter than the watchdog's wait, so that a request for a lost host is known not to have run.
+/// The timeout for connecting to a peer. It is shorter than the watchdog's wait, so that a request
+/// for a lost host is known not to have run.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
-/// Shorter than the 30 s after which a hyper server may close an idle connection. If it did that
-/// just as we sent a request, the outcome would be unknown.
+/// How long an idle connection stays in the pool. A hyper server may close one after 30 s, and if
+/// it did so just as we sent a request, the outcome would be unknown.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
-// These detect a failed network or a rebooted host within 30 s, although the owner keeps its topic.
-// `ProbedStream` covers the time in which data is unacknowledged.
+// TCP keepalive detects a failed network or a rebooted host within 30 s, even if the owner keeps
+// its topic. `ProbedStream` covers the time in which data is unacknowledged.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(15);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5);
 const KEEPALIVE_PROBES: u32 = 3;
 
-/// An HTTP client with any connector.
+/// The HTTP client that forwards requests, with the type of its connector erased.
 #[derive(Clone)]
 pub(crate) struct Forwarder(Arc<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>);
 

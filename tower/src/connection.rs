@@ -18,7 +18,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Sleep, sleep};
 
-/// Two of these and a probe take 45 s.
+/// How often a connection checks whether it should probe its peer. Detecting a failure takes up to
+/// two intervals and a probe, which is 45 s.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(crate) struct ProbedStream {
@@ -26,9 +27,9 @@ pub(crate) struct ProbedStream {
     peer: SocketAddr,
     probes: Arc<Probes>,
     state: State,
-    /// Since the last probe began. A blocked write counts too.
+    /// Whether a write was attempted since the last probe began. A blocked write counts too.
     has_sent: bool,
-    /// Since the state last changed.
+    /// Whether a read has completed since the current wait or probe began.
     has_received: bool,
 }
 
@@ -56,7 +57,9 @@ impl ProbedStream {
         })
     }
 
-    /// Reads and writes share one waker here. hyper and the tunnel each do both in one task.
+    /// Drives the timer and the probes, and returns an error once the peer is unreachable. Reads
+    /// and writes share one waker here, which works because hyper and the tunnel each do both in
+    /// one task.
     fn poll_failure(&mut self, context: &mut Context<'_>) -> Poll<io::Error> {
         loop {
             self.state = match &mut self.state {

@@ -18,7 +18,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct Failure {
     pub(crate) outcome: ForwardOutcome,
     pub(crate) reason: String,
-    /// Only the log names it, because clients need not learn internal addresses.
+    /// The broker that the request was meant for, if known. It is named in the log, because clients
+    /// need not learn internal addresses.
     pub(crate) owner: Option<Arc<Peer>>,
     pub(crate) retry_after: Duration,
 }
@@ -47,7 +48,7 @@ impl Failure {
         responses::text(status, format!("{}; the request may have run", self.reason))
     }
 
-    /// Counts the failure, and logs it unless another like it was logged recently.
+    /// Counts the failure, and logs it unless a failure with the same outcome was logged recently.
     pub(crate) fn report<T>(&self, layer: &RoutingLayer<T>) {
         Forwarding::of(&layer.channel).count(self.outcome);
         if layer.warnings.allow(self.outcome) {
@@ -60,7 +61,8 @@ impl Failure {
     }
 }
 
-/// The rate limit of the log. The lock guards the time of each outcome's last warning.
+/// The rate limiter for warnings about failed requests. The lock guards the time of each outcome's
+/// last warning.
 #[derive(Default)]
 pub(crate) struct Warnings(Mutex<BTreeMap<ForwardOutcome, Instant>>);
 
@@ -76,8 +78,8 @@ impl Warnings {
     }
 }
 
-/// Reports a request that is dropped while it is retried. Otherwise a wrong address would leave no
-/// trace if clients give up sooner than the layer.
+/// A guard that reports the last failure of a request that is dropped while it is being retried.
+/// Otherwise a wrong address would leave no trace if clients give up sooner than the layer.
 pub(crate) struct Retrying<'a, T> {
     pub(crate) layer: &'a RoutingLayer<T>,
     pub(crate) last_failure: Option<Failure>,

@@ -23,9 +23,9 @@ use std::error::Error;
 use std::sync::Arc;
 
 pub(crate) enum Attempt {
-    /// The request must not be sent again.
+    /// The response for the client. The request must not be sent again.
     Final(Response<Body>),
-    /// The request certainly did not run.
+    /// The request certainly did not run, and can be retried with this body.
     Refused(Failure, Body),
 }
 

@@ -15,13 +15,15 @@ const STATUS_TRAILERS: &str = "grpc-status, grpc-message, grpc-status-details-bi
 const INVALID_ARGUMENT: u16 = 3;
 const UNAVAILABLE: u16 = 14;
 
-/// `CANCELLED`, with which tonic reports a timeout, and the statuses that correspond to HTTP's 5xx:
-/// `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`.
+/// The gRPC status codes that count as a failure of the server: `CANCELLED`, with which tonic
+/// reports a timeout, and those that correspond to HTTP's 5xx (`UNKNOWN`, `DEADLINE_EXCEEDED`,
+/// `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` and `DATA_LOSS`).
 const SERVER_ERRORS: [&str; 7] = ["1", "2", "4", "12", "13", "14", "15"];
 
 const ESCAPED_IN_MESSAGE: &AsciiSet = &CONTROLS.add(b'%');
 
-/// Over HTTP/1.1, hyper sends only the declared trailers, and only after a body of unknown length.
+/// Declares the status trailers of a gRPC response, and removes its length. Over HTTP/1.1, hyper
+/// sends only the declared trailers, and only after a body of unknown length.
 pub(crate) fn declare_trailers(mut response: Response<Body>) -> Response<Body> {
     // A response without a body has its status in the headers.
     if !is_grpc(response.headers()) || response.is_end_stream() {
@@ -41,7 +43,8 @@ pub(crate) fn declare_trailers(mut response: Response<Body>) -> Response<Body> {
     response.map(|body| Body::new(body.map_frame(identity)))
 }
 
-/// Moves an error of the layer into the headers. tonic would try to decode its text as a message.
+/// Converts an error response of the layer to a gRPC status in the headers. Otherwise tonic would
+/// try to decode the error's text as a message.
 pub(crate) fn translate_error(response: &mut Response<Body>) {
     let Some(Reason(reason)) = response.extensions_mut().remove() else {
         return;
@@ -58,7 +61,7 @@ pub(crate) fn translate_error(response: &mut Response<Body>) {
     set_status(headers, code, &reason);
 }
 
-/// The trailers of a response that was cut short.
+/// Returns trailers with the status `UNAVAILABLE`, to end a response that was cut short.
 pub(crate) fn unavailable(reason: &str) -> Frame<Bytes> {
     let mut trailers = HeaderMap::new();
     set_status(&mut trailers, UNAVAILABLE, reason);
@@ -73,14 +76,16 @@ fn set_status(headers: &mut HeaderMap, code: u16, reason: &str) {
     }
 }
 
-/// Whether these headers or trailers say that the server has failed. The HTTP status is still 200.
+/// Returns whether the `grpc-status` in these headers or trailers is one of [`SERVER_ERRORS`]. The
+/// HTTP status of such a response is still 200.
 pub(crate) fn is_server_error(headers: &HeaderMap) -> bool {
     const STATUS: HeaderName = HeaderName::from_static("grpc-status");
     let status = headers.get(STATUS);
     status.is_some_and(|status| SERVER_ERRORS.iter().any(|error| status == error))
 }
 
-/// It excludes gRPC-Web, which has its status in the body.
+/// Returns whether the content type is gRPC. gRPC-Web does not count, because it has its status in
+/// the body.
 pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
     let kind = headers.get(CONTENT_TYPE);
     let rest = kind.and_then(|kind| kind.as_bytes().strip_prefix(b"application/grpc"));

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tower::BoxError;
 
-/// Whether trailers reach the client apart from the body. Otherwise a cut body must fail, or the
-/// client could take its end for a success.
+/// Returns whether the client receives trailers separately from the body. If it does not, a
+/// truncated body must fail, or the client could take its end for a success.
 pub(crate) fn receives_trailers(request: &Parts) -> bool {
     // A gRPC-Web proxy asks for trailers, but appends them to the body. There the client would read
     // them as the rest of a cut message.
@@ -32,7 +32,7 @@ pub(crate) fn receives_trailers(request: &Parts) -> bool {
 }
 
 pub(crate) struct GrpcStream<T> {
-    /// `None` once the status has been passed on.
+    /// The owner's response body, or `None` once it has ended or a status has been passed on.
     body: Option<Body>,
     exiting: Pin<Box<dyn Future<Output = ()> + Send>>,
     layer: Arc<RoutingLayer<T>>,

@@ -24,7 +24,7 @@ static HOP_BY_HOP: [HeaderName; 8] = [
     UPGRADE,
 ];
 
-/// The headers with which a request is forwarded.
+/// Returns the headers with which a request is forwarded to its owner.
 pub(crate) fn for_peer(request: &Parts, has_known_length: bool) -> HeaderMap {
     let mut headers = request.headers.clone();
     remove_hop_by_hop(&mut headers);

@@ -16,13 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tower::BoxError;
 
-/// Outlasts a takeover with the default lease.
+/// How long a request waits for an owner by default, in addition to `request_grace`. It outlasts a
+/// takeover with the default lease.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 
 type TopicOf = dyn Fn(&Parts) -> Result<Option<Topic>, BoxError> + Send + Sync;
 
-/// Runs each request on the broker that owns its topic. Clones share their connections and their
-/// shutdown.
+/// A tower layer that runs each request on the broker that owns its topic. Clones share their
+/// connections and their shutdown.
 ///
 /// At the owner, the request gets two extensions: its [`Topic`], and the
 /// [`Served<T>`](deedbook::Served) of its bundle. A handover waits until the handler has returned,

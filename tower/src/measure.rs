@@ -14,8 +14,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tower::BoxError;
 
-/// It does nothing for a request without a topic, or on a broker with another meter. If it is
-/// dropped before the response, the request counts as unfinished.
+/// The CPU measurement of one request. It is empty for a request without a topic, and on a broker
+/// that does not use `balance_by_cpu`. If it is dropped before the response, the request counts as
+/// unfinished.
 pub(crate) struct MeasuredRequest(Option<CpuMeasurement>);
 
 pin_project_lite::pin_project! {
@@ -39,8 +40,9 @@ impl MeasuredRequest {
         }
     }
 
-    /// Records the outcome, and goes on to measure the body. The request counts as finished from
-    /// here on, or all subscribers that reconnect after a move would count as hanging requests.
+    /// Records the request's outcome, and wraps the response so that its body is measured too. A
+    /// successful request counts as finished from here on. Otherwise all subscribers that reconnect
+    /// after a move would count as hanging requests.
     pub(crate) fn respond<B>(self, response: Response<B>) -> Response<Body>
     where
         B: HttpBody<Data = Bytes, Error: Into<BoxError>> + Send + 'static,

@@ -30,7 +30,8 @@ struct List {
 }
 
 impl Peer {
-    /// The URL of a request at this broker. Only its path and query come from the request.
+    /// Returns the URL of a request at this peer, or `None` if the peer's address is malformed.
+    /// Only the path and query come from the request.
     pub(crate) fn url(&self, scheme: &Scheme, request: &Parts) -> Option<Uri> {
         let path = original_uri(request).path_and_query().cloned();
         let mut parts = http::uri::Parts::default();

@@ -10,18 +10,20 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// How long a probe waits for other connections that need it too.
+/// How long a probe is delayed, so that other connections to the same peer can share it.
 const BATCH_DELAY: Duration = Duration::from_secs(5);
 
 const ATTEMPTS: u32 = 5;
 const ATTEMPT_TIME: Duration = Duration::from_secs(4);
 
-/// The probes that have not started yet. The lock is held to add or remove one.
+/// The scheduled probes that have not started yet, by peer. Each channel becomes `true` if its
+/// probe fails. The lock is held to add or remove an entry.
 #[derive(Default)]
 pub(crate) struct Probes(Mutex<BTreeMap<SocketAddr, watch::Receiver<bool>>>);
 
 impl Probes {
-    /// Returns the result of a probe that starts after this call. It takes at most 25 s.
+    /// Returns `true` if a probe that starts after this call cannot reach the peer's host. This
+    /// takes at most 25 s.
     pub(crate) async fn is_unreachable(self: &Arc<Self>, peer: SocketAddr) -> bool {
         let schedule = || {
             let (sender, receiver) = watch::channel(false);

@@ -38,7 +38,8 @@ pub(crate) async fn read_ahead<F: Future>(
     .await
 }
 
-/// Fills the buffer. The HTTP client empties it from another task, so a lock guards it.
+/// The handle through which a waiting request fills its read-ahead buffer. The HTTP client empties
+/// the buffer from another task, so a lock guards it.
 struct Reader(Arc<Mutex<Buffer>>);
 
 impl Reader {
@@ -67,7 +68,8 @@ impl Drop for Reader {
 }
 
 struct Buffer {
-    /// Copies, because each tiny frame could keep a whole receive buffer alive.
+    /// The data that has been read ahead. It is copied, because each tiny frame could keep a whole
+    /// receive buffer alive.
     chunks: VecDeque<Vec<u8>>,
     /// The trailers or the error that followed the chunks.
     last: Option<Result<Frame<Bytes>, BoxError>>,
@@ -114,11 +116,11 @@ impl Buffer {
     }
 }
 
-/// What has been read ahead, followed by the rest.
+/// A request body that yields the data that was read ahead, and then the rest of the original body.
 struct Consumer {
     buffer: Arc<Mutex<Buffer>>,
-    /// What remains of a declared length. An unknown length stays unknown, because the headers for
-    /// the owner may already say so.
+    /// The remaining bytes of the declared length, or `None` if no length was declared. An unknown
+    /// length stays unknown, because the headers for the owner may already say so.
     length: Option<u64>,
 }
 

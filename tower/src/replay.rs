@@ -13,14 +13,14 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-/// What is kept of a body during an attempt.
+/// The copy or recording of a request's body that is kept during an attempt, for a retry.
 pub(crate) enum Replay {
     Buffered(Body),
     Streamed(Recording),
 }
 
 impl Replay {
-    /// Also returns the body to send.
+    /// Begins an attempt. Returns the `Replay` to keep, and the body to send.
     pub(crate) fn start(body: Body) -> (Self, Body) {
         if let Some(copy) = body.try_clone() {
             return (Self::Buffered(copy), body);
@@ -29,7 +29,8 @@ impl Replay {
         (Self::Streamed(recording), body)
     }
 
-    /// Takes the body back from the attempt, unless a part of it is gone.
+    /// Returns the whole body for a retry, or `None` if reading it failed or the attempt has read
+    /// more than [`BUFFER_BYTES_MAX`].
     pub(crate) fn rewind(self) -> Option<Body> {
         match self {
             Self::Buffered(body) => Some(body),
@@ -37,7 +38,7 @@ impl Replay {
         }
     }
 
-    /// Ends the attempt, and [discards](Body::discard) the rest.
+    /// Ends the attempt, and [discards](Body::discard) the unread part of the body.
     pub(crate) fn discard(self) {
         if let Some(body) = self.rewind() {
             body.discard();
@@ -45,19 +46,21 @@ impl Replay {
     }
 }
 
-/// Lends a body to one attempt. The HTTP client may keep reading after the response has arrived, so
-/// the state is shared.
+/// A streamed body that records what one attempt reads from it. The HTTP client may keep reading
+/// after the response has arrived, so the state is shared. It is `None` after a rewind.
 pub(crate) struct Recording(Arc<Mutex<Option<State>>>);
 
 struct State {
     rest: Body,
-    /// What the attempt has read, or `None` after an error or beyond the limit.
+    /// The part of the body that the attempt has read, or `None` after an error or beyond
+    /// [`BUFFER_BYTES_MAX`].
     read: Option<Prefix>,
 }
 
 #[derive(Default)]
 struct Prefix {
-    /// A copy, because each tiny frame could keep a whole receive buffer alive.
+    /// The bytes that have been read. They are copied, because each tiny frame could keep a whole
+    /// receive buffer alive.
     data: Vec<u8>,
     trailers: Option<HeaderMap>,
     is_complete: bool,
@@ -130,7 +133,7 @@ impl HttpBody for Recording {
     }
 }
 
-/// What an earlier attempt has read, followed by the rest.
+/// The body for a retry, which yields what the earlier attempt has read, and then the unread part.
 struct Rewound {
     prefix: Prefix,
     rest: Body,

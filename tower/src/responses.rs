@@ -22,7 +22,7 @@ pub(crate) fn text(status: StatusCode, reason: impl Display) -> Response<Body> {
     response
 }
 
-/// The request did not run. The client is asked to wait for at least a second.
+/// Creates the 503 response for a request that did not run. Its `Retry-After` is at least a second.
 pub(crate) fn unavailable(reason: impl Display, retry_after: Duration) -> Response<Body> {
     let mut response = text(StatusCode::SERVICE_UNAVAILABLE, reason);
     let seconds = (retry_after.as_secs_f64().ceil() as u64).max(1);
@@ -30,7 +30,8 @@ pub(crate) fn unavailable(reason: impl Display, retry_after: Duration) -> Respon
     response
 }
 
-/// Shows that a refusal comes from a layer. A service with several channels has several.
+/// A response extension that proves that a routing layer, and not a handler, has refused the
+/// request. A service with several channels has nested layers, whose refusals must pass.
 #[derive(Clone)]
 struct Refusal;
 
@@ -41,7 +42,7 @@ pub(crate) fn not_owner() -> Response<Body> {
     ))
 }
 
-/// Tells a peer that its request did not run.
+/// Marks a response as a refusal, which tells the forwarding peer that its request did not run.
 pub(crate) fn refusal(mut response: Response<Body>) -> Response<Body> {
     let marker = HeaderValue::from_static("1");
     response.headers_mut().insert(&NOT_OWNER, marker);
@@ -49,14 +50,15 @@ pub(crate) fn refusal(mut response: Response<Body>) -> Response<Body> {
     response
 }
 
-/// Without this, a handler that echoes headers could be made to run twice.
+/// Removes the [`NOT_OWNER`] header unless a routing layer has set it. Otherwise a handler that
+/// echoes headers could be made to run twice.
 pub(crate) fn remove_false_refusal<B>(response: &mut Response<B>) {
     if response.extensions().get::<Refusal>().is_none() {
         response.headers_mut().remove(&NOT_OWNER);
     }
 }
 
-/// Status 307 makes the client repeat the method and the body.
+/// Creates a redirect with status 307, which makes the client repeat the method and the body.
 pub(crate) fn redirect(target: &Uri) -> Response<Body> {
     Response::builder()
         .status(StatusCode::TEMPORARY_REDIRECT)

@@ -38,8 +38,8 @@ pub struct Shutdown {
     /// 30 s. Make it at least twice the [`request_grace`](deedbook::protocol::Config::request_grace),
     /// or it may cut the grace short.
     pub handover_timeout: Duration,
-    /// How long the last responses may take once the server has stopped listening, and the requests
-    /// in flight have had their grace. Default: 5 s.
+    /// How long the server may take to finish its last responses. This time begins once the server
+    /// has stopped listening and the wait for requests in flight has ended. Default: 5 s.
     pub response_timeout: Duration,
 }
 
@@ -54,8 +54,9 @@ impl Default for Shutdown {
 }
 
 impl Shutdown {
-    /// Returns a future that waits for a signal. SIGTERM, which supervisors send, gives the default
-    /// timing. Ctrl-C omits the [`delay`](Self::delay), and gives the last responses only 1 s.
+    /// Returns a future that waits for SIGTERM or Ctrl-C, and yields the timing for that signal.
+    /// SIGTERM, which supervisors send, gives the default timing. Ctrl-C omits the
+    /// [`delay`](Self::delay), and gives the last responses only 1 s.
     ///
     /// # Errors
     ///
@@ -87,11 +88,12 @@ impl Shutdown {
         })
     }
 
-    /// How long the drain may take before `close` does the rest.
+    /// Returns how long the shutdown may drain the broker before `close` moves the remaining
+    /// bundles.
     ///
-    /// A drain moves a probe before the other bundles, and each round may wait for the whole grace.
-    /// `close` starts all moves in a third of its time, so twice the grace is enough for it. The
-    /// lower bound is for a drain that meets no slow request.
+    /// A drain moves one bundle as a trial before the others, and each round may wait for the whole
+    /// `request_grace`. `close` starts all moves in a third of its time, so twice the grace is
+    /// enough for it. The lower bound is for a drain that meets no slow request.
     fn drain_timeout(self, grace: Duration) -> Duration {
         let total = self.handover_timeout;
         let spare = total.saturating_sub(grace.saturating_mul(2));
@@ -99,10 +101,10 @@ impl Shutdown {
     }
 }
 
-/// Makes the shutdown wait for a request.
+/// A guard that a request holds, so that the shutdown waits for it.
 pub(crate) type InFlight = Arc<()>;
 
-/// How far the shutdown has come.
+/// The progress of the shutdown, and the count of requests in flight.
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     is_stopping: AtomicBool,
@@ -138,7 +140,8 @@ impl Lifecycle {
         }
     }
 
-    /// It polls, because a notification would cost every request a lock.
+    /// Waits until no request is in flight, for at most `limit`. It polls, because a notification
+    /// would cost every request a lock.
     async fn wait_for_requests(&self, limit: Duration) {
         let idle = async {
             while Arc::strong_count(&self.requests) > 1 {
@@ -229,7 +232,7 @@ impl<T> RoutingLayer<T> {
         self.channel.close(close_timeout).await
     }
 
-    /// Returns whether other brokers now serve all bundles.
+    /// Drains this broker, and returns whether other brokers now serve all its bundles.
     async fn drain(&self, time_left: impl Fn() -> Duration) -> bool {
         let status = self.channel.status();
         // A drain would keep waiting if all other brokers began to stop too. Repeating the command

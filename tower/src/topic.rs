@@ -10,8 +10,8 @@ use tower::BoxError;
 /// `/carts/ann/items` have the topic `ann`, while `/carts` and `/ready` have none.
 ///
 /// The segment is percent-decoded, so that all spellings of a name reach the same owner. A name
-/// that [`Topic::in_namespace`] would change gets status 400, because it would share the topic of
-/// another. That is one which starts or ends with `/`, or contains `://`.
+/// that starts or ends with `/`, or contains `://`, gets status 400, because
+/// [`Topic::in_namespace`] would change it to the name of another topic.
 pub fn topic_from_path(
     namespace: Namespace,
     prefix: &str,

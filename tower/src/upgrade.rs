@@ -26,8 +26,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Upgrade(OnUpgrade);
 
 impl Upgrade {
-    /// Returns `None` unless the request has the form of a WebSocket handshake: `GET` over HTTP/1.1,
-    /// from a server that can hand its connection over.
+    /// Returns the client's connection if the request has the form of a WebSocket handshake: `GET`
+    /// over HTTP/1.1, on a server that supports upgrades.
     pub(crate) fn of(request: &Parts) -> Option<Self> {
         let connection = request.extensions.get::<OnUpgrade>()?;
         let is_handshake = request.method == Method::GET && request.version == Version::HTTP_11;
@@ -128,8 +128,9 @@ fn copy_protocols(from: &HeaderMap, to: &mut HeaderMap) {
     }
 }
 
-/// It omits HTTP/2 and TLS, which some clients offer by default and can do without. Requests inside
-/// such a tunnel would not be routed here.
+/// Returns the protocols in the `Upgrade` header, except for HTTP/2 and TLS. Some clients offer
+/// those by default and can do without them, and this broker could not route the requests inside
+/// such a tunnel.
 fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &[u8]> {
     headers::tokens(headers, UPGRADE).filter(|token| {
         let token = token.to_ascii_lowercase();

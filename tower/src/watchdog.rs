@@ -27,14 +27,15 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a former owner may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Tells when it is time to give up on a peer.
+/// Decides when a forwarded request stops waiting for a peer that has lost the request's topic.
 pub(crate) struct Watchdog<T> {
     layer: Arc<RoutingLayer<T>>,
     topic: Topic,
     peer: Arc<Peer>,
     is_tunnel: bool,
     lost_since: Option<Instant>,
-    /// From then on, the timer measures the peer's silence.
+    /// Whether the peer has lost the topic and should have finished. From then on, the request
+    /// fails if the peer is silent for [`SILENCE_MAX`].
     is_overdue: bool,
 }
 
@@ -55,7 +56,7 @@ impl<T: Send + Sync + 'static> Watchdog<T> {
         poll_fn(|context| self.poll_expired(timer.as_mut(), context)).await;
     }
 
-    /// Keeps watching while the response streams.
+    /// Wraps the peer's response body, so that the body fails if the watchdog expires.
     pub(crate) fn watch(self, body: Incoming) -> Body {
         let has_length = body.size_hint().exact().is_some();
         Body::new(Watched {
@@ -132,14 +133,16 @@ impl fmt::Display for Silent {
 
 impl Error for Silent {}
 
-/// It has no size hint, because the peer's headers state the length. From a hint, axum would add
-/// `Content-Length: 0` to the response to `HEAD`.
+/// A peer's response body, which fails with [`Silent`] when its watchdog expires. It has no size
+/// hint, because the peer's headers state the length. From a hint, axum would add `Content-Length:
+/// 0` to the response to `HEAD`.
 struct Watched<T> {
     body: Incoming,
     watchdog: Watchdog<T>,
-    /// A body that has arrived with its headers needs none.
+    /// The watchdog's timer. It is created lazily, because a body that has arrived with its headers
+    /// needs none.
     timer: Option<Pin<Box<Sleep>>>,
-    /// A shutdown waits for a download, but not for a stream that may never end.
+    /// Makes a shutdown wait for a body of known length. `None` for a stream, which may never end.
     _in_flight: Option<InFlight>,
 }
 
