@@ -13,7 +13,8 @@ use std::time::Duration;
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
 
-/// The load of the cluster: each of these clients has one connection, to the owner of its key.
+/// The number of clients, which are the cluster's load. Each has one connection, to the owner of
+/// its key.
 const CLIENTS: u32 = 40;
 
 /// The tour continues once no broker has more connections than this. Bundles move whole, and the
@@ -65,7 +66,7 @@ fn run_brokers(directory: &Path, out: &mut impl Write) -> Result<BundleId> {
     Ok(bundle)
 }
 
-/// Works on the log directly, now that the brokers have stopped.
+/// Opens the log without brokers, compacts it, and checks that the snapshot yields the same table.
 fn compact_and_rebuild(
     directory: &Path,
     free_bundle: &BundleId,

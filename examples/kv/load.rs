@@ -22,9 +22,10 @@ const LIMIT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Load {
     pub(crate) seed: u64,
-    /// The maximum duration of the run.
+    /// The maximum duration of the run, in seconds.
     pub(crate) seconds_max: u64,
-    /// The run also ends after this many writes have arrived after their key moved.
+    /// The number of late writes that ends the run early. A write is late if it stalled until its
+    /// key had moved.
     pub(crate) late_writes_max: u64,
     pub(crate) fences: Fences,
 }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-/// Why a node did not count.
+/// Why a node did not increment a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// It does not serve the key now: look up the owner.
+    /// The node does not serve the key now, so the client must look up the owner.
     NotMine,
-    /// Storage knows a newer owner.
+    /// Storage rejected the write, because a newer owner has claimed the key.
     Fenced,
 }
 
@@ -34,8 +34,8 @@ impl AsyncHandler for Bundles {
     }
 }
 
-/// This program has no async runtime, and needs none: its hooks never wait for another task, so
-/// they end when they are polled once.
+/// Runs a hook by polling it once. This program needs no async runtime, because its hooks never
+/// wait for another task.
 fn run_now(mut hook: HookTask) {
     let _ = hook.as_mut().poll(&mut Context::from_waker(Waker::noop()));
 }
@@ -66,8 +66,9 @@ impl Node {
         Ok(Self { channel, storage })
     }
 
-    /// Counts a key once, if this node owns it. `stall` is called between the ownership check and
-    /// the write: any time may pass there.
+    /// Increments a key's counter if this node owns it, and returns the new count. `stall` is
+    /// called between the ownership check and the write, where a real process could pause for any
+    /// time.
     pub(crate) fn count(
         &self,
         namespace: &Namespace,

@@ -15,7 +15,7 @@ pub(crate) enum Fences {
     Ignored,
 }
 
-/// Another fence has claimed the key.
+/// The error for a write whose key has been claimed with another fencing token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Fenced;
 

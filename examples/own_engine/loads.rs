@@ -1,4 +1,4 @@
-//! Load reports. `RemoteLoads` turns these two methods into a complete load store.
+//! The engine's transport for load reports, which `RemoteLoads` turns into a complete load store.
 
 use super::store::Connection;
 use deedbook::balance::remote_loads::{Fetched, Transport};

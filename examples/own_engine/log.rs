@@ -188,7 +188,7 @@ impl SnapshotSource for Snapshot {
     }
 }
 
-/// A snapshot that only its writer can see.
+/// A snapshot that is being written. Readers see it only after its commit.
 #[derive(Debug)]
 struct Upload {
     connection: Connection,

@@ -8,7 +8,7 @@ use deedbook::registry::{Error, Registration, Registry};
 use parking_lot::MutexGuard;
 use std::time::Duration;
 
-/// For how many TTLs the end of a session is listed.
+/// How long the member list says how a session ended, in multiples of the session TTL.
 const END_RETENTION_TTLS: u32 = 6;
 
 impl Registry for Connection {

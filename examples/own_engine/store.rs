@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Errors name the store in their `path`.
+/// The name of the store, which errors give as their `path`.
 const ADDRESS: &str = "example://store";
 
 /// How long a call waits for the store. A broker cannot recover from a call that never returns.
@@ -29,7 +29,7 @@ pub(super) struct Store {
     data: Mutex<Data>,
 }
 
-/// What a transaction reads and writes.
+/// The contents of the store, which a transaction reads and writes.
 #[derive(Debug, Default)]
 pub(super) struct Data {
     /// The log. Only a trim removes records.
@@ -40,7 +40,7 @@ pub(super) struct Data {
     /// The positions of the retained entries, for recognising retries.
     pub(super) positions: HashMap<EntryId, Position>,
     pub(super) snapshot: Option<Snapshot>,
-    /// The result of all membership records. Snapshots do not include it.
+    /// The member list that results from all membership records. Snapshots do not include it.
     pub(super) members: Members,
     /// The leases that are still running, even if their sessions have ended.
     pub(super) leases: BTreeMap<SessionToken, Lease>,
@@ -55,16 +55,17 @@ pub(super) struct Data {
 
 #[derive(Debug)]
 pub(super) enum Record {
-    /// The bytes of `codec::encode`.
+    /// A log entry, as the bytes that `codec::encode` returns.
     Entry(Vec<u8>),
-    /// This may have any form, such as fields that a script on the server writes.
+    /// A membership record. A store may keep it in any form, such as fields that a script on the
+    /// server writes.
     Member(Member),
 }
 
 #[derive(Debug)]
 pub(super) struct StoredLoad {
     pub(super) bytes: Vec<u8>,
-    /// It differs for each write.
+    /// A number that differs for each write, so that readers can skip a report that they know.
     pub(super) stamp: u64,
     pub(super) written_at: Tick,
 }
@@ -125,7 +126,7 @@ impl Data {
             .is_some_and(|leader| leader.epoch == epoch)
     }
 
-    /// Stores a record at the next position. The first one is 1.
+    /// Stores a record at the next position, and returns that position. Positions start at 1.
     pub(super) fn push(&mut self, record: Record) -> Position {
         self.last = self.last.next();
         self.records.insert(self.last, record);
@@ -147,7 +148,8 @@ impl Data {
     }
 }
 
-/// One process's connection to the store. It is its log, its registry and its transport for load.
+/// One process's connection to the store. It implements the log, the registry and the transport for
+/// load reports.
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub(super) store: Arc<Store>,
@@ -171,7 +173,7 @@ impl Connection {
     }
 }
 
-/// A request could not be sent.
+/// The error for a request that could not be sent to the store.
 #[derive(Debug)]
 pub(super) struct Unreachable;
 

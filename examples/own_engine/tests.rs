@@ -1,4 +1,5 @@
-//! What the conformance suite cannot check, because it cannot damage the store or publish load.
+//! Tests of lost records and of load reports. The conformance suite covers neither, because it
+//! cannot damage the store or publish load.
 
 use super::cluster;
 use super::store::{Connection, Store};

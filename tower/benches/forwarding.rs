@@ -90,7 +90,7 @@ fn main() -> Result<(), BoxError> {
     Ok(())
 }
 
-/// A name and an address.
+/// A server's name in the results, and its address.
 type Server<'a> = (&'a str, &'a str);
 
 fn compare(
@@ -120,7 +120,7 @@ fn compare(
     Ok(())
 }
 
-/// The least that a proxy on axum and hyper-util must do: it only replaces the URL.
+/// Creates the simplest proxy on axum and hyper-util, which only replaces the URL.
 fn minimal_proxy(server: Authority) -> Router {
     let mut connector = HttpConnector::new();
     connector.set_nodelay(true);
@@ -203,7 +203,7 @@ async fn echo(address: &str, mib: usize) -> Result<(), BoxError> {
     Ok(())
 }
 
-/// This covers the client and both brokers.
+/// Returns the peak resident memory of this process, which runs the client and both brokers.
 fn peak_memory() -> Result<String, BoxError> {
     let status = fs::read_to_string("/proc/self/status")?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));

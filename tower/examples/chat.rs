@@ -34,7 +34,8 @@ impl AsyncHandler for Hooks {
     }
 }
 
-/// Runs only on the broker that owns the room, so all of its members meet there.
+/// Handles a request to enter a room. It runs only on the broker that owns the room, so all of the
+/// room's members meet there.
 async fn enter(
     Extension(rooms): Extension<Served<Rooms>>,
     Extension(name): Extension<Topic>,

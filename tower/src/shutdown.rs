@@ -179,15 +179,15 @@ impl<T> RoutingLayer<T> {
 
     /// Shuts the broker down without failing requests:
     ///
-    /// 1. It fails the [readiness probe](Self::readiness), and keeps answering until the load
+    /// 1. Fails the [readiness probe](Self::readiness), and keeps answering until the load
     ///    balancer has noticed.
-    /// 2. It hands its bundles over. If that [may have lost writes](deedbook::Status::may_have_lost_writes),
-    ///    it keeps answering for the rest of the handover timeout, up to 30 s, so that its metrics
-    ///    are scraped once more. A [`delay`](Shutdown::delay) of zero omits that wait.
-    /// 3. It completes [`stopped`](Self::stopped), and closes the WebSockets that it forwards. It
-    ///    waits for the requests in flight, and then for the task `server` to finish. Forwarded
+    /// 2. Hands the bundles over. If that [may have lost writes](deedbook::Status::may_have_lost_writes),
+    ///    the broker keeps answering for the rest of the handover timeout, up to 30 s, so that its
+    ///    metrics are scraped once more. A [`delay`](Shutdown::delay) of zero omits that wait.
+    /// 3. Completes [`stopped`](Self::stopped), and closes the WebSockets that this broker forwards.
+    ///    Waits for the requests in flight, and then for the task `server` to finish. Forwarded
     ///    gRPC streams that do not finish in time end as `UNAVAILABLE`.
-    /// 4. It returns the report of [`close`](deedbook::Channel::close). Check that with
+    /// 4. Returns the report of [`close`](deedbook::Channel::close). Check that with
     ///    [`into_result`](CloseReport::into_result).
     ///
     /// # Errors

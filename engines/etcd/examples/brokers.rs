@@ -82,7 +82,7 @@ fn be_a_node(
     Ok(report)
 }
 
-/// Starts the nodes, and checks what they wrote.
+/// Runs each node in a child process, and returns the number of violations that the storage saw.
 fn start_nodes(arguments: &Arguments) -> Result<u64, Box<dyn Error>> {
     let storage = Arc::new(Storage::new(arguments.load.fences));
     let served_at = remote::serve(storage.clone())?;

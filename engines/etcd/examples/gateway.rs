@@ -40,7 +40,7 @@ async fn serve(gateway: Channel, client: TcpStream) -> Result<(), HookError> {
 pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let name = env::var("NAME")?.parse()?;
     let etcd = env::var("ETCD")?;
-    // Before it joins, so that a second copy fails without taking the name of the first.
+    // Bind before joining, so that a second copy fails without taking the name of the first.
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
     let cluster = EtcdCluster::connect([etcd], Options::default())?;
     let gateway = Channel::guest(cluster, name).start()?;

@@ -18,7 +18,7 @@ use std::time::Duration;
 const USAGE: &str = "usage: member ADDRESS NAME PERCENT";
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// How often it reports its load. Once a minute is enough for a real broker.
+/// How often this broker reports its load. Once a minute is enough for a real broker.
 const REPORTS: Duration = Duration::from_secs(5);
 
 /// A report in which the load is spread evenly over the bundles.
@@ -65,7 +65,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let twelve = Cuts::bundles(12);
     broker.ensure_namespace(&namespace, twelve).wait_result()?;
     loop {
-        // Clients would ask for all keys.
+        // Look up a key of each bundle, as clients would, so that all bundles get owners.
         let keys = broker.read(|table| {
             let bundles = table.rows().map(|(bundle, _)| bundle.range().lower());
             bundles.collect::<Vec<_>>()

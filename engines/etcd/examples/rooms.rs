@@ -24,7 +24,7 @@ type Client = BufReader<TcpStream>;
 struct Rooms {
     /// How many lines each room has seen.
     lines: Mutex<HashMap<String, u64>>,
-    /// Each connection holds a clone.
+    /// Counts the open connections, each of which holds a clone.
     connections: Arc<()>,
 }
 
@@ -71,7 +71,7 @@ impl AsyncHandler for Open {
     }
 }
 
-/// Fails when the client has left.
+/// Reads one line, and trims it. Fails if the client has left, or if the line is too long.
 async fn read_line(client: &mut Client) -> Result<String, HookError> {
     let mut line = String::new();
     client.take(LINE_BYTES_MAX).read_line(&mut line).await?;
@@ -113,7 +113,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let names = Namespace::new("game/rooms")?;
     let cuts = Cuts::bundles(16);
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
-    // Before it joins, so that a second copy fails without taking the name of the first.
+    // Bind before joining, so that a second copy fails without taking the name of the first.
     let listener = TcpListener::bind(env::var("LISTEN")?).await?;
     let address = listener.local_addr()?;
 

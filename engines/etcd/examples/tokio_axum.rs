@@ -43,7 +43,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let address = env::var("BROKER")?;
     let etcd = env::var("ETCD")?;
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
-    // Bound before it joins, so that a second copy fails without taking the name of the first.
+    // Bind before joining, so that a second copy fails without taking the name of the first.
     let local = lookup_host(&address).await?.next().ok_or("no address")?;
     let socket = if local.is_ipv4() {
         TcpSocket::new_v4()

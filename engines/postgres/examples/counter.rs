@@ -17,7 +17,8 @@ const CREATE: &str = "select pg_advisory_xact_lock(1);
 const READ: &str = "select value from counters where name = $1";
 const WRITE: &str = "insert into counters values ($1, $2)
     on conflict (name) do update set value = $2";
-/// Your own statements have no timeout, so one dead connection could keep a cache locked.
+/// The timeout for this service's statements. `FencedStore` sets none for them, so one dead
+/// connection could keep a cache locked.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The counters of one bundle. It is dropped when the bundle moves away.
@@ -30,7 +31,8 @@ async fn increment(
 ) -> Result<i64, HookError> {
     let mut cache = bundle.lock().await;
     let transaction = store.begin(bundle).await?; // fails if this owner is stale
-    // Taken out until the commit succeeds, because a failed commit may have happened.
+    // The value leaves the cache until the commit succeeds, because a commit that returns an error
+    // may still have taken effect.
     let value: i64 = 1 + match cache.remove(name) {
         Some(value) => value,
         None => {
@@ -67,7 +69,7 @@ pub(crate) async fn main() -> Result<(), Box<dyn Error>> {
     let address = env::var("BROKER")?;
     let ttl = env::var("SESSION_SECONDS").map_or(Ok(10), |seconds| seconds.parse())?;
     let mut terminated = unix::signal(unix::SignalKind::terminate())?;
-    // Bound before it joins, so that a second copy fails without taking the name of the first.
+    // Bind before joining, so that a second copy fails without taking the name of the first.
     let local = lookup_host(&address).await?.next().ok_or("no address")?;
     let socket = if local.is_ipv4() {
         TcpSocket::new_v4()

@@ -18,7 +18,8 @@ const CREATE: &str = "select pg_advisory_xact_lock(1);
 const DELIVER: &str = "with batch as (select id from outbox where part = $1 order by id limit 100),
     sent as (delete from outbox where id in (table batch) returning *)
     insert into delivered select *, $2 from sent order by id";
-/// Your own statements have no timeout, and a proxy can keep a dead connection open.
+/// The timeout for delivering a batch. `FencedStore` sets none for your statements, and a proxy can
+/// keep a dead connection open.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Delivers the events of one partition. When the partition moves away, it finishes its batch.

@@ -15,14 +15,15 @@ const CREATE: &str = "select pg_advisory_xact_lock(1);
         queued_at timestamptz default clock_timestamp());
     create table if not exists delivered (like outbox, fence bigint,
         delivered_at timestamptz default clock_timestamp())";
-/// A partition has the whole key range of its namespace.
+/// Checks the fencing token of a partition, which has the whole key range of its namespace.
 const GUARD: &str = "select deedbook.guard($1, 0, 4294967295, $2)";
 const DELIVER: &str = "with batch as (select id from outbox where part = $1 order by id limit 100),
     sent as (delete from outbox where id in (table batch) returning *)
     insert into delivered select *, $2 from sent order by id";
 
-/// They make the server end what a dead connection has left behind. Behind a pooler, set the first two
-/// with `ALTER ROLE` instead, and the others as docs/postgres.md describes.
+/// The settings that make the server end the statement and transaction of a dead connection. Behind
+/// a pooler, set the first two with `ALTER ROLE` instead, and the others as docs/postgres.md
+/// describes.
 const SERVER_SETTINGS: [(&str, &str); 5] = [
     ("statement_timeout", "10s"),
     ("idle_in_transaction_session_timeout", "10s"),
@@ -30,11 +31,13 @@ const SERVER_SETTINGS: [(&str, &str); 5] = [
     ("tcp_keepalives_interval", "5"),
     ("tcp_keepalives_count", "4"),
 ];
-/// sqlx sends no keepalive probes, so only a timeout ends the wait for an answer.
+/// The timeout for delivering a batch. sqlx sends no keepalive probes, so nothing else ends the
+/// wait on a dead connection.
 const BATCH_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pool's own pings have no timeout, so a dead connection would keep its place.
+/// Creates a pool that pings its connections with a timeout. The pings of sqlx have none, so a dead
+/// connection would keep its place in the pool.
 pub(crate) async fn connect(url: &str) -> sqlx::Result<PgPool> {
     PgPoolOptions::new()
         .test_before_acquire(false)

@@ -107,7 +107,8 @@ fn advertised_address(listener: &TcpListener, settings: &Settings) -> Result<Str
     }
 }
 
-/// Says what counts as full load, if that is not the whole CPU quota. deedbook measures the rest.
+/// Returns a report that states the broker's capacity, if a flag sets one. By default, the capacity
+/// is the whole CPU quota. deedbook measures the load itself.
 fn capacity(settings: &Settings) -> LoadReport {
     let mut report = LoadReport::new();
     if let Some(millicores) = settings.cpu_millicores {

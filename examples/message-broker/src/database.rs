@@ -11,7 +11,8 @@ use std::time::Duration;
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Fails only if waiting would not help, as with a wrong password or a malformed address.
+/// Connects to the database, and retries while it is down. Fails only if waiting would not help, as
+/// with a wrong password or a malformed address.
 pub(super) async fn connect(
     url: &str,
     options: &Options,

@@ -11,10 +11,11 @@ use tracing_subscriber::filter::{EnvFilter, LevelFilter};
 use tracing_subscriber::layer::{Context, Layer};
 use tracing_subscriber::{fmt, prelude::*};
 
-/// Further lines are dropped while standard error is blocked.
+/// How many lines are buffered while standard error is blocked. Further lines are dropped.
 const BUFFERED_LINES_MAX: usize = 10_000;
 
-/// deedbook emits these once for each bundle or attempt, so one fault can cause thousands.
+/// The events that are rate-limited. deedbook emits them once for each bundle or attempt, so one
+/// fault can cause thousands.
 const REPEATING: [&str; 6] = [
     "deedbook.append.failed",
     "deedbook.balance.moved",
@@ -24,7 +25,7 @@ const REPEATING: [&str; 6] = [
     "deedbook.split.ended",
 ];
 
-/// Each of them is logged this many times in each interval. The rest is only counted.
+/// How often each [`REPEATING`] event is logged in one [`INTERVAL`]. Further ones are only counted.
 const BURST: u64 = 3;
 const INTERVAL: Duration = Duration::from_secs(30);
 

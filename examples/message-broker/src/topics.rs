@@ -18,8 +18,8 @@ pub(super) struct Topics {
     pub(super) appended: broadcast::Sender<String>,
 }
 
-/// deedbook calls these hooks when ownership changes. There is no `release`, because nothing needs
-/// flushing: a message is stored before it is acknowledged.
+/// The hooks that deedbook calls when ownership changes. There is no `release`, because nothing
+/// needs flushing: a message is stored before it is acknowledged.
 pub(super) struct Hooks {
     pub(super) store: Arc<Store>,
 }

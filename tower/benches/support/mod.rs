@@ -15,7 +15,7 @@ pub(crate) fn url(address: &str) -> String {
     format!("http://{address}/carts/ann")
 }
 
-/// The first broker to join becomes the owner.
+/// Starts a broker, and returns its layer. The first broker to join owns the benchmark's topic.
 pub(crate) fn join(
     cluster: &Cluster,
     address: &str,

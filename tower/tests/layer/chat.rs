@@ -19,14 +19,16 @@ async fn start(cluster: &Cluster, address: &str) -> Instance {
     Instance::start(cluster, address, example::run).await
 }
 
-/// The handshake must succeed. `None` means that the room moved just after it.
+/// Enters a room, and panics if the handshake fails. Returns `None` if the room moved just after
+/// it.
 async fn enter(address: &str, room: usize) -> Option<Socket> {
     let mut socket = connect(address, &format!("/rooms/{room}")).await.unwrap();
     assert_eq!(next_text(&mut socket).await?, "welcome");
     Some(socket)
 }
 
-/// Returns `None` if a connection has closed. Members at different owners would wait forever.
+/// Sends a message, and waits until all members have it, which never happens if they are at
+/// different owners. Returns `None` if a connection has closed.
 async fn talk(members: &mut [Socket]) -> Option<()> {
     members.first_mut()?.send("hello".into()).await.ok()?;
     for member in members {

@@ -24,7 +24,8 @@ impl io::Write for Writer {
     }
 }
 
-/// The subscriber is global, because `tracing` caches for all threads whether an event is wanted.
+/// Installs the subscriber that records warnings. It is global, because `tracing` caches for all
+/// threads whether an event is wanted.
 pub(crate) fn install() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {

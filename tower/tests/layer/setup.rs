@@ -24,7 +24,7 @@ use tokio::task::JoinHandle;
 
 pub(crate) const MIB: usize = 1024 * 1024;
 
-/// The value of a bundle is the name of its broker.
+/// A broker's name, which is also the value of each bundle that the broker opens.
 pub(crate) type Name = &'static str;
 
 // Brokers with these names have faulty hooks.

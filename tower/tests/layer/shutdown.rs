@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-/// Its timeouts outlast the test, so no step can end by expiring.
+/// Returns a shutdown whose timeouts outlast the test, so that no step can end by expiring.
 pub(crate) fn patient() -> Shutdown {
     let mut timing = Shutdown::default();
     timing.delay = Duration::ZERO;

@@ -18,7 +18,8 @@ use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
 
 pub(crate) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
 
-/// Like a browser, it follows no redirects.
+/// Opens a WebSocket, or returns the status of the refusal. Like a browser, it follows no
+/// redirects.
 pub(crate) async fn connect(address: impl Display, path: &str) -> Result<Socket, StatusCode> {
     match in_time(connect_async(format!("ws://{address}{path}"))).await {
         Ok((socket, _)) => Ok(socket),
@@ -27,7 +28,7 @@ pub(crate) async fn connect(address: impl Display, path: &str) -> Result<Socket,
     }
 }
 
-/// Returns `None` once the connection has ended.
+/// Returns the next text message, or `None` once the connection has ended.
 pub(crate) async fn next_text(socket: &mut Socket) -> Option<String> {
     match in_time(socket.next()).await? {
         Ok(Message::Text(text)) => Some(text.to_string()),

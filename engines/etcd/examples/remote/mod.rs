@@ -58,9 +58,9 @@ fn reply(line: &str, storage: &dyn Shared) -> Option<String> {
     Some(counts.join(" "))
 }
 
-/// The storage, for a node in another process.
+/// A client of the storage, for a node in another process.
 pub(crate) struct Remote {
-    /// Held from a request to its response.
+    /// The connection to the storage, which stays locked from a request until its response.
     connection: Mutex<BufReader<TcpStream>>,
 }
 
@@ -83,7 +83,8 @@ impl Remote {
         Ok(answer)
     }
 
-    /// A node cannot do anything without the storage.
+    /// Sends a request, and returns the response. Exits the process on failure, because a node
+    /// cannot work without the storage.
     fn must_ask(&self, question: &str) -> String {
         self.ask(question).unwrap_or_else(|error| {
             eprintln!("the storage is gone: {error}");

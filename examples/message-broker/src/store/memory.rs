@@ -6,8 +6,8 @@ use deedbook::{BundleId, Fence, Served, Topic};
 use std::collections::HashMap;
 use tokio::sync::Mutex;
 
-/// One lock guards both fencing tokens and messages, so that no claim can come between the check
-/// of a token and its write.
+/// A message store in memory. One lock guards both fencing tokens and messages, so that no claim
+/// can come between the check of a token and its write.
 #[derive(Default)]
 pub(crate) struct MemoryStore(Mutex<Contents>);
 

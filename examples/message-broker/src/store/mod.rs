@@ -20,7 +20,8 @@ pub(super) enum Store {
 }
 
 impl Store {
-    /// Rejects all further appends of the bundle's earlier owners.
+    /// Claims a bundle with a fencing token, so that the store rejects all further appends of its
+    /// earlier owners.
     pub(super) async fn claim(&self, bundle: &BundleId, fence: Fence) -> Result<(), Error> {
         match self {
             Self::Memory(store) => store.claim(bundle, fence).await,

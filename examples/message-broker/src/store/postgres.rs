@@ -7,10 +7,12 @@ use deedbook_postgres::{FencedStore, Options};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Your own statements have no timeout, and a proxy can keep a dead connection open.
+/// The timeout for this store's statements. `FencedStore` sets none for them, and a proxy can keep
+/// a dead connection open.
 const STATEMENT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The lock lets several brokers start at once. Bodies are `bytea` because `text` cannot hold NUL.
+/// Creates the table of messages. The advisory lock lets several brokers start at once. Bodies are
+/// `bytea` because `text` cannot hold NUL.
 const CREATE_TABLE: &str = "
     select pg_advisory_xact_lock(hashtext('topic_messages'));
     create table if not exists topic_messages (
@@ -22,7 +24,8 @@ const CREATE_TABLE: &str = "
         unique (topic, idempotency_key)
     )";
 
-/// The update changes nothing. It makes a retry return the position of the first attempt.
+/// Appends a message, and returns its position. The update changes nothing, but makes a retry
+/// return the position of the first attempt.
 const APPEND: &str = "
     insert into topic_messages (topic, position, idempotency_key, body)
     select $1, coalesce(max(position) + 1, 0), $2, $3 from topic_messages where topic = $1
@@ -32,7 +35,8 @@ const APPEND: &str = "
 const READ: &str = "
     select body from topic_messages where topic = $1 and position >= $2 order by position limit $3";
 
-/// With explicit types a statement takes one round trip, and works through PgBouncer.
+/// The parameters of a statement, with their types. With explicit types a statement takes one round
+/// trip, and works through PgBouncer.
 type Parameters<'a> = &'a [(&'a (dyn ToSql + Sync), Type)];
 
 pub(crate) struct PostgresStore(FencedStore);

@@ -16,7 +16,7 @@ struct Monitored {
 }
 
 impl Monitored {
-    /// Three brokers that serve 64 bundles.
+    /// Starts three monitored brokers that serve 64 bundles.
     fn start(start: impl Fn(&Postgres, &str) -> Broker) -> Self {
         let database = Postgres::start();
         let addresses = [(); 3].map(|()| free_address());

@@ -21,7 +21,7 @@ const THINK_TIME: Duration = Duration::from_millis(20);
 
 /// Clients that publish distinct messages without idempotency keys, so a repeat would be stored.
 struct Publishers {
-    /// The status for each message.
+    /// The HTTP status of the response to each message.
     statuses: Arc<Mutex<BTreeMap<String, u16>>>,
     is_done: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,

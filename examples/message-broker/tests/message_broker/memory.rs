@@ -7,7 +7,8 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-/// The limit of 64 MiB, one read of 16 MiB, and 1 MiB of buffers for each connection.
+/// How much the broker's memory may grow: its limit of 64 MiB, one read of 16 MiB, and 1 MiB of
+/// buffers for each connection.
 const GROWTH_MIB_MAX: usize = 64 + 16 + CONSUMERS;
 const CONSUMERS: usize = 16;
 

@@ -18,7 +18,7 @@ pub(super) struct Prometheus {
 }
 
 impl Prometheus {
-    /// Returns once all targets have been scraped.
+    /// Starts Prometheus, and waits until it has scraped all targets.
     pub(super) fn start(targets: &[String]) -> Self {
         let directory = TempDir::new().unwrap();
         // A usual interval: with a short one, a process could not exit between two scrapes.

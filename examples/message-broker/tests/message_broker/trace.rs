@@ -11,7 +11,7 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    /// 48 shards of different sizes, each with a burst in every seventh minute.
+    /// Generates 48 shards of different sizes, each with a burst in every seventh minute.
     pub(super) fn generate(minutes: usize) -> Self {
         let mut table = "time,shard,load\n".to_owned();
         for minute in 0..minutes {
@@ -34,7 +34,8 @@ impl Trace {
         Self::parse(&table.expect(path), minutes)
     }
 
-    /// Times are whole seconds. A sample holds until the next one of its shard.
+    /// Parses a CSV table whose times are whole seconds. A sample holds until the next one of its
+    /// shard.
     fn parse(table: &str, minutes: usize) -> Self {
         let mut lines = table.trim_start_matches('\u{feff}').trim_end().lines();
         assert_eq!(lines.next(), Some("time,shard,load"), "unexpected header");

@@ -145,7 +145,8 @@ fn matches(expected: &str, printed: &str) -> bool {
     rest.is_some()
 }
 
-/// Fences are positions in the log, which differ from run to run.
+/// Removes the fencing tokens from output. They are positions in the log, which differ from run to
+/// run.
 fn without_fences(text: &str) -> String {
     let lines = text.trim().lines();
     let lines = lines.map(|line| line.split(" with fence ").next().unwrap());

@@ -17,7 +17,7 @@ use std::cell::Cell;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-/// Another Python on the `PATH` would not find the system's grpcio.
+/// The system's Python. Another one on the `PATH` would not find the system's grpcio.
 const PYTHON: &str = "/usr/bin/python3";
 
 const USERS: usize = 12;
@@ -96,7 +96,7 @@ async fn keep_posting(front: &str) {
     }
 }
 
-/// Every handshake must succeed.
+/// Keeps a WebSocket open by reconnecting, and counts its welcomes. Panics if a handshake fails.
 async fn stay_connected(front: &str, user: usize, welcomes: &Cell<usize>) {
     loop {
         let mut socket = connect(front, &format!("/carts/{user}")).await.unwrap();
