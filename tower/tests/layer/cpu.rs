@@ -1,16 +1,14 @@
 //! What the layer measures for `balance_by_cpu`.
 
-use crate::setup::{bundle, namespace, until};
+use crate::metered::{MeteredBroker, UNIT};
+use crate::setup::{bundle, namespace};
 use crate::websockets::{connect, next_text};
 use axum::body::{Body, Bytes, to_bytes};
 use axum::extract::WebSocketUpgrade;
 use axum::response::Response;
 use axum::routing::get;
 use axum::{Extension, Router};
-use deedbook::clock::{Clock, ManualClock};
-use deedbook::ids::LogId;
-use deedbook::log::MemoryLog;
-use deedbook::{Channel, Cluster, Served};
+use deedbook::Served;
 use deedbook_test_support::{LOOPBACK, use_cpu};
 use deedbook_tower::{RoutingLayer, topic_from_path};
 use futures_util::future::join_all;
@@ -20,23 +18,13 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use std::io;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::Arc;
 use std::task::Poll;
-use std::time::Duration;
 use tokio::net::TcpListener;
 use tower::ServiceExt;
 
-/// The default time between two reports. Each covers two of these.
-const INTERVAL: Duration = Duration::from_secs(30);
-
-/// Loads are compared in whole units of CPU time, which is far above the error of a measurement.
-const UNIT: Duration = Duration::from_millis(40);
-
-/// A broker with a clock that the test advances.
+/// A broker with one bundle, and a route for each way in which a request can end.
 struct Service {
-    clock: Arc<ManualClock>,
-    cluster: Cluster,
-    channel: Channel,
+    broker: MeteredBroker,
     app: Router,
 }
 
@@ -96,15 +84,7 @@ async fn panicking_stream() -> Body {
 
 impl Service {
     async fn start() -> Self {
-        let clock = Arc::new(ManualClock::default());
-        let log = Arc::new(MemoryLog::new(LogId::new(7), clock.clone()));
-        let cluster = Cluster::embedded(log, clock.clone(), 1_000_000 * INTERVAL);
-        let builder = Channel::join(cluster.clone(), "owner:80".parse().unwrap());
-        let channel = builder.balance_by_cpu().start().unwrap();
-        channel.ready().await.unwrap();
-        let created = channel.ensure_namespace(&namespace(), None);
-        created.result().await.unwrap();
-        channel.place_namespace(&namespace()).await.unwrap();
+        let broker = MeteredBroker::start(&[bundle()], |builder| builder).await;
         let topics = topic_from_path(namespace(), "/carts");
         let app = Router::new()
             .route("/carts/works", get(work))
@@ -122,27 +102,8 @@ impl Service {
             .route("/carts/silent", get(silent_stream))
             .route("/carts/panics", get(panicking_stream))
             .route("/carts/chat", get(chat))
-            .layer(RoutingLayer::new(channel.clone(), topics));
-        let service = Self {
-            clock,
-            cluster,
-            channel,
-            app,
-        };
-        until(|| {
-            service.clock.advance(INTERVAL / 100);
-            service.wake();
-            let reports = service.cluster.loads().collect();
-            reports.iter().any(|it| !it.load.bundles.is_empty())
-        })
-        .await;
-        service.units().await;
-        service
-    }
-
-    /// The broker's threads sleep in real time, so they need an event to see the clock.
-    fn wake(&self) {
-        self.channel.constrain(Default::default());
+            .layer(RoutingLayer::new(broker.channel.clone(), topics));
+        Self { broker, app }
     }
 
     async fn open(&self, name: &str) -> Body {
@@ -171,16 +132,8 @@ impl Service {
 
     /// Returns the bundle's load in this interval and the one before.
     async fn end_interval(&self) -> f64 {
-        let (loads, broker) = (self.cluster.loads(), self.channel.status().broker);
-        self.clock.advance(INTERVAL);
-        until(|| {
-            self.wake();
-            let mut reports = loads.collect().into_iter();
-            reports.any(|it| it.broker == broker && it.at == self.clock.now())
-        })
-        .await;
-        let cores = loads.profiles()[&broker].metrics["load"].bundles[&bundle()];
-        (cores * (2 * INTERVAL).div_duration_f64(UNIT)).round()
+        self.broker.end_interval().await;
+        self.broker.units(&bundle())
     }
 }
 

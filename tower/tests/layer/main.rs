@@ -1,6 +1,8 @@
 //! The layer between real sockets, with a cluster in memory.
 #![cfg(test)]
 
+#[cfg(target_os = "linux")]
+mod actors;
 mod chat;
 #[cfg(target_os = "linux")]
 mod cpu;
@@ -14,6 +16,8 @@ mod grpc_status;
 mod http2;
 mod load_balancer;
 mod log;
+#[cfg(target_os = "linux")]
+mod metered;
 mod monitoring;
 #[cfg(target_os = "linux")]
 mod network;
