@@ -51,7 +51,7 @@ impl Broker {
             .address(&address)
             .serves([namespace.clone()])
             .async_handler(Hooks { store }, Handle::current())
-            .balance_by_traffic();
+            .balance_by_cpu();
         if let Some(factor) = settings.speedup {
             builder = builder.speed_up_balancing(factor);
         }

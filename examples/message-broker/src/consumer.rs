@@ -43,12 +43,12 @@ pub(super) fn start(
         .weigh(String::len)
         .build();
     let reader = Reader {
-        bundle,
+        bundle: bundle.clone(),
         topic,
         cursor,
         queue: queue.clone(),
     };
-    let reader = tokio::spawn(reader.run());
+    let reader = tokio::spawn(bundle.measure_cpu(reader.run()));
 
     let lines = stream::unfold(Consumer { queue, reader }, |consumer| async move {
         let line = consumer.queue.take_async().await.ok()?;

@@ -48,18 +48,19 @@ pub(super) async fn append(
     idempotency_key: Option<String>,
     body: String,
 ) -> Result<u64, Error> {
-    // This call, and one for each delivery, is all that balancing needs to know.
+    // The load report counts messages and bytes too, here and for each delivery.
     bundle.record_traffic(1, body.len());
 
     // axum cancels a request when its client disconnects. A separate task ensures that this cannot
-    // happen between storing the message and waking the consumers.
-    let task = tokio::spawn(async move {
+    // happen between storing the message and waking the consumers. The routing layer does not see
+    // the CPU time of other tasks, so this one is measured here.
+    let task = tokio::spawn(bundle.clone().measure_cpu(async move {
         let _guard = bundle.append_lock.lock().await;
         let key = idempotency_key.as_deref();
         let result = bundle.store.append(&bundle, &topic, key, &body).await;
         // Wake them after an error too: a commit whose answer was lost may have succeeded.
         let _ = bundle.appended.send(topic);
         result
-    });
+    }));
     task.await?
 }

@@ -211,4 +211,11 @@ fn process_reports_its_cpu_usage_and_traffic() {
     // The standard library reads the same quota, and rounds it.
     let whole_cores = std::thread::available_parallelism().unwrap().get();
     assert_eq!(cpu.limit.floor().max(1.0), whole_cores as f64);
+    eventually("a report has the CPU time of a bundle", || {
+        publish(&broker.url, "a", "ten bytes.");
+        loads.collect();
+        let profile = loads.profiles().into_values().next()?;
+        let mut cores = profile.metrics.get("load")?.bundles.values();
+        cores.any(|cores| *cores > 0.0).then_some(())
+    });
 }
