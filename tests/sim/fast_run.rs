@@ -1,7 +1,7 @@
 //! A fast run decides like a run on the whole cluster, and both are measured alike: in scenarios
 //! without random choices they make the same moves in the same rounds.
 
-use crate::cases::{quick_or_full, selected_locally};
+use crate::cases::quick_or_full;
 use deedbook::ids::LogId;
 use deedbook::log::MemoryLog;
 use deedbook::planner::payback::{Config, Places};
@@ -219,7 +219,7 @@ fn prepared_handovers_halve_the_unavailability() {
         round: 1,
         what: EventKind::Drain("a".parse().unwrap()),
     };
-    for (events, rounds) in selected_locally([(vec![], 2), (vec![drain], 1)]) {
+    for (events, rounds) in [(vec![], 2), (vec![drain], 1)] {
         let mut plain = scenario(60_000.0);
         (plain.events, plain.rounds.max) = (events, rounds);
         plain.hand_over = Duration::from_secs(8);

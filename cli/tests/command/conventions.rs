@@ -1,6 +1,5 @@
 //! Conventions for every command: streams, exit statuses, errors of one line.
 
-use crate::cases::selected_locally;
 use crate::{deedbook, root};
 use serde_json::{Value, json};
 use snapbox::IntoData;
@@ -237,10 +236,10 @@ fn highest_seed_is_run() {
         let output: Value = serde_json::from_slice(&run.get_output().stdout).unwrap();
         output["seeds"].clone()
     };
-    for (args, expected) in selected_locally([
+    for (args, expected) in [
         (&["simulate", SAMPLE][..], json!([u64::MAX])),
         (&["simulate", "--chaos", "--steps", "10"], json!(1)),
-    ]) {
+    ] {
         assert_eq!(seeds(args), expected);
     }
 }

@@ -1,6 +1,6 @@
 //! Input that is too deep or expands too far is refused within 1 GB, and cannot forge output.
 
-use crate::cases::{selected, selected_locally};
+use crate::cases::selected_locally;
 use crate::load_reports::{directory, reports};
 use crate::{deedbook, root, sample};
 use flate2::Compression;
@@ -67,12 +67,12 @@ fn small_archives_that_expand_hugely_are_refused() {
     let blanks = " ".repeat(1 << 20);
     let tables = "a.a.a.a.a.a.a.a=0\n".repeat(1 << 15);
     let constraints = ["plan", "scenarios/reports/scale-out", "--constraints"];
-    let quick = (
-        &["import", "pulsar"][..],
-        ("[\"", &blanks, 2000),
-        "longer than 4 MiB",
-    );
-    let slow = selected([
+    let cases = [
+        (
+            &["import", "pulsar"][..],
+            ("[\"", &blanks, 2000),
+            "longer than 4 MiB",
+        ),
         (&["plan"][..], ("[", &objects, 16), "300000 JSON objects"),
         (&["plan"], ("", &blanks, 2000), "larger than 64 MiB"),
         (&constraints, ("", &tables, 4), "300000 dots and brackets"),
@@ -86,9 +86,8 @@ fn small_archives_that_expand_hugely_are_refused() {
             ("x", &blanks, 2000),
             "250 times its size",
         ),
-    ]);
-    for (command, (start, piece, times), says) in selected_locally([quick].into_iter().chain(slow))
-    {
+    ];
+    for (command, (start, piece, times), says) in cases {
         let printed = refusal(command, &archive(start, piece, times));
         assert!(printed.contains(says), "{command:?}: {printed}");
     }

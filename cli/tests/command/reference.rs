@@ -1,7 +1,6 @@
 //! Reference mode applies exclusions and placement rules after the strategy has chosen, as the
 //! leader of Pulsar's modular load manager does.
 
-use crate::cases::selected_locally;
 use crate::load_reports::{directory, plan_of};
 use crate::{broker_row, deedbook};
 use serde_json::{Value, json};
@@ -192,11 +191,11 @@ fn modular_load_manager_splits_without_counting_hits() {
 fn tune_prints_no_keys_for_brokers_that_it_does_not_model() {
     let slow = "loadBalancerAvgShedderHitCountLowThreshold=60\n\
                 loadBalancerAvgShedderHitCountHighThreshold=60\n";
-    for (other, has_keys) in selected_locally([
+    for (other, has_keys) in [
         ("loadBalancerLoadPlacementStrategy=com.acme.Mine", false),
         ("loadBalancerSheddingEnabled=false", false),
         ("", true),
-    ]) {
+    ] {
         let cluster = cluster(&[HOT, (10.0, &[])], &format!("{slow}{other}"), "");
         let tuned = run(&cluster, "tune --tries 4 --seeds 1 --held-back 2");
         assert_eq!(tuned["broker_conf"] != json!({}), has_keys, "{tuned}");
