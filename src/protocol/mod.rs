@@ -69,7 +69,7 @@ pub use appends::ENTRIES_UNDER_WAY_MAX;
 pub use destinations::handovers::Handovers;
 #[cfg(feature = "sim")]
 pub(crate) use destinations::history::Exit;
-pub(crate) use destinations::history::{MemberHistory, STABLE_AFTER};
+pub(crate) use destinations::history::MemberHistory;
 pub(crate) use destinations::windows::{Window, WindowState, Windows};
 pub use io::answer::{Answer, Refused};
 #[doc(hidden)]
