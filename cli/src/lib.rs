@@ -23,6 +23,7 @@ mod measures;
 mod messages;
 mod moment;
 mod parallel;
+mod partition;
 mod printer;
 mod progress;
 #[doc(hidden)]

@@ -455,6 +455,14 @@ pub enum Error {
         /// The bundle with the most similar name.
         nearest: BundleId,
     },
+    /// A namespace has no partition with this number.
+    #[error("there is no partition {name}: {reason}")]
+    NoPartition {
+        /// The namespace and the number, as in `shop/orders~fixed/7`.
+        name: String,
+        /// Which partitions exist, in words.
+        reason: String,
+    },
     /// A bundle has too few keys to be split into the requested number of parts.
     #[error("{bundle} has too few keys for {parts} parts; choose fewer")]
     TooSmall {

@@ -32,7 +32,8 @@ const FORCED: &str = "writes that the old owner had not flushed may be lost";
 #[derive(Debug, Args)]
 #[command(after_long_help = crate::help::CHANGES)]
 pub(super) struct Bundles {
-    /// Bundles, each given by its name, or by a topic or key in it
+    /// Bundles, each given by its name, by a topic or key in it, or by its partition number
+    /// (acme/orders~fixed/7)
     #[arg(value_name = "BUNDLE|TOPIC|KEY", required = true)]
     bundles: Vec<Subject>,
     /// Timeout for the change

@@ -1,6 +1,7 @@
 //! What a user asks about: a topic, a bundle, a key or a namespace.
 
 use crate::Error;
+use crate::partition::PartitionNumber;
 use crate::text::warn;
 use deedbook::ids::{BundleId, Namespace, Topic};
 use deedbook::protocol::signals::is_signal;
@@ -15,6 +16,7 @@ use strsim::osa_distance;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Subject {
     Bundle(BundleId),
+    Partition(PartitionNumber),
     /// A key, and the topic that has it if a topic was named.
     Key(Namespace, u32, Option<String>),
     /// A key in decimal digits, with the text as typed, which could also be a topic's short name.
@@ -48,6 +50,11 @@ impl Subject {
                 let all = table.rows_of(bundle.namespace());
                 let found = all.filter(|(other, _)| other.overlaps(bundle));
                 (bundle.namespace(), found.collect())
+            }
+            Self::Partition(partition) => {
+                let all = Self::Namespace(partition.namespace.clone()).find(table)?;
+                let bundle = partition.bundle(all.into_iter().map(|(bundle, _)| bundle))?;
+                return Self::Bundle(bundle).find(table);
             }
             Self::Key(namespace, key, _)
             | Self::DecimalKey(namespace, key, _)
@@ -165,6 +172,9 @@ impl FromStr for Subject {
         if let Ok(bundle) = text.parse() {
             return Ok(Self::Bundle(bundle));
         }
+        if let Some(partition) = PartitionNumber::parse(text) {
+            return Ok(Self::Partition(partition));
+        }
         if let Ok(namespace) = text.parse() {
             return Ok(Self::Namespace(namespace));
         }
@@ -198,6 +208,7 @@ impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Bundle(bundle) => write!(f, "{bundle}"),
+            Self::Partition(partition) => write!(f, "{partition}"),
             Self::Key(_, _, Some(topic)) => write!(f, "{topic}"),
             Self::DoubtfulTopic(_, _, text) => write!(f, "persistent://{text}"),
             Self::Key(namespace, key, None) | Self::DecimalKey(namespace, key, _) => {

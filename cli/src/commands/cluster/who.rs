@@ -10,13 +10,14 @@ use crate::commands::live::owned_since::OwnedSince;
 use crate::commands::live::past::Past;
 use crate::commands::offers::{describe_record, is_probe, offer_of};
 use crate::moment::{Moment, as_stamp, clock};
+use crate::partition::partitions_of;
 use crate::printer::Printer;
 use crate::text::{Grid, or_dash};
 use crate::{Error, Status};
 use clap::Args;
 use deedbook::clock::UnixTime;
 use deedbook::ids::{BrokerId, BundleId};
-use deedbook::state::{Record, Row};
+use deedbook::state::{Record, Row, View};
 use deedbook::table::{Destination, Table, Times};
 use serde::Serialize;
 use std::fmt;
@@ -27,8 +28,8 @@ use std::fmt;
 #[derive(Debug, Args)]
 #[command(after_long_help = crate::help::NAMES)]
 pub(super) struct Who {
-    /// Topic (persistent://acme/orders/eu), bundle, namespace (acme/orders), or a key in one
-    /// (acme/orders/0x1c2f0a11)
+    /// Topic (persistent://acme/orders/eu), bundle, namespace (acme/orders), a key in one
+    /// (acme/orders/0x1c2f0a11), or a partition (acme/orders~fixed/7)
     #[arg(value_name = "TOPIC|BUNDLE|KEY")]
     subject: Subject,
     /// Show who owned it at this time: 14:05, "2026-12-24 14:05:30", or 10m for ten minutes ago
@@ -53,6 +54,8 @@ struct Answer {
 #[derive(Debug, Serialize)]
 struct Ownership {
     bundle: BundleId,
+    /// The number of the bundle, if it is a fixed partition.
+    partition: Option<u32>,
     state: String,
     /// The broker that serves the bundle, or did until it began to release it.
     broker: Option<BrokerId>,
@@ -121,6 +124,10 @@ impl Who {
             let row = now?.brokers.iter().find(|row| row.broker == *broker)?;
             row.load.as_ref()?.bundles.get(bundle).copied()
         };
+        let found = self.subject.find(table)?;
+        let first = found.iter().take(1);
+        let siblings = first.flat_map(|(bundle, _)| table.rows_of(bundle.namespace()));
+        let partitions = partitions_of(&Vec::from_iter(siblings.map(|(bundle, _)| bundle)));
         let describe = |(bundle, row): (&BundleId, &Row)| {
             let holder = row.record.holder();
             let offer = offer_of(table, bundle);
@@ -129,6 +136,7 @@ impl Who {
             let offer = offer.filter(|_| !is_probed);
             Ownership {
                 bundle: bundle.clone(),
+                partition: partitions.as_ref().and_then(|all| all.index(bundle)),
                 state: row.record.state().to_string().to_lowercase(),
                 broker: holder.map(|holder| holder.broker.clone()),
                 dead: holder.is_some_and(|holder| dead(holder.session.get())),
@@ -149,7 +157,6 @@ impl Who {
                 record: row.record.clone(),
             }
         };
-        let found = self.subject.find(table)?;
         Ok(Answer {
             asked: self.subject.to_string(),
             at,
@@ -229,6 +236,9 @@ impl fmt::Display for Answer {
         if let [only] = self.bundles.as_slice() {
             let since = format!("since {}", only.since(known_from));
             writeln!(f, "{}", only.sentence(verb, &since))?;
+            if let Some(number) = only.partition {
+                writeln!(f, "This bundle is partition {number}.")?;
+            }
             return match only.load {
                 Some(load) => writeln!(f, "Its load is {load}."),
                 None => Ok(()),
@@ -246,7 +256,11 @@ impl fmt::Display for Answer {
                 row.offer_suffix()
             )
         };
-        let mut table = Grid::new(&self.bundles)
+        let mut table = Grid::new(&self.bundles);
+        if self.bundles.iter().any(|row| row.partition.is_some()) {
+            table = table.number("partition", |row| or_dash(row.partition));
+        }
+        table = table
             .name("bundle", |row| &row.bundle)
             .text("record", record)
             .text("since", |row| row.since(known_from))

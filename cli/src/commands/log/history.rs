@@ -4,6 +4,7 @@ use super::replay::replay_each;
 use super::{Source, dump};
 use crate::commands::offers::{StepReader, describe_record, record_with_offer};
 use crate::moment::{as_stamp, clock};
+use crate::partition::BundleName;
 use crate::printer::Printer;
 use crate::text::{count, warn};
 use crate::{Error, Status};
@@ -12,7 +13,7 @@ use deedbook::clock::UnixTime;
 use deedbook::ids::{BundleId, Position};
 use deedbook::internal::{EntryClass, with_retained_history};
 use deedbook::log::EventLog;
-use deedbook::state::{Body, Entry, Row};
+use deedbook::state::{Body, Entry, Row, View};
 use deedbook::table::{Applied, ReaderEvent, Table};
 use serde::Serialize;
 use std::fmt;
@@ -29,7 +30,13 @@ use std::sync::Arc;
 pub(crate) struct History {
     #[command(flatten)]
     source: Source,
-    /// Bundle, such as acme/orders/0x00000000_0x80000000
+    /// Bundle, such as acme/orders/0x00000000_0x80000000, or a partition, such as
+    /// acme/orders~fixed/7
+    bundle: BundleName,
+}
+
+/// Finds the events of one bundle in a log.
+struct BundleHistory {
     bundle: BundleId,
 }
 
@@ -75,6 +82,47 @@ impl History {
                 (Arc::new(log) as Arc<dyn EventLog>, Some(stat.end))
             }
         };
+        let bundle = self.find_bundle(&log, end)?;
+        BundleHistory { bundle }.print(log, end, printer)
+    }
+
+    /// Returns the named bundle. If a namespace was created several times, a partition number
+    /// refers to its latest partitions.
+    fn find_bundle(
+        &self,
+        log: &Arc<dyn EventLog>,
+        end: Option<Position>,
+    ) -> Result<BundleId, Error> {
+        let partition = match &self.bundle {
+            BundleName::Range(bundle) => return Ok(bundle.clone()),
+            BundleName::Partition(partition) => partition,
+        };
+        let mut latest = Vec::new();
+        replay_each(Arc::clone(log), end, |event, table| {
+            let may_be_new = match event {
+                ReaderEvent::Jumped { .. } => true,
+                ReaderEvent::Applied { entry, .. } => matches!(
+                    &entry.body,
+                    Body::CreateNamespace { namespace, .. } if *namespace == partition.namespace
+                ),
+                ReaderEvent::Member { .. } | ReaderEvent::CaughtUp { .. } => false,
+            };
+            if may_be_new {
+                let rows = table.rows_of(&partition.namespace);
+                latest = rows.map(|(bundle, _)| bundle.clone()).collect();
+            }
+        })?;
+        partition.bundle(&latest)
+    }
+}
+
+impl BundleHistory {
+    fn print(
+        &self,
+        log: Arc<dyn EventLog>,
+        end: Option<Position>,
+        printer: &mut Printer<'_>,
+    ) -> Result<Status, Error> {
         let mut from = Position::ZERO.next();
         let mut history_from = None;
         let mut at_first = None;

@@ -6,6 +6,7 @@ use crate::broker_conf::BrokerConf;
 use crate::change::{NO_SUCH_SETTING, change, set};
 use crate::constraints::{Names, Unknown, read_constraints};
 use crate::load::read_text;
+use crate::partition::BundleName;
 use crate::reference::Reference;
 use crate::text::warn;
 use clap::{Args, ValueEnum};
@@ -111,7 +112,7 @@ pub(super) struct ConstraintFlags {
 
     /// Never move this bundle; may be repeated
     #[arg(long, value_name = "BUNDLE")]
-    pin: Vec<BundleId>,
+    pin: Vec<BundleName>,
 
     /// Read constraints from a TOML file, whose names may be patterns; `deedbook plan --help` lists
     /// the keys
@@ -310,10 +311,28 @@ impl ConstraintFlags {
             Some(path) => read_constraints(path)?,
         };
         constraints.drained.extend(self.drain.iter().cloned());
-        constraints.pinned.extend(self.pin.iter().cloned());
+        // `resolve` adds the partitions, for which it needs the reports.
+        for name in &self.pin {
+            if let BundleName::Range(bundle) = name {
+                constraints.pinned.insert(bundle.clone());
+            }
+        }
         let namespaces = self.exclude_namespace.iter().cloned();
         constraints.excluded_namespaces.extend(namespaces);
         Ok(constraints)
+    }
+
+    /// Returns the bundles of `--pin`. Only the reports tell which bundle a partition number means.
+    fn pinned(&self, load: &ClusterLoad) -> Result<Vec<BundleId>, Error> {
+        let reported = load
+            .brokers
+            .values()
+            .flat_map(|report| report.bundles.keys());
+        let find = |name: &BundleName| match name {
+            BundleName::Range(bundle) => Ok(bundle.clone()),
+            BundleName::Partition(partition) => partition.bundle(reported.clone()),
+        };
+        self.pin.iter().map(find).collect()
     }
 
     /// Returns the settings of reference mode, given the namespaces that these flags exclude.
@@ -337,11 +356,13 @@ impl ConstraintFlags {
         err: &mut dyn Write,
     ) -> Result<Constraints, Error> {
         let names = Names::from(load);
-        let constraints = names.expand(constraints);
+        let mut constraints = names.expand(constraints);
+        let pinned = self.pinned(load)?;
+        constraints.pinned.extend(pinned.iter().cloned());
         for Unknown { key, name } in names.unknown(&constraints) {
             let flag = match key {
                 "drained" if self.drain.iter().any(|broker| broker.as_str() == name) => "drain",
-                "pinned" if self.pin.iter().any(|bundle| bundle.to_string() == name) => "pin",
+                "pinned" if pinned.iter().any(|bundle| bundle.to_string() == name) => "pin",
                 "excluded_namespaces"
                     if self
                         .exclude_namespace

@@ -2,6 +2,7 @@
 
 use crate::Error;
 use crate::constraints::host;
+use crate::partition::PartitionNumber;
 use deedbook::ids::{BrokerId, BundleId, Error as NameError, Topic};
 use deedbook::planner::ClusterLoad;
 
@@ -17,6 +18,7 @@ pub(super) struct SubjectName {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Named {
     Subject(Subject),
+    Partition(PartitionNumber),
     /// The bundle that has this topic.
     Topic(Topic),
     /// The broker at this host and port. The reports may name the broker by another of its ports.
@@ -45,9 +47,12 @@ impl FromStr for SubjectName {
                 Ok(bundle) => Named::Subject(Subject::Bundle(bundle)),
                 // A mistyped range is not a topic.
                 Err(error) if text.contains("/0x") => return Err(error),
-                Err(error) => {
-                    Named::Topic(format!("persistent://{text}").parse().map_err(|_| error)?)
-                }
+                Err(error) => match PartitionNumber::parse(text) {
+                    Some(partition) => Named::Partition(partition),
+                    None => {
+                        Named::Topic(format!("persistent://{text}").parse().map_err(|_| error)?)
+                    }
+                },
             },
             None => Named::Subject(Subject::Broker(text.parse()?)),
         };
@@ -74,6 +79,12 @@ impl SubjectName {
                     Subject::Broker(broker) => load.brokers.contains_key(broker),
                 };
                 is_known.then(|| subject.clone())
+            }
+            Named::Partition(partition) => {
+                let mut bundles = brokers.flat_map(|report| report.bundles.keys());
+                let bundle = partition.bundle(bundles.clone())?;
+                let is_known = bundles.any(|reported| *reported == bundle);
+                is_known.then_some(Subject::Bundle(bundle))
             }
             Named::Url(address) => broker_at(address, load).cloned().map(Subject::Broker),
             Named::Topic(topic) => {

@@ -4,6 +4,7 @@ mod compacted;
 mod connections;
 mod offers;
 mod ownership_log;
+mod partitions;
 
 use crate::deedbook;
 use crate::keys::{documented, keys};

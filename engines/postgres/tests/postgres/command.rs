@@ -4,9 +4,12 @@ use crate::brokers::{Brokers, LONG};
 use crate::faults::append;
 use deedbook::planner::{LoadReport, Resource};
 use deedbook::testing::conformance::broker;
+use deedbook::{Channel, Partitions};
 use deedbook_cli::Status;
 use deedbook_test_support::postgres::{PASSWORD, Postgres, connect, options};
-use deedbook_test_support::{LOOPBACK, Process, child_test, free_address, required_env, until};
+use deedbook_test_support::{
+    LOOPBACK, Process, TIMEOUT, child_test, free_address, required_env, until,
+};
 use serde_json::Value;
 use std::fs::File;
 use std::time::Duration;
@@ -284,4 +287,34 @@ fn unknown_scheme_is_an_error_and_creates_nothing() {
         assert!(text.contains("unknown scheme mysql://"), "{text}");
     }
     assert!(!std::path::Path::new("mysql:").exists());
+}
+
+#[test]
+fn suspend_and_resume_change_only_the_partition_with_that_number() {
+    let server = Postgres::start();
+    let url = server.url();
+    let cluster = server.connect(options().session_ttl(LONG));
+    let channel = Channel::join(cluster, broker(0)).start().unwrap();
+    assert!(channel.wait_ready(TIMEOUT));
+    let partitions = Partitions::new("shop/orders", 12).unwrap();
+    channel
+        .ensure_partitions(&partitions)
+        .wait_result()
+        .unwrap();
+    channel
+        .place_namespace(partitions.namespace())
+        .wait()
+        .unwrap();
+    let stopped = || {
+        let owned = channel.owned();
+        Vec::from_iter((0..12).filter(|index| !owned.contains(&partitions.bundle(*index).unwrap())))
+    };
+
+    let (status, _) = run(&["cluster", &url, "suspend", "shop/orders~fixed/12"]);
+    assert_ne!(status, Status::Good);
+    let output = succeeds(&["cluster", &url, "suspend", "shop/orders~fixed/7"]);
+    assert!(!output.contains("warning"), "{output}");
+    assert_eq!(stopped(), [7]);
+    succeeds(&["cluster", &url, "resume", "shop/orders~fixed/7"]);
+    until("all partitions are served", || stopped().is_empty());
 }
