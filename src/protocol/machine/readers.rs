@@ -211,6 +211,11 @@ impl Protocol {
         self.machine.view.config.retry_interval
     }
 
+    /// Returns the timeout of a command that names none.
+    pub(crate) const fn command_limit(&self) -> Duration {
+        self.machine.view.config.command_limit
+    }
+
     /// Checks that other brokers may take all bundles of this one.
     pub(crate) fn check_own_drain(&self) -> Result<(), Refused> {
         let view = &self.machine.view;

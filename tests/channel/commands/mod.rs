@@ -3,11 +3,13 @@
 //! - `destinations`: constraints and placements that rule out a broker.
 //! - `end_to_end`: the life of a bundle in a cluster of three brokers.
 //! - `fixed_partitions`: namespaces whose bundles are never split or merged.
+//! - `placing_together`: brokers that call `place` for the same bundles at once.
 //! - `stopped_cluster`: `suspend`, `resume` and `unload` while no broker runs.
 //! - `stress`: random commands from many threads.
 
 mod destinations;
 mod end_to_end;
 mod fixed_partitions;
+mod placing_together;
 mod stopped_cluster;
 mod stress;
