@@ -422,8 +422,10 @@ impl Bundles {
         // The task of a job is cancelled at this point, and the next worker repeats its item.
         let is_request = |bundle: &&BundleId| bundle.namespace().job().is_none();
         if let Some(bundle) = self.runs.get(id).map(|run| &run.bundle).filter(is_request) {
-            let cause = "a request still held its `Served` when `release` began; end requests \
-                         sooner, or raise `request_grace`";
+            let cause = "a request still held its `Served` when `release` began. If requests call \
+                         other topics, give those calls a timeout well below the grace: they can \
+                         wait for this handover, so a longer grace only stalls it longer. \
+                         Otherwise end requests sooner, or raise `request_grace`";
             self.losses.record(view, bundle, cause);
         }
     }

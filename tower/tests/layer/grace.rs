@@ -177,7 +177,10 @@ async fn cause_of_an_unclean_close_is_logged_before_it_returns() {
         [bundle()]
     );
     let log = crate::log::of_broker("impatient");
-    assert!(log.contains("raise `request_grace`"), "{log}");
+    // A longer grace harms a request that calls another topic, so that advice must come first.
+    let (nested, others) = log.split_once("Otherwise").expect(&log);
+    assert!(nested.contains("give those calls a timeout"), "{log}");
+    assert!(others.contains("raise `request_grace`"), "{log}");
 }
 
 #[tokio::test]
