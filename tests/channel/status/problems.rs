@@ -3,7 +3,7 @@
 use crate::setup::*;
 use deedbook::balance::{LoadStore, Reported};
 use deedbook::channel::Health;
-use deedbook::internal::{Failures, with_engine_failures};
+use deedbook::internal::{Failures, is_load_report_awaited, with_engine_failures};
 use deedbook::planner::{BrokerLoad, LoadReport, Placement};
 use deedbook::{
     BrokerId, BundleId, Channel, Cluster, Completion, Fence, Origin, OwnershipHandler, Served,
@@ -271,4 +271,24 @@ fn job_that_cannot_be_more_even_is_not_listed() {
         a.plan_balancing().wait().unwrap();
         assert_eq!(problems(&a), "");
     }
+}
+
+#[test]
+fn first_load_report_of_a_leader_is_awaited_for_a_few_minutes_only() {
+    let (cluster, clock) = manual_cluster();
+    let a = start(Channel::join(cluster.clone(), name("a")).balance(Strategy::Avg));
+    wait_until_leader(&a);
+    let profiles = || cluster.loads().profiles();
+    until(|| !Health::of_members(&profiles(), &a.members()).is_empty());
+    let session = a.members().leader().unwrap().session;
+    let is_awaited = || is_load_report_awaited(&profiles(), &name("a"), session);
+    for _ in 0..3 {
+        assert!(is_awaited());
+        clock.advance(MINUTE);
+        catch_up(&a);
+    }
+    clock.advance(MINUTE);
+    catch_up(&a);
+    until(|| !is_awaited());
+    assert!(!Health::of_members(&profiles(), &a.members()).is_empty());
 }

@@ -1,11 +1,12 @@
 //! Background work that the server refuses is a problem until the server is repaired.
 
 use crate::command::run;
-use deedbook::channel::Builder;
+use deedbook::channel::{Builder, Health};
 use deedbook::compactor::Policy;
 use deedbook::planner::LoadReport;
 use deedbook::{
-    BrokerId, BundleId, Channel, Completion, Cuts, Fence, KeyRange, OwnershipHandler, Strategy,
+    BrokerId, BundleId, Channel, Cluster, Completion, Cuts, Fence, KeyRange, OwnershipHandler,
+    Strategy,
 };
 use deedbook_cli::Status;
 use deedbook_test_support::postgres::{Postgres, options};
@@ -129,6 +130,23 @@ fn joining_broker_has_time_for_its_first_load_report() {
         "update deedbook.loads set published_at = now() - interval '4 minutes' where broker <> 'a'",
     );
     assert!(status().contains("b reported no load"));
+}
+
+#[test]
+fn new_leader_has_time_for_its_first_load_report() {
+    let server = Postgres::start();
+    let a = start(join(&server, "a").balance(Strategy::Avg));
+    until("a leads", || a.status().epoch.is_some());
+    let b = start(join(&server, "b").balance(Strategy::Avg));
+    b.report(LoadReport::new().amounts("load", []));
+    let cluster = Cluster::from(server.connect(options()));
+    until("the load of b and the strategy of a are stored", || {
+        let count = cluster.loads().collect().len();
+        let health = Health::of_members(&cluster.loads().profiles(), &a.members());
+        count == 3 && health.values().any(|health| health.strategy.is_some())
+    });
+    let (status, output) = run(&["cluster", &server.url()]);
+    assert_eq!(status, Status::Good, "{output}");
 }
 
 struct FailingAcquire;
