@@ -1,16 +1,15 @@
 //! A bundle that this broker serves, as requests and background work see it.
 
 use crate::channel::measure::counters::{TrafficCounter, TrafficCounters};
+use crate::channel::measure::future::MeasuredFuture;
 use crate::channel::measure::work::{CpuMeasurement, WorkCounter};
 use crate::ids::{BundleId, Fence};
 use crate::pending::{self, Pending, WaitList};
 use crate::sync::Mutex;
 use std::fmt;
-use std::future::poll_fn;
 use std::mem;
 use std::ops::Deref;
 use std::panic::{RefUnwindSafe, UnwindSafe};
-use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -166,16 +165,8 @@ impl<T> Served<T> {
     /// ```
     // A shorter name such as `measure` could hide a method of `T` in an existing program.
     pub fn measure_cpu<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<T, F> {
-        let mut measurement = self.work_counter().map(CpuMeasurement::for_application);
-        async move {
-            let mut work = pin!(work);
-            let Some(measurement) = &mut measurement else {
-                return work.await;
-            };
-            let output = poll_fn(|context| measurement.run(|| work.as_mut().poll(context))).await;
-            measurement.finish();
-            output
-        }
+        let measurement = self.work_counter().map(CpuMeasurement::for_application);
+        MeasuredFuture::new(work, measurement)
     }
 
     /// Runs a closure on the calling thread, and counts its CPU time towards the load of this

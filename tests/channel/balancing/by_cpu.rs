@@ -6,13 +6,13 @@ use crate::setup::*;
 use deedbook::balance::Splitter;
 use deedbook::channel::{Builder, StartError};
 use deedbook::planner::{LoadReport, split};
-use deedbook::{Channel, Served, Strategy};
+use deedbook::{Channel, Cluster, Served, Strategy};
 use deedbook_test_support::use_cpu;
 use std::cell::Cell;
 use std::future::{pending, poll_fn};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -419,4 +419,24 @@ fn other_meters_ignore_measurements_and_cannot_be_combined_with_it() {
         };
         assert_eq!(field, "balance_by_cpu");
     }
+}
+
+#[test]
+fn measured_future_stores_its_work_only_once() {
+    let a = start(Channel::join(Cluster::memory(), name("a")));
+    let work = std::future::ready([0_u8; 4096]);
+    let size = size_of_val(&work);
+    let added = size_of_val(&here(&a, 0).measure_cpu(work)) - size;
+    assert!(added <= 8 * size_of::<u64>(), "{added} bytes");
+}
+
+#[test]
+fn completed_future_does_not_keep_its_work() {
+    let a = start(Channel::join(Cluster::memory(), name("a")).balance_by_cpu());
+    let captured = Arc::new(7);
+    let watched = Arc::downgrade(&captured);
+    let work = poll_fn(move |_| Poll::Ready(*captured));
+    let mut measured = Box::pin(here(&a, 0).measure_cpu(work));
+    assert_eq!(runtime().block_on(&mut measured), 7);
+    assert_eq!(watched.upgrade(), None);
 }
