@@ -3,6 +3,12 @@
 use super::{Error, KeyRange};
 use std::sync::Arc;
 
+/// The most parts that [`Cuts::even`] computes, which takes 64 MiB.
+///
+/// It cannot refuse a larger count itself, because `None` would create a namespace with one bundle.
+/// The bound is far above what a log accepts, because programs also cut ranges for other uses.
+const EVEN_PARTS_MAX: u32 = 1 << 24;
+
 /// The boundaries that divide a range into two or more parts. There is at least one, and they
 /// strictly increase.
 ///
@@ -30,6 +36,7 @@ impl Cuts {
     /// Returns the boundaries of a namespace with `count` bundles of equal width, in the form that
     /// `ensure_namespace` takes. A count below 2 gives `None`, which stands for a single bundle.
     /// A namespace can be created with at most 65,536.
+    /// `ensure_namespace` refuses any larger count.
     #[must_use]
     pub fn bundles(count: u32) -> Option<Self> {
         Self::even(KeyRange::FULL, count)
@@ -37,12 +44,16 @@ impl Cuts {
 
     /// Returns the boundaries that divide `range` into `parts` of equal width, up to rounding.
     /// Returns `None` if there are fewer than two parts, or the range is too narrow.
+    ///
+    /// A count above 16,777,216 is lowered to that number, so that a wrong count cannot exhaust
+    /// the memory. Commands refuse more than 65,536 parts.
     #[must_use]
     pub fn even(range: KeyRange, parts: u32) -> Option<Self> {
         let width = range.width();
         if parts < 2 || u64::from(parts) > width {
             return None;
         }
+        let parts = parts.min(EVEN_PARTS_MAX);
         let cut = |i: u64| range.lower + u32::try_from(width * i / u64::from(parts)).unwrap_or(0);
         let cuts = Self::new((1..u64::from(parts)).map(cut).collect::<Vec<_>>()).ok()?;
         // The key 0xffffffff cannot be a part of its own, because as an upper bound it is

@@ -34,7 +34,10 @@ pub enum Error {
     #[error("a stored name is not valid: {0}")]
     Name(#[from] crate::ids::Error),
     /// A list is too long.
-    #[error("a list of {count} {what} is too long; at most {max} are allowed")]
+    #[error(
+        "a list of {count} {what} is too long; at most {max} are allowed{}",
+        limit_in_bundles(what)
+    )]
     TooMany {
         /// What the list holds.
         what: &'static str,
@@ -43,4 +46,12 @@ pub enum Error {
         /// The maximum number of items.
         max: usize,
     },
+}
+
+/// Restates the limit on cuts for the caller, who has asked for a number of bundles.
+fn limit_in_bundles(what: &str) -> &'static str {
+    match what {
+        "cuts" => ", so ask for at most 65,536 bundles",
+        _ => "",
+    }
 }

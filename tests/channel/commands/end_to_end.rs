@@ -1,7 +1,7 @@
 //! Three brokers in one process, on real threads: assign, transfer, unload, split, and a broker
 //! that dies and returns.
 
-use crate::setup::{pause, until};
+use crate::setup::{self, pause, until};
 use deedbook::balance::{self, Balancer, LeaderBalancer, Schedule, Switch};
 use deedbook::channel::{
     Channel, Cluster, CommandError, CommandResult, Completion, Follower, OwnershipHandler,
@@ -493,4 +493,24 @@ fn leader_balances_by_the_reports_of_all_brokers() {
     };
     assert!(matches!(report.answer, Answer::Done { .. }), "{report:?}");
     assert_eq!(report.transfer.bundle, bundles[0]);
+}
+
+#[test]
+fn count_of_bundles_far_above_the_limit_is_refused() {
+    let a = setup::start(Channel::join(Cluster::memory(), setup::name("a")));
+    a.place(&setup::whole()).wait_result().unwrap();
+    let namespace = "acme/huge".parse().unwrap();
+    let cuts = Cuts::bundles(u32::MAX);
+    let created = a.ensure_namespace(&namespace, cuts.clone());
+    let logged = deedbook::OwnershipLog::memory().ensure_namespace(&namespace, cuts.clone());
+    let split = a.on(&setup::whole()).split(cuts.unwrap());
+    for error in [
+        created.wait_result().unwrap_err().to_string(),
+        logged.unwrap_err().to_string(),
+        split.wait_result().unwrap_err().to_string(),
+    ] {
+        assert!(error.contains("at most 65,536 bundles"), "{error}");
+    }
+    assert_eq!(a.read(|table| table.row_count()), 1);
+    assert_eq!(a.owned(), [setup::whole()]);
 }

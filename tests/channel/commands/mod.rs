@@ -1,7 +1,7 @@
 //! Commands of applications and operators. `close` is in `shutdown`.
 //!
 //! - `destinations`: constraints and placements that rule out a broker.
-//! - `end_to_end`: the life of a bundle in a cluster of three brokers.
+//! - `end_to_end`: the life of a bundle in a cluster of three brokers, and refused commands.
 //! - `fixed_partitions`: namespaces whose bundles are never split or merged.
 //! - `placing_together`: brokers that call `place` for the same bundles at once.
 //! - `stopped_cluster`: `suspend`, `resume` and `unload` while no broker runs.
