@@ -61,7 +61,7 @@ impl Printout {
     pub(crate) fn line(&mut self, line: &str) -> Printed {
         let line = plain(line);
         let text = line.trim();
-        if let Some(message) = consumed(text) {
+        if let Some(message) = parse_client_line(text) {
             self.is_known = true;
             return Printed::Message(message);
         }
@@ -77,7 +77,7 @@ impl Printout {
         let Some(open) = &mut self.open else {
             return Printed::Other;
         };
-        match dumped(text) {
+        match parse_hex_line(text) {
             Some(_) if open.bytes.len() > DUMP_BYTES_MAX => {}
             Some(bytes) => open.bytes.extend(bytes),
             None => open.read_head(text),
@@ -154,7 +154,7 @@ fn plain(line: &str) -> Cow<'_, str> {
 }
 
 /// Parses a line in which `pulsar-client consume` has printed a message.
-fn consumed(text: &str) -> Option<Message> {
+fn parse_client_line(text: &str) -> Option<Message> {
     let start = text.find("key:[")?;
     if start > 0 && !text.starts_with("publishTime:[") {
         return None;
@@ -206,7 +206,7 @@ pub(crate) fn is_log(text: &str) -> bool {
 }
 
 /// The bytes of a line such as `|00000010| 7b 22 63 |{"c|`.
-fn dumped(text: &str) -> Option<Vec<u8>> {
+fn parse_hex_line(text: &str) -> Option<Vec<u8>> {
     let (place, rest) = text.strip_prefix('|')?.split_once('|')?;
     if place.len() != 8 || !place.bytes().all(|b| b.is_ascii_hexdigit()) {
         return None;

@@ -282,14 +282,14 @@ pub(super) const fn strategy_keys(strategy: Strategy) -> &'static [Key] {
 }
 
 /// Returns whether `name` looks like a load balancer key, even one that Pulsar does not have.
-pub(super) fn is_about_load(name: &str) -> bool {
+pub(super) fn is_load_balancer_key(name: &str) -> bool {
     FAMILIES.iter().any(|family| name.starts_with(family)) && !KUBERNETES_FIELDS.contains(&name)
 }
 
 /// Returns whether an environment variable sets a load balancer key, with or without the prefix
 /// [`ENVIRONMENT`].
 pub(super) fn is_variable(name: &str) -> bool {
-    is_about_load(name.strip_prefix(ENVIRONMENT).unwrap_or(name))
+    is_load_balancer_key(name.strip_prefix(ENVIRONMENT).unwrap_or(name))
 }
 
 /// Returns the names of all load balancer keys of Apache Pulsar, including former names.

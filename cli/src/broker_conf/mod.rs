@@ -16,7 +16,7 @@ use deedbook::planner::{
     Constraints, Mode, ModularLeader, PlacementKind, Settings, Strategy, split,
 };
 use keys::{
-    Key, REPORTING_KEYS, SPLIT_HITS, SPLITS, all, is_about_load, is_default, strategy_keys,
+    Key, REPORTING_KEYS, SPLIT_HITS, SPLITS, all, is_default, is_load_balancer_key, strategy_keys,
 };
 use parse::{Parsed, parse};
 use serde::Serialize;
@@ -80,7 +80,7 @@ impl BrokerConf {
         };
         let Parsed { keys, unread } = parse(text).map_err(refuse)?;
         let is_known = |key: &String| {
-            is_about_load(key)
+            is_load_balancer_key(key)
                 || BROKER_KEY_PREFIXES
                     .iter()
                     .any(|start| key.starts_with(start))
@@ -333,7 +333,10 @@ impl BrokerConf {
         warnings.extend(self.unmodelled());
         let used = self.used.borrow();
         let mut unused = Vec::new();
-        let about_load = self.keys.iter().filter(|(name, _)| is_about_load(name));
+        let about_load = self
+            .keys
+            .iter()
+            .filter(|(name, _)| is_load_balancer_key(name));
         for (name, value) in about_load {
             let name = name.as_str();
             let is_covered = used.contains(name) || REPORTING_KEYS.contains(&name);
@@ -442,7 +445,7 @@ mod tests {
                 let changed = serde_json::to_value(conf.settings(strategy, Mode::Safe).unwrap());
                 assert_ne!(changed.unwrap(), default, "{strategy}: {}", key.name);
                 assert!(
-                    is_about_load(key.name) && !is_default(key.name, value),
+                    is_load_balancer_key(key.name) && !is_default(key.name, value),
                     "{}",
                     key.name
                 );

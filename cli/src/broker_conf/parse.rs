@@ -1,7 +1,7 @@
 //! Reads broker settings in the forms that operators have: a `broker.conf`, the output of
 //! `pulsar-admin`, the JSON of the REST API, and YAML.
 
-use super::keys::{ENVIRONMENT, all, is_about_load};
+use super::keys::{ENVIRONMENT, all, is_load_balancer_key};
 use super::properties::{Pair, properties};
 use super::yaml::{self, Found};
 use crate::json::{Budget, explain};
@@ -43,7 +43,7 @@ pub(super) fn parse(text: &str) -> Result<Parsed, String> {
     // The container's start script applies the prefixed variables last.
     plain.append(&mut prefixed);
     plain.retain(|key, value| {
-        let is_open = is_about_load(key) && has_placeholder(value);
+        let is_open = is_load_balancer_key(key) && has_placeholder(value);
         if is_open {
             unread.insert(format!("{key} is the placeholder {value}"));
         }

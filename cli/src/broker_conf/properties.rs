@@ -14,7 +14,7 @@ pub(super) fn properties(text: &str) -> Vec<Pair> {
             continue;
         }
         let mut whole = line.strip_prefix("export ").unwrap_or(line).to_owned();
-        let mut continues = is_continued(line) && !is_printed(line);
+        let mut continues = is_continued(line) && !is_admin_output(line);
         while continues && let Some(next) = lines.next() {
             whole.pop();
             whole.push_str(next.trim_start());
@@ -38,7 +38,7 @@ fn is_continued(line: &str) -> bool {
 
 /// Returns whether a line has the format of `pulsar-admin`. That tool separates key and value by
 /// four spaces and prints the value verbatim, so its lines never continue.
-fn is_printed(line: &str) -> bool {
+fn is_admin_output(line: &str) -> bool {
     line.split_once("    ").is_some_and(|(key, value)| {
         !key.contains(['=', ':', ' ']) && !value.trim_start().starts_with(['=', ':'])
     })

@@ -56,11 +56,11 @@ impl Ownership {
         use std::os::unix::fs::MetadataExt;
         match &self.segment {
             // The log may be restored from a read-only backup.
-            Some(segment) => imitate(file, segment, (segment.mode() & 0o666) | 0o600),
+            Some(segment) => set_owner_and_mode(file, segment, (segment.mode() & 0o666) | 0o600),
             // A volume may belong to root and admit the service by its group.
             None => {
                 let mode = (file.metadata()?.mode() & 0o666) | (self.directory.mode() & 0o060);
-                imitate(file, &self.directory, mode);
+                set_owner_and_mode(file, &self.directory, mode);
             }
         }
         Ok(())
@@ -77,7 +77,7 @@ impl Ownership {
             let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
             let directory = File::from(open(path, flags, Mode::empty())?);
             let mode = (self.directory.mode() & 0o3777) | 0o700;
-            imitate(&directory, &self.directory, mode);
+            set_owner_and_mode(&directory, &self.directory, mode);
         }
         Ok(())
     }
@@ -87,7 +87,7 @@ impl Ownership {
 /// root can change the owner, others can choose among their own groups, and some file systems have
 /// no owners at all.
 #[cfg(unix)]
-fn imitate(file: &File, model: &Metadata, mode: u32) {
+fn set_owner_and_mode(file: &File, model: &Metadata, mode: u32) {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
     let _ = fchown(file, None, Some(model.gid()));
     let _ = file.set_permissions(fs::Permissions::from_mode(mode));

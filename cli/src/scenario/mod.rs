@@ -324,7 +324,7 @@ pub fn parse_scenario(toml: &str) -> Result<(Scenario, Settings), String> {
 fn parse(toml: &str) -> Result<(File, Settings), String> {
     let file: File = parse_toml(toml).map_err(|error| error.to_string())?;
     let shedder = settings(file.shedder.clone())?;
-    if is_open(&shedder) && file.placement.is_none() {
+    if needs_placement(&shedder) && file.placement.is_none() {
         let strategy = shedder.strategy();
         return Err(format!("the {strategy} strategy {NEEDS_PLACEMENT}"));
     }
@@ -634,7 +634,7 @@ fn settings(mut table: toml::Table) -> Result<Settings, String> {
 }
 
 /// Whether a strategy leaves destinations to a placement.
-pub(crate) fn is_open(settings: &Settings) -> bool {
+pub(crate) fn needs_placement(settings: &Settings) -> bool {
     let open = matches!(
         settings.strategy(),
         Strategy::Threshold | Strategy::Overload | Strategy::Uniform

@@ -18,7 +18,7 @@ use std::{env, fs, process};
 
 /// The maximum number of concurrent sessions per user. Author names stay in the log, so guest names
 /// are reused.
-const NUMBERS: u32 = 64;
+const SESSIONS_PER_USER_MAX: u32 = 64;
 
 /// How long to wait for the end of the session.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
@@ -106,14 +106,18 @@ impl Drop for Guest {
 fn free_name(members: &Members) -> Result<BrokerId, Error> {
     let user = user();
     let first = process::id();
-    let names = (0..NUMBERS).map(|next| guest_name(&user, first.wrapping_add(next) % NUMBERS));
+    let names = (0..SESSIONS_PER_USER_MAX)
+        .map(|next| guest_name(&user, first.wrapping_add(next) % SESSIONS_PER_USER_MAX));
     for name in names {
         let name = BrokerId::new(name)?;
         if members.session_of(&name).is_none() {
             return Ok(name);
         }
     }
-    Err(Error::TooManyOperators { user, max: NUMBERS })
+    Err(Error::TooManyOperators {
+        user,
+        max: SESSIONS_PER_USER_MAX,
+    })
 }
 
 /// Returns `USER@HOST`, or only the user if the host name is unknown.

@@ -137,7 +137,7 @@ impl Tune {
             &checked,
             self.details,
         );
-        if is_pulsar_strategy && output.holds() {
+        if is_pulsar_strategy && output.advises_change() {
             let as_pulsar = match search.base.mode() {
                 Mode::Reference => checked,
                 _ => search.as_pulsar()?.check(&best.choice, &others)?,
@@ -151,6 +151,6 @@ impl Tune {
             let _ = writeln!(printer.err, "interrupted: the best of {tried}");
             return Ok(Status::Interrupted);
         }
-        printer.verdict(&output, output.holds())
+        printer.verdict(&output, output.advises_change())
     }
 }

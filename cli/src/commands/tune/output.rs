@@ -228,7 +228,7 @@ impl Output {
     }
 
     /// Whether better settings were found, and gain enough in the validation.
-    pub(super) fn holds(&self) -> bool {
+    pub(super) fn advises_change(&self) -> bool {
         !self.best.is_empty() && self.held_back.is_clear
     }
 

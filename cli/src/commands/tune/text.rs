@@ -25,7 +25,7 @@ impl fmt::Display for Output {
         if !is_short {
             self.show_curve(f)?;
         }
-        if self.holds() || (self.held_back.runs == 0 && !self.best.is_empty()) {
+        if self.advises_change() || (self.held_back.runs == 0 && !self.best.is_empty()) {
             let strategy = self.strategy;
             let mode = self.mode;
             let intro = "To use the best settings in a scenario:";

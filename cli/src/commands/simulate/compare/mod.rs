@@ -12,7 +12,7 @@ mod verdict;
 use crate::broker_conf::BrokerConf;
 use crate::load_table::TableFlags;
 use crate::printer::Printer;
-use crate::scenario::{Loaded, is_open};
+use crate::scenario::{Loaded, needs_placement};
 use crate::text::{Details, count, joined};
 use crate::trials::{End, NO_STRATEGY, Run, Variant, progress, run_all};
 use crate::{Error, Status};
@@ -222,7 +222,7 @@ impl Compare {
             .iter()
             .filter(|variant| variant.placement.is_none());
         let mut shedders = unplaced.filter_map(|variant| variant.shedder.as_ref());
-        match shedders.find(|shedder| is_open(shedder)) {
+        match shedders.find(|shedder| needs_placement(shedder)) {
             Some(open) => Err(Error::NobodyPlaces {
                 strategy: open.strategy(),
             }),

@@ -57,7 +57,7 @@ pub(super) struct VariantOutput {
     runs: usize,
     pub(super) measures: Vec<Figure>,
     #[serde(skip)]
-    pub(super) standing: Performance,
+    pub(super) performance: Performance,
 }
 
 /// One measure over all seeds.
@@ -93,7 +93,7 @@ impl VariantOutput {
             placement: variant.placement.map(|kind| kind.to_string()),
             runs: histories.len(),
             measures: measures.iter().enumerate().map(figure).collect(),
-            standing: Performance::new(histories, move_price),
+            performance: Performance::new(histories, move_price),
         }
     }
 }
@@ -149,7 +149,7 @@ impl Compared {
     fn show_plot(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut plot = Plot::default();
         for variant in &self.variants {
-            let spreads = variant.standing.spreads.clone();
+            let spreads = variant.performance.spreads.clone();
             plot.add(&variant.name, spreads, f64::max);
         }
         for event in &self.events {

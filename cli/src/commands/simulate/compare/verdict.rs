@@ -8,13 +8,15 @@ use crate::measures::shown;
 /// Returns the verdict, and the index of the best strategy if one is clearly the best.
 pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
     let mut order: Vec<(usize, &VariantOutput)> = variants.iter().enumerate().collect();
-    order.sort_by(|(_, one), (_, other)| one.standing.cost().total_cmp(&other.standing.cost()));
+    order.sort_by(|(_, one), (_, other)| {
+        one.performance.cost().total_cmp(&other.performance.cost())
+    });
     let Some((first, leader)) = order.first().copied() else {
         return (String::new(), None);
     };
     let order = order.into_iter().map(|(_, performance)| performance);
     let gain_over =
-        |other: &VariantOutput| Gain::new(&other.standing.costs, &leader.standing.costs);
+        |other: &VariantOutput| Gain::new(&other.performance.costs, &leader.performance.costs);
     let (beaten, level): (Vec<_>, Vec<_>) = order.partition(|other| gain_over(other).is_clear());
     let [spread, moved] = figures(&level);
     let moves = |moved: &str| match moved {
@@ -45,7 +47,7 @@ pub(super) fn judge(variants: &[VariantOutput]) -> (String, Option<usize>) {
             let verdict = if level.iter().all(|other| gain_over(other).is_negligible()) {
                 format!("{names} and {last} do equally well: {result}.{next}")
             } else {
-                let seeds = leader.standing.costs.len();
+                let seeds = leader.performance.costs.len();
                 // Four times the seeds halve the standard error.
                 let more = 4 * seeds;
                 format!(
@@ -69,7 +71,7 @@ fn figures(variants: &[&VariantOutput]) -> [String; 2] {
         let values = || {
             variants
                 .iter()
-                .filter_map(|variant| getter(&variant.standing))
+                .filter_map(|variant| getter(&variant.performance))
         };
         let least = shown(values().reduce(f64::min));
         let greatest = shown(values().reduce(f64::max));
@@ -94,7 +96,7 @@ mod tests {
             ..Variant::new(Strategy::Avg.settings(Mode::Safe), None)
         };
         let mut output = VariantOutput::new(&variant, &[], &[], 1.0);
-        output.standing = Performance {
+        output.performance = Performance {
             costs: costs.to_vec(),
             spread: Some(costs[0] * 2.0),
             moved: Some(moved),
