@@ -58,7 +58,7 @@ impl<T> RoutingLayer<T> {
     /// request without a topic passes through, and an error is sent to the client with status 400.
     /// [`topic_from_path`](crate::topic_from_path) covers the usual case.
     ///
-    /// It logs a warning if no other host could connect to this broker's address.
+    /// Logs a warning if no other host could connect to this broker's address.
     ///
     /// # Examples
     ///

@@ -184,7 +184,7 @@ impl<T> RoutingLayer<T> {
     /// 2. Hands the bundles over. If that [may have lost writes](deedbook::Status::may_have_lost_writes),
     ///    the broker keeps answering for the rest of the handover timeout, up to 30 s, so that its
     ///    metrics are scraped once more. A [`delay`](Shutdown::delay) of zero omits that wait.
-    /// 3. Completes [`stopped`](Self::stopped), and closes the WebSockets that this broker forwards.
+    /// 3. Completes [`stopped`](Self::stopped), and closes the forwarded WebSockets.
     ///    Waits for the requests in flight, and then for the task `server` to finish. Forwarded
     ///    gRPC streams that do not finish in time end as `UNAVAILABLE`.
     /// 4. Returns the report of [`close`](deedbook::Channel::close). Check that with

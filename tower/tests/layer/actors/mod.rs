@@ -1,4 +1,4 @@
-//! The manual's recipe for work that runs outside the handler, with two tenants that differ tenfold.
+//! The manual's recipe for work outside the handler, with two tenants that differ tenfold.
 
 mod recipe;
 
