@@ -12,11 +12,11 @@ pub(super) struct Demand {
     pub(super) load: BundleLoad,
     /// The CPU time of one message, compared with others. In reports all messages cost the same.
     pub(super) work_per_message: f64,
-    /// Its load compared with the average bundle of its namespace.
+    /// The bundle's load compared with the average bundle of its namespace.
     pub(super) share: f64,
     /// The namespace whose shape its load follows; `None` if its load stays the same.
     pub(super) group: Option<usize>,
-    /// Its number, which selects its random stream.
+    /// The bundle's number, which selects its random stream.
     pub(super) number: u64,
 }
 

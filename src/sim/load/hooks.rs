@@ -26,7 +26,8 @@ pub struct SyntheticHooks {
 }
 
 impl SyntheticHooks {
-    /// Whether it applies to a broker in a round. Round 0 is the setup, in which all hooks work.
+    /// Returns whether this hook behaviour applies to a broker in a round. Round 0 is the setup, in
+    /// which all hooks work.
     pub(in crate::sim) fn applies(&self, broker: &BrokerId, round: u32) -> bool {
         (self.on.is_empty() || self.on.contains(broker))
             && round >= self.from.max(1)

@@ -33,7 +33,7 @@ pub(super) struct Machine {
     pub(super) foreign: f64,
     /// How that use changes.
     pub(super) foreign_shape: Shape,
-    /// Its number, which selects its random stream.
+    /// The machine's number, which selects its random stream.
     pub(super) number: u64,
 }
 
@@ -94,7 +94,8 @@ impl Machine {
         (0..).zip(&reports.brokers).map(machine).collect()
     }
 
-    /// Its points without bundles, and for each unit of their work and of their bytes in and out.
+    /// Returns the machine's usage in points without bundles, and for each unit of their work and
+    /// of their bytes in and out.
     pub(super) fn capacity(&self, at: Duration, rng: KeyedRng) -> Capacity {
         let lines = [
             (self.cpu, self.own.messages(), self.foreign_at(at, rng)),

@@ -123,7 +123,7 @@ impl LoadModel {
         self.trace = Some(LoadTrace { step, rows });
     }
 
-    /// The same model with this random seed.
+    /// Returns the model with this random seed.
     #[must_use]
     pub fn seeded(mut self, seed: u64) -> Self {
         self.rng = KeyedRng::new(seed);

@@ -49,7 +49,7 @@ pub struct RandomLoad {
     /// The difference between the coldest and the hottest broker, in points, at most 100. The
     /// scores are spread evenly around 50.
     pub spread_points: f64,
-    /// The same seed gives the same cluster.
+    /// The seed of the random generator. The same seed gives the same cluster.
     pub seed: u64,
 }
 

@@ -44,10 +44,10 @@ pub struct Daily {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Ramp {
-    /// When it begins.
+    /// When the ramp begins.
     #[serde(with = "humantime_serde")]
     pub from: Duration,
-    /// When it ends.
+    /// When the ramp ends.
     #[serde(with = "humantime_serde")]
     pub to: Duration,
     /// The factor at its end.

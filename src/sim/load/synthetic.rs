@@ -18,9 +18,9 @@ const GIGABIT: f64 = 125e6;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SyntheticCluster {
-    /// Its brokers.
+    /// The cluster's brokers.
     pub brokers: Vec<SyntheticBroker>,
-    /// Its namespaces.
+    /// The cluster's namespaces.
     pub namespaces: Vec<SyntheticNamespace>,
 }
 
@@ -28,7 +28,7 @@ pub struct SyntheticCluster {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticBroker {
-    /// Its name. `{n}` in it is replaced by the number of each broker, from 1.
+    /// The broker's name. `{n}` in it is replaced by the number of each broker, from 1.
     pub name: String,
     /// How many brokers there are. Default: 1.
     #[serde(default = "one")]
@@ -48,7 +48,7 @@ pub struct SyntheticBroker {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OtherPrograms {
-    /// Their use of all its CPU cores, in percent.
+    /// The other programs' use of all the machine's CPU cores, in percent.
     pub cpu_percent: f64,
     /// How that changes. Default: it stays the same.
     #[serde(default)]
@@ -59,7 +59,7 @@ pub struct OtherPrograms {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SyntheticNamespace {
-    /// Its name. `{n}` in it is replaced by the number of each namespace, from 1.
+    /// The namespace's name. `{n}` in it is replaced by the number of each namespace, from 1.
     pub name: String,
     /// How many namespaces there are. Default: 1.
     #[serde(default = "one")]

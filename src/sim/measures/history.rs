@@ -61,7 +61,8 @@ pub struct Moved {
     pub from: BrokerId,
     /// The owner after.
     pub to: BrokerId,
-    /// Its share of the cluster's traffic, from 0 to 1: the average of messages and bytes.
+    /// The moved bundle's share of the cluster's traffic, from 0 to 1: the average of messages and
+    /// bytes.
     pub share: f64,
     /// The reason, as text.
     pub because: String,

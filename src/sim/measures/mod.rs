@@ -57,15 +57,15 @@ impl Ideal {
 /// A measure of a history.
 #[derive(Clone, Copy, Debug)]
 pub struct Measure {
-    /// Its name, the same in every release.
+    /// The measure's name, the same in every release.
     pub name: &'static str,
-    /// What it measures.
+    /// A short description of what is measured.
     pub title: &'static str,
-    /// Its unit.
+    /// The unit of the measure's values.
     pub unit: &'static str,
     /// Which of two values is better.
     pub better: Better,
-    /// Whether it also applies to a single round.
+    /// Whether the measure also applies to a single round.
     pub is_of_rounds: bool,
     compute: fn(&History) -> Option<f64>,
 }
@@ -193,7 +193,7 @@ impl Measure {
         Self::all().find(|measure| measure.name == name)
     }
 
-    /// Its value for a history; `None` if there is nothing to measure.
+    /// Computes the measure's value for a history; `None` if there is nothing to measure.
     #[must_use]
     pub fn of(&self, history: &History) -> Option<f64> {
         (self.compute)(history)

@@ -24,7 +24,7 @@ pub(super) trait Brokers {
     /// The time since the scenario began.
     fn now(&self) -> Duration;
 
-    /// The same time, on the clock of the leader's loop.
+    /// Returns the current simulated time on the clock of the leader's loop.
     fn tick(&self) -> Tick {
         Tick::ZERO.after(self.now())
     }

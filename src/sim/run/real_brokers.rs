@@ -28,7 +28,7 @@ const SETTLE_LIMIT: Duration = Duration::from_secs(600);
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It is inconsistent.
+    /// The scenario is inconsistent.
     #[error(transparent)]
     Scenario(#[from] scenario::Error),
     /// An invariant did not hold.

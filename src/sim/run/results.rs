@@ -15,7 +15,7 @@ use std::time::Duration;
 pub struct Compacted {
     /// The bundle that was being moved.
     pub bundle: BundleId,
-    /// Its row in the table at that moment.
+    /// The bundle's row in the table at that moment.
     pub row: Row,
     /// The horizon of the snapshot.
     pub horizon: Position,
@@ -24,9 +24,9 @@ pub struct Compacted {
 /// The results of one round.
 #[derive(Clone, Debug)]
 pub struct Round {
-    /// Its number, from 1.
+    /// The round's number, from 1.
     pub number: u32,
-    /// When it began, since the start of the scenario.
+    /// When the round began, since the start of the scenario.
     pub at: Duration,
     /// The events before it.
     pub events: Vec<EventKind>,

@@ -14,10 +14,10 @@ pub enum Error {
         /// The broker.
         broker: BrokerId,
     },
-    /// It has no brokers.
+    /// The scenario has no brokers.
     #[error("the scenario has no brokers")]
     NoBrokers,
-    /// It exceeds a size limit.
+    /// The scenario exceeds a size limit.
     #[error("the scenario has more than {max} {what}")]
     TooMany {
         /// What exceeds the limit.
@@ -40,7 +40,7 @@ pub enum Error {
     /// A metric has an invalid number.
     #[error("the metric {name} needs a limit above 0, and finite amounts of at least 0")]
     UnsoundMetric {
-        /// Its name.
+        /// The metric's name.
         name: String,
     },
     /// A time is too long.

@@ -55,11 +55,11 @@ pub struct TrafficChange {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NewTopic {
-    /// Its namespace.
+    /// The topic's namespace.
     pub namespace: Namespace,
-    /// Its name, which decides to which bundle it belongs.
+    /// The topic's name, which decides to which bundle it belongs.
     pub name: String,
-    /// Its messages, in and out together.
+    /// The topic's messages per second, in and out together.
     pub messages_per_second: f64,
     /// The size of a message.
     pub bytes_per_message: f64,

@@ -34,7 +34,7 @@ pub struct CrashLoop {
     pub broker: BrokerId,
     /// The round before which it first crashes, from 1.
     pub round: NonZeroU32,
-    /// How often it crashes, at most 255 times. After the last restart it stays up.
+    /// How many times the broker crashes, at most 255 times. After the last restart it stays up.
     pub crashes: NonZeroU8,
     /// For how many rounds it runs between two crashes. Default: 1.
     #[serde(default = "one_round")]

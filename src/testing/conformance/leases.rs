@@ -38,7 +38,7 @@ impl<'a> Lease<'a> {
         }
     }
 
-    /// Whether its broker would still serve.
+    /// Returns whether the broker that holds this lease would still serve.
     pub(super) fn is_running(&self) -> bool {
         let ttl = self.subject.registry.ttl();
         self.subject.now().since(self.sent_at) < ttl.mul_f64(1.0 - Config::default().drift)

@@ -12,7 +12,7 @@ pub struct Failure {
     pub seed: u64,
     /// How many events were processed before.
     pub step: u64,
-    /// When it was noticed, in virtual time.
+    /// When the failure was noticed, in virtual time.
     pub at: Tick,
     /// The invariant that does not hold.
     pub violation: Violation,

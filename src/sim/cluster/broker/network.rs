@@ -70,13 +70,13 @@ pub enum Guards {
 /// What happens to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum Delivery {
-    /// It arrives and is answered.
+    /// The request arrives and is answered.
     Answered,
-    /// It arrives, and its answer is lost.
+    /// The request arrives, and its answer is lost.
     AnswerLost,
-    /// It arrives, and the log refuses it.
+    /// The request arrives, and the log refuses it.
     Refused,
-    /// It does not arrive.
+    /// The request does not arrive.
     Lost,
 }
 
@@ -122,8 +122,8 @@ impl Link {
         self.check_fails.max(self.check_hangs) <= now
     }
 
-    /// The same link if its current faults never end. A slow or lossy connection fails completely,
-    /// because no bound on recovery holds for one that works intermittently.
+    /// Returns a copy of this link whose current faults never end. A slow or lossy connection fails
+    /// completely, because no bound on recovery holds for one that works intermittently.
     pub(in crate::sim) fn made_permanent(&self, now: Tick) -> Self {
         let permanent = |until: Tick| if now < until { NEVER } else { Tick::ZERO };
         Self {

@@ -22,11 +22,11 @@ use std::sync::Arc;
 /// The state of a process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum ProcessState {
-    /// It runs.
+    /// The process is running.
     Running,
-    /// It is paused without knowing it. Its messages wait in its mailbox.
+    /// The process is paused without knowing it. Its messages wait in its mailbox.
     Paused,
-    /// It has crashed or closed.
+    /// The process has crashed or closed.
     Ended,
 }
 
@@ -39,22 +39,23 @@ pub(in crate::sim) struct Node {
     pub(in crate::sim) protocol: Protocol,
     /// The log as this process reads it.
     pub(in crate::sim) log: Arc<dyn EventLog>,
-    /// Whether it runs an older version, which does not support the newest protocol version.
+    /// Whether the process runs an older version, which does not support the newest protocol
+    /// version.
     pub(in crate::sim) is_old_version: bool,
     pub(in crate::sim) feed: Feed,
     pub(in crate::sim) link: Link,
     pub(in crate::sim) registry_threads: RegistryThreads,
-    /// Whether its next read of the tail is scheduled.
+    /// Whether the process's next read of the tail is scheduled.
     pub(in crate::sim) is_read_scheduled: bool,
     /// The last items that it read, kept while a fault repeats them.
     pub(in crate::sim) recent: VecDeque<TailItem>,
     /// The true time at which it will be woken.
     pub(in crate::sim) wakes_at: Option<Tick>,
-    /// Whether it has ever been ready for commands.
+    /// Whether the process has ever been ready for commands.
     pub(in crate::sim) was_ready: bool,
-    /// Whether it was asked to close.
+    /// Whether the process was asked to close.
     pub(in crate::sim) is_closing: bool,
-    /// Whether its hooks are async, so that an overdue one can be dropped.
+    /// Whether the process's hooks are async, so that an overdue one can be dropped.
     pub(in crate::sim) is_async: bool,
     /// How it closed, if it did.
     pub(in crate::sim) closed: Option<CloseReport>,

@@ -35,7 +35,7 @@ struct Holding {
     session: SessionToken,
     is_acquiring: bool,
     has_served: bool,
-    /// When its running hook is overdue, on the clock of its process.
+    /// When the bundle's running hook is overdue, on the clock of its process.
     deadline: Option<Tick>,
     /// Whether a hook was overdue since the bundle was last served.
     was_overdue: bool,

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 #[derive(Debug, Default)]
 pub(in crate::sim) struct Overload {
     asked: BTreeMap<Ticket, (BundleId, Position)>,
-    /// Those whose request ended because of the session of its process.
+    /// The wanted bundles whose request was answered with `Unknown` or `NotReady`, keyed by process
+    /// and bundle, each with its version at the time of the request.
     open: BTreeMap<(NodeId, BundleId), Position>,
 }
 

@@ -30,9 +30,9 @@ pub enum Violation {
     /// A snapshot differs from the table of the entries below it.
     #[error("I1 one fold: the snapshot of {horizon} has {found}, and the whole log {expected}")]
     WrongSnapshot {
-        /// Its horizon.
+        /// The snapshot's horizon.
         horizon: Position,
-        /// Its digest.
+        /// The snapshot's digest.
         found: Digest,
         /// The digest of the whole log's table.
         expected: Digest,
@@ -68,15 +68,15 @@ pub enum Violation {
     TwoOwners {
         /// One broker.
         first: BrokerId,
-        /// Its bundle.
+        /// The bundle that the first broker claims.
         bundle: BundleId,
-        /// Its fence.
+        /// The first broker's fencing token.
         fence: Fence,
         /// The other broker.
         second: BrokerId,
-        /// Its bundle.
+        /// The bundle that the second broker claims.
         other: BundleId,
-        /// Its fence.
+        /// The second broker's fencing token.
         other_fence: Fence,
     },
     /// A closed broker claims to own a bundle.
@@ -96,7 +96,7 @@ pub enum Violation {
         holder: Holder,
         /// The bundle.
         bundle: BundleId,
-        /// Its fence.
+        /// The new owner's fencing token.
         fence: Fence,
         /// The owner before.
         before: Holder,
@@ -112,7 +112,7 @@ pub enum Violation {
         broker: BrokerId,
         /// The bundle.
         bundle: BundleId,
-        /// Its fence.
+        /// The rejected owner's fencing token.
         fence: Fence,
         /// The highest fencing token that storage has seen.
         highest: Fence,
@@ -144,7 +144,7 @@ pub enum Violation {
         ticket: Ticket,
         /// The broker that was asked.
         broker: BrokerId,
-        /// Its deadline.
+        /// The request's deadline.
         due: Tick,
     },
     /// A request was answered twice, or was never made.
@@ -259,7 +259,7 @@ pub enum Violation {
     Unavailable {
         /// The bundle.
         bundle: BundleId,
-        /// How long it has not been served.
+        /// How long the bundle has not been served.
         waited: Duration,
         /// The bound.
         allowed: Duration,
@@ -349,9 +349,9 @@ pub enum Violation {
     FormerLeader {
         /// The position of the entry.
         position: Position,
-        /// Its epoch.
+        /// The leader epoch of the accepted entry.
         epoch: Epoch,
-        /// The newest epoch before it.
+        /// The newest epoch before the accepted entry.
         newest: Epoch,
     },
     /// The log has lost an acknowledged entry.
@@ -383,9 +383,9 @@ pub enum Violation {
     OrphanLeft {
         /// The bundle.
         bundle: BundleId,
-        /// Its row.
+        /// The bundle's row in the ownership table.
         row: Row,
-        /// How long it has had no live owner.
+        /// How long the bundle has had no live owner.
         waited: Duration,
         /// The limit.
         allowed: Duration,
@@ -396,7 +396,7 @@ pub enum Violation {
     NotAtRest {
         /// The bundle.
         bundle: BundleId,
-        /// Its row.
+        /// The bundle's row in the ownership table.
         row: Row,
     },
     /// A namespace is still being deleted after the faults have ended.
@@ -410,11 +410,11 @@ pub enum Violation {
     Flood {
         /// The broker.
         broker: BrokerId,
-        /// How many requests it made.
+        /// How many requests the broker made within `window`.
         count: u64,
-        /// How many it may make.
+        /// How many requests a broker may make within `window`.
         max: u64,
-        /// In what time.
+        /// The period over which the requests were counted.
         window: Duration,
     },
     /// A compaction failed without a fault that explains it.

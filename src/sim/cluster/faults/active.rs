@@ -44,7 +44,7 @@ struct ReportFault {
 struct PermanentFaults {
     /// The brokers that have no fault of their own. Empty until faults become permanent.
     healthy: BTreeSet<BrokerId>,
-    /// When they became permanent.
+    /// When the faults became permanent.
     since: Tick,
     /// The brokers that never start again.
     down: BTreeSet<BrokerId>,

@@ -128,7 +128,8 @@ impl HookFault {
         self
     }
 
-    /// Whether it affects any hook of this broker for this bundle, or for any bundle.
+    /// Returns whether the fault affects any hook of this broker for this bundle, or for any
+    /// bundle.
     pub(in crate::sim) fn affects(&self, broker: &BrokerId, bundle: Option<&BundleId>) -> bool {
         self.broker.as_ref().is_none_or(|only| only == broker)
             && self
@@ -138,14 +139,14 @@ impl HookFault {
                 .is_none_or(|(keys, bundle)| keys.overlaps(bundle))
     }
 
-    /// Whether it spares a broker, or at least some of its keys.
+    /// Returns whether the fault spares a broker, or at least some of its keys.
     pub(in crate::sim) fn spares(&self, broker: &BrokerId) -> bool {
         self.broker
             .as_ref()
             .map_or(self.keys.is_some(), |only| only != broker)
     }
 
-    /// Whether it affects hooks of this kind.
+    /// Returns whether the fault affects hooks of this kind.
     pub(in crate::sim) fn affects_kind(&self, kind: HookKind) -> bool {
         self.kind.is_none_or(|only| only == kind)
     }

@@ -148,7 +148,7 @@ impl FaultKind {
         ])
     }
 
-    /// Whether it affects the log's disk, or the machine with that disk.
+    /// Returns whether this kind of fault affects the log's disk, or the machine with that disk.
     #[must_use]
     pub const fn is_of_disk(self) -> bool {
         matches!(
@@ -161,7 +161,7 @@ impl FaultKind {
         matches!(self, Self::FailingHealthCheck | Self::HangingHealthCheck)
     }
 
-    /// Its name on the command line, such as `lost-appends`.
+    /// Returns the fault's name on the command line, such as `lost-appends`.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {

@@ -17,9 +17,9 @@ pub(in crate::sim) struct RunningHook {
     pub(in crate::sim) fence: Fence,
     /// The fault that stalls it before its work begins.
     pub(in crate::sim) stall: Option<HookStall>,
-    /// Whether it was dropped, and its failure is about to be reported.
+    /// Whether the hook was dropped, and its failure is about to be reported.
     pub(in crate::sim) is_dropped: bool,
-    /// How long it waits for a pooled connection and uses it; `None` without a pool.
+    /// How long the hook waits for a pooled connection and uses it; `None` without a pool.
     pub(in crate::sim) pool_time: Option<Duration>,
 }
 

@@ -82,7 +82,7 @@ pub(in crate::sim) enum Event {
 /// How the host of the log and all brokers fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sim) enum HostFailure {
-    /// Its process ends.
+    /// The host's process ends.
     Killed,
     /// The power fails.
     PowerCut,

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// A client's request for a key.
 #[derive(Clone, Debug)]
 pub(in crate::sim) struct ClientRequest {
-    /// Its number. A write writes this number.
+    /// The request's number. A write writes this number.
     pub(in crate::sim) number: u64,
     pub(in crate::sim) namespace: Namespace,
     pub(in crate::sim) key: u32,
