@@ -48,7 +48,7 @@ pub struct Span {
 }
 
 impl Span {
-    /// From `min` to `max` milliseconds.
+    /// Creates a range of durations from `min` to `max` milliseconds.
     #[must_use]
     pub const fn millis(min: u64, max: u64) -> Self {
         Self {

@@ -21,7 +21,7 @@ pub struct SyntheticHooks {
     pub fault: Option<AvoidReason>,
     /// The first round in which this applies. Default: the first.
     pub from: u32,
-    /// The first round in which it no longer applies. Default: none.
+    /// The first round in which this hook behaviour no longer applies. Default: none.
     pub until: Option<u32>,
 }
 

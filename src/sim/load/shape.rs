@@ -50,7 +50,7 @@ pub struct Ramp {
     /// When the ramp ends.
     #[serde(with = "humantime_serde")]
     pub to: Duration,
-    /// The factor at its end.
+    /// The factor by which the load is multiplied at the end of the ramp.
     pub factor: f64,
 }
 

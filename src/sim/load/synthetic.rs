@@ -35,11 +35,12 @@ pub struct SyntheticBroker {
     pub count: u32,
     /// How many cores each has.
     pub cores: u32,
-    /// The capacity of its network each way, in gigabits per second. Default: not measured.
+    /// The capacity of the broker's network each way, in gigabits per second. Default: not
+    /// measured.
     pub network_gigabits: Option<f64>,
-    /// Other programs on its machine. Default: none.
+    /// Other programs on the broker's machine. Default: none.
     pub foreign: Option<OtherPrograms>,
-    /// Whether an event starts it later. Default: it runs from the beginning.
+    /// Whether an event starts the broker later. Default: it runs from the beginning.
     #[serde(default)]
     pub absent: bool,
 }
@@ -50,7 +51,7 @@ pub struct SyntheticBroker {
 pub struct OtherPrograms {
     /// The other programs' use of all the machine's CPU cores, in percent.
     pub cpu_percent: f64,
-    /// How that changes. Default: it stays the same.
+    /// How the other programs' CPU usage changes over time. Default: it stays the same.
     #[serde(default)]
     pub load: Shape,
 }
@@ -66,10 +67,10 @@ pub struct SyntheticNamespace {
     pub count: u32,
     /// How many bundles each has.
     pub bundles: u32,
-    /// How many topics its bundles have together. Default: 0.
+    /// How many topics the namespace's bundles have together. Default: 0.
     #[serde(default)]
     pub topics: u64,
-    /// The messages of all its bundles, in and out together.
+    /// The messages per second of all the namespace's bundles, in and out together.
     pub messages_per_second: f64,
     /// The size of a message.
     pub bytes_per_message: f64,
@@ -79,13 +80,13 @@ pub struct SyntheticNamespace {
     /// fifth of the bundles has four fifths of the load; a higher exponent is more even. Default:
     /// all bundles have the same load.
     pub tail: Option<f64>,
-    /// How its load changes. Default: it stays the same.
+    /// How the namespace's load changes over time. Default: it stays the same.
     #[serde(default)]
     pub load: Shape,
-    /// The brokers to which its bundles are assigned. Default: all.
+    /// The brokers to which the namespace's bundles are assigned. Default: all.
     #[serde(default)]
     pub on: BTreeSet<BrokerId>,
-    /// Whether an event creates it later. Default: it exists from the beginning.
+    /// Whether an event creates the namespace later. Default: it exists from the beginning.
     #[serde(default)]
     pub absent: bool,
 }

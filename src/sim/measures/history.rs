@@ -44,9 +44,9 @@ pub struct Cost {
 /// The score of one broker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct BrokerScore {
-    /// The use of its fullest resource or metric, in percent.
+    /// The use of the broker's fullest resource or metric, in percent.
     pub points: f32,
-    /// How many bundles it serves.
+    /// How many bundles the broker serves.
     pub bundles: u32,
 }
 
@@ -79,7 +79,7 @@ impl History {
         self.moments.iter().map(|moment| moment.cost).sum()
     }
 
-    /// Each round as a history of its own, to measure it alone.
+    /// Returns a separate history for each round, so that rounds can be measured individually.
     pub fn rounds(&self) -> impl Iterator<Item = Self> + '_ {
         self.moments.iter().map(|moment| {
             let from = self.moves.partition_point(|made| made.round < moment.round);

@@ -42,7 +42,8 @@ impl Ideal {
         mean(rounds.filter_map(|(moment, least)| Some((moment.spread()? - least).max(0.0))))
     }
 
-    /// In what percentage of the rounds that could be even a run was; `None` if no round could.
+    /// Returns the percentage of rounds in which the run's load was even (see [`EVEN_POINTS`]),
+    /// counting only the rounds in which an even load was possible; `None` if there were none.
     #[must_use]
     pub fn even_of_possible(&self, history: &History) -> Option<f64> {
         let rounds = history.moments.iter().zip(&self.spreads);
@@ -187,7 +188,7 @@ impl Measure {
         MEASURES.into_iter().chain([PEAK_AFTER])
     }
 
-    /// The measure of this name.
+    /// Returns the measure with this name, or `None` if there is none.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::all().find(|measure| measure.name == name)
@@ -212,7 +213,7 @@ impl Moment {
         Some(self.points().reduce(f64::max)? - self.points().reduce(f64::min)?)
     }
 
-    /// The standard deviation of all scores.
+    /// Returns the standard deviation of the brokers' scores, in points; `None` without scores.
     #[must_use]
     pub fn deviation(&self) -> Option<f64> {
         let average = mean(self.points())?;

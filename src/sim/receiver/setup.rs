@@ -5,8 +5,8 @@ use std::time::Duration;
 /// A consumer, its network and its broker.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Setup {
-    /// How many partitions it reads. Each of several has a queue of its own, and these fill the
-    /// queue that is read.
+    /// How many partitions the consumer reads. If there are several, each has a queue of its own,
+    /// and these fill the queue that is read.
     pub parts: usize,
     /// The messages per second of all partitions together; `None` if there are always more than it
     /// takes.

@@ -54,7 +54,7 @@ impl ClusterRun {
         self.rounds.rounds_max()
     }
 
-    /// What has happened in the rounds so far, to measure it.
+    /// Returns the history of the rounds so far, from which measures are computed.
     #[must_use]
     pub const fn history(&self) -> &History {
         self.rounds.recorder.history()

@@ -59,7 +59,7 @@ impl FastRun {
         Self::with_shedder(scenario, shedder.build()?)
     }
 
-    /// Like [`start`](Self::start), with a custom strategy.
+    /// Starts a run as [`start`](Self::start) does, but with a custom strategy.
     ///
     /// # Errors
     ///
@@ -77,7 +77,7 @@ impl FastRun {
         Ok(Self { rounds })
     }
 
-    /// Also measures the [`Ideal`] of each round. Call it before the first one.
+    /// Makes the run also measure the [`Ideal`] of each round. Call this before the first round.
     #[must_use]
     pub fn measuring_ideal(mut self) -> Self {
         either!(&mut self.rounds, rounds => rounds.ideal.get_or_insert_default());
@@ -114,7 +114,7 @@ impl FastRun {
         either!(&self.rounds, rounds => rounds.rounds_max())
     }
 
-    /// What has happened so far.
+    /// Ends the run and returns the history of the rounds so far.
     #[must_use]
     pub fn finish(self) -> History {
         either!(self.rounds, rounds => rounds.recorder.into_history())

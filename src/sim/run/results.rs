@@ -28,7 +28,7 @@ pub struct Round {
     pub number: u32,
     /// When the round began, since the start of the scenario.
     pub at: Duration,
-    /// The events before it.
+    /// The events that happened just before this round.
     pub events: Vec<EventKind>,
     /// The load as reported.
     pub load: ClusterLoad,

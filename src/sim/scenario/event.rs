@@ -10,7 +10,7 @@ use std::fmt;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "Form")]
 pub struct Event {
-    /// The round before which it happens, from 1.
+    /// The round before which the event happens, from 1.
     pub round: u32,
     /// What happens.
     #[serde(flatten)]

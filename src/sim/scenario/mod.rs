@@ -82,7 +82,7 @@ impl Default for Rounds {
 }
 
 impl Scenario {
-    /// A scenario with this load, and defaults for everything else.
+    /// Creates a scenario with this load, and defaults for everything else.
     #[must_use]
     pub fn new(load: &ClusterLoad) -> Self {
         Self::recorded([(Duration::ZERO, load)])
@@ -104,7 +104,7 @@ impl Scenario {
         Self::with(LoadModel::recorded(history), owners.collect())
     }
 
-    /// A scenario with a described cluster.
+    /// Creates a scenario from the description of a synthetic cluster.
     ///
     /// # Errors
     ///
@@ -196,7 +196,7 @@ impl Scenario {
         Ok(())
     }
 
-    /// The events before a round, in order.
+    /// Returns the events that are due just before `round`, in order.
     #[must_use]
     pub fn due(&self, round: u32) -> Vec<EventKind> {
         let mut due = Vec::new();

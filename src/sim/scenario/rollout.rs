@@ -32,14 +32,14 @@ pub struct Deploy {
 pub struct CrashLoop {
     /// The broker.
     pub broker: BrokerId,
-    /// The round before which it first crashes, from 1.
+    /// The round before which the broker first crashes, from 1.
     pub round: NonZeroU32,
     /// How many times the broker crashes, at most 255 times. After the last restart it stays up.
     pub crashes: NonZeroU8,
-    /// For how many rounds it runs between two crashes. Default: 1.
+    /// For how many rounds the broker runs between two crashes. Default: 1.
     #[serde(default = "one_round")]
     pub up: NonZeroU32,
-    /// For how many rounds it is away after a crash. Default: 1.
+    /// For how many rounds the broker stays down after a crash. Default: 1.
     #[serde(default = "one_round")]
     pub down: NonZeroU32,
 }

@@ -6,7 +6,7 @@ use crate::log::{AppendRefused, ENTRY_BYTES_MAX, Payload, codec};
 use crate::state::{Body, CHANGES_MAX, Change, Entry, PARTS_MAX, Record};
 use std::sync::Arc;
 
-/// The broker with this number.
+/// Returns the ID of a test broker, `broker-{index}:8080`.
 #[must_use]
 pub fn broker(index: u64) -> BrokerId {
     name(&format!("broker-{index}:8080"))
@@ -67,7 +67,7 @@ pub struct AtLimit {
     pub within: Arc<Entry>,
 }
 
-/// Each limit of an entry, with an entry on both sides of it.
+/// Returns each size limit of an entry, with one entry within the limit and one beyond it.
 #[must_use]
 pub fn at_limits() -> [AtLimit; 3] {
     let author = || Holder::new(broker(0), SessionToken::new(9));

@@ -20,7 +20,7 @@ const IN_FLIGHT: usize = 20;
 /// How often an idle tail is read before its `live_at` counts as frozen.
 const IDLE_READS: u32 = 300;
 
-/// A tail that takes a waker wakes it for the next entry.
+/// Checks that a log reader that accepts a waker wakes it when the next entry arrives.
 pub fn a_reader_that_waits_is_woken(subject: &Subject) {
     struct Signal(mpsc::Sender<()>);
 

@@ -32,7 +32,7 @@ impl SimulatedCluster {
         &self.world.log
     }
 
-    /// The next position that will be written.
+    /// Returns the next log position that will be written.
     #[must_use]
     pub fn end(&self) -> Position {
         self.world.history.table.next()
@@ -92,13 +92,13 @@ impl SimulatedCluster {
         self.world.node(*id).closed.as_ref()
     }
 
-    /// What happened, line by line.
+    /// Returns the trace, which describes the simulation's events as lines of text.
     #[must_use]
     pub fn trace(&self) -> &Trace {
         &self.world.trace
     }
 
-    /// How many events were processed.
+    /// Returns how many events the simulation has processed.
     #[must_use]
     pub fn event_count(&self) -> u64 {
         self.event_count

@@ -77,7 +77,8 @@ impl SimulatedCluster {
         self.requests.get(&ticket)?.outcome.as_ref()
     }
 
-    /// When a request ended.
+    /// Returns the virtual time at which a request ended, or `None` if the request is pending or
+    /// the ticket is unknown.
     #[must_use]
     pub fn ended_at(&self, ticket: Ticket) -> Option<Tick> {
         self.requests.get(&ticket)?.ended_at

@@ -11,7 +11,7 @@ use std::time::Duration;
 const EVENTS_AT_ONCE_MAX: u64 = 1_000_000;
 
 impl SimulatedCluster {
-    /// The true time, which no broker's clock shows exactly.
+    /// Returns the simulation's true virtual time, which no broker's clock shows exactly.
     #[must_use]
     pub fn now(&self) -> Tick {
         self.world.now()

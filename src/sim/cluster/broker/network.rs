@@ -8,11 +8,12 @@ use std::time::Duration;
 /// The latency of messages and hooks without faults.
 #[derive(Clone, Debug)]
 pub struct Delays {
-    /// An append on its way to the log, and its answer on the way back. Default: 1 to 10 ms.
+    /// The delay of an append on its way to the log, and of its answer on the way back. Default: 1
+    /// to 10 ms.
     pub log: Span,
-    /// From the append of an entry to its arrival at a reader. Default: 1 to 20 ms.
+    /// The delay from the append of an entry to its arrival at a reader. Default: 1 to 20 ms.
     pub tail: Span,
-    /// A request to the registry, and its answer. Default: 1 to 20 ms.
+    /// The delay of a request to the registry, and of its answer. Default: 1 to 20 ms.
     pub registry: Span,
     /// A hook. Default: 1 to 200 ms.
     pub hook: Span,

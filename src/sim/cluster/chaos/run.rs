@@ -73,8 +73,8 @@ pub struct ChaosReport {
     pub reads: u64,
     /// How many increments of counters were acknowledged.
     pub increments: u64,
-    /// How many of them a write-back cache lost for an allowed reason: a crash, a lost session, or
-    /// a failed or overdue `release`.
+    /// How many increments a write-back cache lost for an allowed reason: a crash, a lost session,
+    /// or a failed or overdue `release`.
     pub increments_lost: u64,
     /// A hash of the trace: equal for equal runs.
     pub hash: u64,
@@ -101,7 +101,7 @@ impl Chaos {
         self
     }
 
-    /// The seed.
+    /// Returns the random seed of this run.
     #[must_use]
     pub const fn seed(&self) -> u64 {
         self.seed

@@ -132,7 +132,7 @@ impl FaultKind {
         Self::FullDisk,
     ];
 
-    /// All kinds.
+    /// Returns every kind of fault.
     pub fn all() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().chain([
             Self::StorageOutage,

@@ -43,7 +43,7 @@ impl Trace {
         self.lines.range(first..).map(String::as_str)
     }
 
-    /// How many lines there were.
+    /// Returns how many lines were recorded, including lines that are no longer kept.
     #[must_use]
     pub fn count(&self) -> u64 {
         self.count
