@@ -10,7 +10,8 @@ import re
 import sys
 from pathlib import Path
 
-LINK = re.compile(r"\]\(([^)#:\s]+)(#[^)\s]*)?\)")
+# The path of an inline link, or of the definition of a label.
+LINK = re.compile(r"(\]\(|^\[[^\]]+\]: )([^)#:\s]+)(?=[)#\n])", re.MULTILINE)
 LANGUAGES = {".rs": "rust", ".sql": "sql", ".toml": "toml"}
 
 
@@ -41,11 +42,11 @@ class Appendix:
         """Rewrites the links of a chapter, which are relative to `directory`."""
 
         def rewrite(link):
-            target = (directory / link[1]).resolve()
+            target = (directory / link[2]).resolve()
             if not target.is_relative_to(self.docs):
                 target = self.docs / self.add(target)["path"]
             path = relative(target, (self.docs / chapter["path"]).parent)
-            return f"]({path}{link[2] or ''})"
+            return link[1] + path
 
         chapter["content"] = LINK.sub(rewrite, chapter["content"])
 

@@ -1,43 +1,73 @@
 //! Shard ownership and load balancing for brokers and other sharded services.
 //!
-//! A *bundle* is a range of hashed keys in a namespace. This crate gives each bundle one owner at a
-//! time, calls your hooks to open and close it, and moves bundles when brokers join, fail or get
-//! too busy. It follows Apache Pulsar's PIP-192: every change of ownership is an entry in a
-//! compacted log, and every broker validates each entry by the same rule.
+//! A *broker* is one process of your service, and a *bundle* is a shard: a range of hashed keys.
+//! This crate gives each bundle one owner at a time, calls your code to open and close it, and
+//! moves bundles when brokers join, fail or get too busy. It follows Apache Pulsar's PIP-192: every
+//! change of ownership is an entry in a compacted log, which every broker validates by the same
+//! rule. It neither moves nor replicates your data, and your storage must
+//! [check fencing tokens](guide::fencing).
 //!
-//! It neither moves nor replicates your data. The built-in logs serve one process; brokers on
-//! several machines share PostgreSQL or etcd. Your storage must check [fencing tokens](Fence).
+//! There are two entry points:
 //!
-//! New here? The tutorial, `docs/tutorial.md` in this crate's source, leads from `cargo new` to a
-//! message broker that balances itself. `docs/table-view.md` uses the parts without brokers.
+//! - [`OwnershipLog`] is the log with its table of owners, for one program that makes all
+//!   decisions. It needs no server and no async runtime.
+//! - [`Channel`] is a broker's handle to a cluster, in which brokers agree on owners among
+//!   themselves.
 //!
-//! # The parts
+//! **New here? Read the [`guide`].** It has a [tutorial](guide::tutorial), the
+//! [concepts](guide::concepts) and the [guarantees](guide::guarantees).
 //!
-//! | part | what it does | type |
-//! | --- | --- | --- |
-//! | log | stores [`ServiceUnitState`] transitions, append-only | [`OwnershipLog`] |
-//! | compactor | keeps the last valid state of each bundle | [`OwnershipLog::compact`], [`compactor::Compactor`] |
-//! | table view | rebuilds the owners, and validates each transition | [`TableView`], [`Follower`] |
-//! | channel | assigns, transfers, splits and unloads bundles among live brokers | [`Channel`] |
-//! | AvgShedder | plans moves from busy brokers to idle ones | [`AvgShedder`] |
-//! | receiver queue | buffers a stream, and adapts its size to the consumer | [`receive::Queue`] |
+//! # Without brokers: `OwnershipLog`
 //!
-//! In a clone of the repository, `cargo test --test table` runs the property tests of the table view
-//! and the compactor. The README has the command that fuzzes the table view.
+//! The log stores [`ServiceUnitState`] transitions. Its [`TableView`] validates each one, and the
+//! [`compactor`] keeps the last valid state of each bundle.
 //!
-//! # A first program
+//! ```
+//! use deedbook::{BrokerId, Cuts, OwnershipLog};
 //!
-//! This is the example `hello`, which needs the feature `tokio`:
+//! fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let red = BrokerId::new("red")?;
+//!     let blue = BrokerId::new("blue")?;
+//!     let mut log = OwnershipLog::memory(); // or OwnershipLog::open(directory)?
+//!     let bundles = log.ensure_namespace(&"acme/orders".parse()?, Cuts::bundles(16))?;
+//!
+//!     log.assign(&bundles[0], &red)?; // There are also transfer, unload and split.
+//!     let rejected = log.assign(&bundles[0], &blue).unwrap_err();
+//!     assert!(rejected.to_string().ends_with("it is owned by red"));
+//!
+//!     log.compact()?; // Keeps the last valid state of each bundle.
+//!     log.rebuild()?; // Reads the table view from that snapshot.
+//!     assert_eq!(log.view().owner(&bundles[0]), Some(&red));
+//!     Ok(())
+//! }
+//! ```
+//!
+//! [The log and the table view](guide::table_view) continues with a log on disk, a read-only
+//! [`Follower`], and moves that [`AvgShedder`] plans.
+//!
+//! # With brokers: `Channel`
+//!
+//! A broker joins a cluster, opens the bundles that it is given, and routes each request. This
+//! program needs the feature `tokio`:
 //!
 //! ```
 #![doc = include_str!("../examples/hello.rs")]
 //! ```
 //!
-//! To run on several machines, replace [`Cluster::memory`] with a cluster from the crate
-//! `deedbook-postgres` or `deedbook-etcd`. For HTTP, WebSockets or gRPC, start with the crate
-//! `deedbook-tower`, which takes each request to its owner. Without an async runtime, implement
-//! [`OwnershipHandler`]. For background work that needs no routing, run a
-//! [job](channel::Builder::run).
+//! | to | use |
+//! | --- | --- |
+//! | run on several machines | [`deedbook-postgres`](guide::postgres) or [`deedbook-etcd`](guide::etcd), in place of [`Cluster::memory`] |
+//! | serve HTTP, WebSockets or gRPC | [`deedbook-tower`](guide::http), which takes each request to its owner |
+//! | serve another protocol | [`Channel::route_within`], as in [Services](guide::embedding) |
+//! | run background work | a [job](guide::jobs) |
+//! | [balance the load](guide::planner) | [`Builder::balance_by_cpu`](channel::Builder::balance_by_cpu) |
+//! | change timeouts | [`protocol::Config`] |
+//! | work without an async runtime | [`OwnershipHandler`] |
+//! | buffer a stream for a consumer | a [receiver queue](guide::receiver_queue) |
+//!
+//! A service needs the types at the root of this crate, and at times the modules [`channel`],
+//! [`balance`] and [`planner`]. Most other modules are for tools, and for
+//! [writing an engine](guide::engines).
 //!
 //! # Cargo features
 //!
@@ -45,45 +75,10 @@
 //!
 //! | feature | adds |
 //! | --- | --- |
-//! | `tokio` | async hooks and jobs on a tokio runtime |
-//! | `tracing`, `metrics` | events and metrics, through the crates of those names |
-//! | `sim` | a whole cluster in virtual time |
-//! | `test-util` | `sim`, and tools to test your hooks or your engine |
-//!
-//! # Modules
-//!
-//! The common types are at the root of the crate.
-//!
-//! **Embed**
-//!
-//! - [`channel`]: the handle of a broker, its hooks, and read-only followers
-//! - [`ids`]: names, key ranges, and the numbers of the log's order
-//! - [`pending`]: results to wait for, poll or await
-//! - [`protocol::Config`]: the settings of a broker
-//! - `testing`: your hooks in a simulated cluster (feature `test-util`)
-//!
-//! **Balance**
-//!
-//! - [`planner`]: which bundles should move, be split or be placed where, and why
-//! - [`balance`]: rounds of planning at the leader
-//!
-//! **Build an engine** on another store
-//!
-//! - [`log`]: the trait `EventLog`, and the logs in memory and in files
-//! - [`registry`]: who is alive, and who leads
-//! - [`storage`] and [`clock`]: where bytes are stored, and the source of time
-//! - `testing::conformance`: the contract of an engine, as tests (feature `test-util`)
-//!
-//! **Tools**, for programs that inspect or simulate a cluster
-//!
-//! - [`ownership_log`]: a log and its table view, without brokers
-//! - [`table`], [`state`]: the table of all bundles, and the rules that accept or reject a change
-//! - [`compactor`], [`snapshot`]: log compaction
-//! - [`log::file::inspect`], [`log::file::repair`]: what a log's files hold, and how to repair them
-//! - [`protocol`]: the decisions of a broker, without threads and I/O
-//! - [`receive`]: the queue of subscriptions, for streams of your own
-//! - [`pulsar`]: load reports and ownership logs of Apache Pulsar
-//! - `sim`: a whole cluster in virtual time (feature `sim`)
+//! | `tokio` | async hooks and jobs on a `tokio::runtime::Handle` |
+//! | `tracing`, `metrics` | [events and metrics](guide::metrics), through the crates of those names |
+//! | `sim` | the module `sim`: a whole cluster in virtual time |
+//! | `test-util` | `sim`, and the module `testing`, to [test your hooks](guide::embedding#testing-your-service) or your engine |
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -93,6 +88,9 @@ pub mod channel;
 pub mod clock;
 pub mod compactor;
 mod compat;
+// Some pages have programs that need other crates. The module `manual` below tests the others.
+#[cfg(all(doc, not(doctest)))]
+pub mod guide;
 pub mod ids;
 #[doc(hidden)]
 pub mod internal;

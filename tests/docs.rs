@@ -66,7 +66,7 @@ fn documents() -> Vec<PathBuf> {
     ] {
         collect(&root().join(package), false, &mut found);
     }
-    for directory in ["design", "docs", "scenarios", "src"] {
+    for directory in ["design", "docs", "scenarios", "src", "tests"] {
         collect(&root().join(directory), true, &mut found);
     }
     assert!(found.contains(&root().join("README.md")));
@@ -212,7 +212,13 @@ fn links_resolve() {
     let mut broken = Vec::new();
     for path in documents() {
         for (number, line) in (1..).zip(read(&path).lines()) {
-            let targets = line.split("](").skip(1);
+            let definition = line
+                .strip_prefix('[')
+                .and_then(|rest| rest.split_once("]: "));
+            let defined = definition
+                .filter(|(label, _)| !label.contains(']'))
+                .map(|(_, target)| target);
+            let targets = line.split("](").skip(1).chain(defined);
             for target in targets.filter_map(|rest| rest.split(')').next()) {
                 if target.contains("://") {
                     continue;

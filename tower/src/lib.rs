@@ -4,8 +4,10 @@
 //!
 //! [`RoutingLayer`] runs each request on the broker that owns its topic, and never runs one twice.
 //! It also provides the [readiness probe](RoutingLayer::readiness) and a
-//! [graceful shutdown](RoutingLayer::shutdown). `docs/http.md` in the `deedbook` package lists its
-//! responses and limits.
+//! [graceful shutdown](RoutingLayer::shutdown).
+//!
+//! Start with [HTTP services](../deedbook/guide/http/index.html) in deedbook's guide.
+//! [`forwarding`] has the timeouts and the rarer limits.
 //!
 //! # Examples
 //!
@@ -48,3 +50,8 @@ pub use layer::RoutingLayer;
 pub use service::RoutingService;
 pub use shutdown::Shutdown;
 pub use topic::topic_from_path;
+
+/// Reference: what the layer forwards, its timeouts and its limits.
+#[cfg(doc)]
+#[doc = concat!("\n", include_str!("links.txt"), "\n", include_str!("../FORWARDING.md"))]
+pub mod forwarding {}

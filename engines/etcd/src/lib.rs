@@ -6,8 +6,8 @@
 //! that created the key. Sessions are leases. Each change of the members or the leader is also a
 //! record in the log, in the same order.
 //!
-//! `docs/etcd.md` lists the supported versions of etcd and their settings, and describes disk
-//! space and backups.
+//! [The guide](../deedbook/guide/etcd/index.html) has a first program, lists the supported
+//! versions of etcd and their settings, and describes disk space and backups.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -46,8 +46,3 @@ pub use tls::{Tls, TlsFault};
 pub mod internal {
     pub use crate::alarms::{Alarm, alarm};
 }
-
-/// The examples in the manual are tests.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/etcd.md")]
-struct Manual;

@@ -6,8 +6,8 @@
 //!   any engine.
 //!
 //! Both need PostgreSQL 13 or newer, no extension and no superuser, and work through PgBouncer in
-//! transaction mode. `docs/tutorial.md` builds a complete service, and `docs/postgres.md` covers
-//! operations.
+//! transaction mode. The [tutorial](../deedbook/guide/tutorial/index.html) builds a complete
+//! service, and [the guide](../deedbook/guide/postgres/index.html) covers operations.
 #![cfg_attr(docsrs, feature(doc_cfg))]
 #![forbid(unsafe_code)]
 #![deny(missing_docs)]
@@ -62,13 +62,13 @@ pub use store::FencedStore;
 pub use tokio_postgres;
 pub use transaction::Transaction;
 
+/// Reference: the certificates that are refused, and how a `FencedStore` shares its pool.
+#[cfg(doc)]
+#[doc = concat!("\n", include_str!("links.txt"), "\n", include_str!("../REFERENCE.md"))]
+pub mod reference {}
+
 /// Internals that the command of the same release needs. Not part of the API.
 #[doc(hidden)]
 pub mod internal {
     pub use crate::tools::{ReadOnly, other_schemas, read_only};
 }
-
-/// The example in the manual is a test.
-#[cfg(doctest)]
-#[doc = include_str!("../../../docs/postgres.md")]
-struct Manual;
