@@ -173,6 +173,6 @@ mod manual {
     #[doc = include_str!("../docs/planner.md")]
     struct Balancing;
 
-    #[doc = include_str!("../docs/settings.md")]
-    struct Settings;
+    #[doc = include_str!("../docs/operations.md")]
+    struct Operations;
 }

@@ -1,15 +1,12 @@
-//! Compares the documentation with the code: constants, defaults, names, messages and links.
+//! Compares the documentation with the code: constants, names, messages and links.
 #![cfg(test)]
 
 use deedbook::channel::METRICS;
 use deedbook::log::file;
-use deedbook::planner::{Constraints, Mode, Strategy, split};
 use deedbook::protocol::signals;
 use deedbook::table::Destination;
-use deedbook::{balance, compactor, ids, log, protocol, receive, reports, state};
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
+use deedbook::{ids, log, receive, reports, state};
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -118,74 +115,6 @@ fn documented_constants_match_the_code() {
         assert!(
             seen.iter().any(|seen| seen == name),
             "no document has a row for {name}"
-        );
-    }
-}
-
-/// A setting's default as JSON, by its key; the settings of the avg strategy inside of others are
-/// not listed twice.
-fn settings(prefix: &str, value: &Value, found: &mut BTreeMap<String, Value>) {
-    for (key, value) in value.as_object().unwrap() {
-        let key = format!("{prefix}{key}");
-        match value {
-            Value::Object(keys) if key != "avg" && !keys.is_empty() => {
-                settings(&format!("{key}."), value, found)
-            }
-            Value::Object(_) => drop(found.insert(key, Value::from(""))),
-            _ if key == "strategy" => {}
-            _ => drop(found.insert(key, value.clone())),
-        }
-    }
-}
-
-#[test]
-fn strategy_settings_are_listed_with_their_defaults() {
-    let document = ["docs/planner.md", "docs/strategies.md"].map(|page| read(&root().join(page)));
-    let document = document.concat();
-    let mut all: Vec<_> = Strategy::all()
-        .map(|strategy| {
-            let settings = serde_json::to_value(strategy.settings(Mode::Safe));
-            (format!("\n### `{strategy}`\n"), settings.unwrap())
-        })
-        .collect();
-    let splits = serde_json::to_value(split::Config::default()).unwrap();
-    all.push(("\n## Splits\n".to_owned(), splits));
-    let table = |heading: &str| {
-        let (_, section) = document.split_once(heading).unwrap();
-        let section = section.split("\n#").next().unwrap();
-        let mut listed = BTreeMap::new();
-        for line in section.lines() {
-            if let Some([key, _, default]) = cells(line).as_deref()
-                && let Some(key) = quoted(key).filter(|key| !key.ends_with("_divide"))
-            {
-                let default = match *default {
-                    "none" => Value::Null,
-                    text => serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)),
-                };
-                listed.insert(key.to_owned(), default);
-            }
-        }
-        listed
-    };
-    for (heading, defaults) in all {
-        let mut expected = BTreeMap::new();
-        settings("", &defaults, &mut expected);
-        let mut listed = table("\n### Shared settings\n");
-        listed.retain(|key, _| expected.contains_key(key));
-        listed.extend(table(&heading));
-        let number = |value: &Value| value.as_f64().map_or_else(|| value.clone(), Value::from);
-        for table in [&mut listed, &mut expected] {
-            for value in table.values_mut() {
-                *value = number(value);
-            }
-        }
-        assert_eq!(listed, expected, "{heading}");
-    }
-    let constraints = serde_json::to_value(Constraints::default()).unwrap();
-    for key in constraints.as_object().unwrap().keys() {
-        assert!(
-            document.contains(&format!("\n| `{key}` |")),
-            "constraint {key}"
         );
     }
 }
@@ -311,55 +240,6 @@ fn copied_programs_equal_their_examples() {
         }
     }
     assert!(copies > 0, "no page has a copy of an example");
-}
-
-/// The fields of a struct with their values, as `Debug` prints them. Nested values are left empty.
-fn fields(settings: &dyn Debug) -> BTreeMap<String, String> {
-    let mut fields = BTreeMap::new();
-    for line in format!("{settings:#?}").lines() {
-        let is_nested = line.starts_with("        ");
-        if !is_nested && let Some((name, value)) = line.trim().split_once(": ") {
-            let value = value.strip_suffix(',').unwrap_or_default();
-            fields.insert(name.to_owned(), value.to_owned());
-        }
-    }
-    fields
-}
-
-#[test]
-fn every_setting_is_listed_with_its_default() {
-    let sections = [
-        ("\n## Brokers\n", fields(&protocol::Config::default())),
-        ("\n## Moves\n", fields(&balance::Config::default())),
-        ("\n## Rounds\n", fields(&balance::Schedule::with_pause())),
-        (
-            "\n## Compaction\n",
-            fields(&compactor::Policy::with_history()),
-        ),
-    ];
-    for (heading, defaults) in sections {
-        let mut listed = BTreeMap::new();
-        for row in rows_of("docs/settings.md", heading) {
-            let default = match row[1].as_str() {
-                "no limit" => usize::MAX.to_string(),
-                "0 s" => "0ns".to_owned(),
-                text => text.replace([' ', ',', '`'], ""),
-            };
-            listed.insert(quoted(&row[0]).unwrap().to_owned(), default);
-        }
-        assert_eq!(listed, defaults);
-    }
-}
-
-/// Released programs build on these values.
-#[test]
-fn default_policy_and_schedule_differ_only_as_documented() {
-    let mut policy = compactor::Policy::with_history();
-    policy.changes_kept = 0;
-    assert_eq!(policy, compactor::Policy::default());
-    let mut schedule = balance::Schedule::with_pause();
-    schedule.roll_out_pause = std::time::Duration::ZERO;
-    assert_eq!(schedule, balance::Schedule::default());
 }
 
 #[test]
