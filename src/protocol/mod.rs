@@ -37,7 +37,8 @@
 // # Parts
 //
 // `Machine` dispatches each event to its part. A part is a struct of borrows: `&mut` for what it
-// changes, and `&BrokerView` for what all parts read. Each directory imports only those above it.
+// changes, and `&BrokerView` for what all parts read. Each part imports only from the rows above
+// it.
 //
 // | directory | job |
 // | --- | --- |
@@ -52,6 +53,24 @@
 // | `machine` | dispatch of events |
 //
 // `table::Transition` and `table::Destination` decode rows. No part does that by itself.
+//
+// # Terms
+//
+// The manual's page of concepts defines the public terms. The code here also uses these:
+//
+// | term | meaning |
+// | --- | --- |
+// | holder | the session that a row names as owner, or as the source of a release or split |
+// | jump | replacing the table with a snapshot, which skips the entries in between |
+// | marker | an empty entry, appended to test the log or to read up to its end |
+// | notice | a message in the log that changes no row (`table::Notice`) |
+// | operation | a command in progress, which identical requests share |
+// | orphan | a bundle whose holder is dead |
+// | override | a change that the leader forces with its epoch |
+// | probe | a trial bundle for a doubted broker; or an offer that asks an owner whether it serves |
+// | standby | a drained broker that still takes the bundles that no other broker can serve |
+// | step aside | to stop serving, release all bundles and end the session, without handovers |
+// | window | a limit on the bundles that a failing, crashing or new broker may receive |
 
 mod appends;
 mod destinations;

@@ -24,8 +24,9 @@ use std::time::Duration;
 pub(crate) struct WorkCounter {
     /// The number of the current interval, which increases each time the meter reads the totals.
     interval: AtomicU64,
-    /// Whether the tower layer has run a request. What the application measures itself is then a
-    /// part of a request, or background work. As a request of its own, it would lower their cost.
+    /// Whether the tower layer has run a request. If so, the application's own measurements count
+    /// as parts of a request or as background work, because as requests they would lower the
+    /// average cost.
     has_layer: AtomicBool,
     requests: AtomicU64,
     /// The responses that began successfully, minus those that broke off. It is negative if more

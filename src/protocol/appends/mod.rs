@@ -45,7 +45,7 @@ use std::sync::Arc;
 /// How many entries each of the three lanes for changes may have in flight.
 const SHARED_MAX: usize = 4;
 
-/// How many entries may be in flight that cannot be shared.
+/// How many entries the lane for namespaces, merges and notices may have in flight.
 const SINGLE_MAX: usize = 32;
 
 /// The most entries that one broker has in flight.
@@ -59,29 +59,34 @@ pub(crate) struct Appends {
     counter: u64,
     lanes: Lanes,
     in_flight: BTreeMap<EntryId, InFlight>,
-    /// The version of each bundle for which this broker's next step is in flight: one step for each
-    /// version.
+    /// The bundles for which this broker is appending its next change, each with the row version
+    /// that the change expects. At most one change is appended for each version.
     steps: IdMap<BundleId, Position>,
-    /// The bundles for which a change of the leader is in flight: one each.
+    /// The bundles for which this broker, as leader, is appending a forced change. Each has at most
+    /// one in flight.
     overridden: IdMap<BundleId, ()>,
-    /// The bundles for which a notice is in flight: one each, so that they keep their order.
+    /// The bundles for which a notice is being appended. Each has at most one in flight, so that
+    /// its notices keep their order.
     notices: IdMap<BundleId, ()>,
-    /// The namespaces whose end is in flight, and the signals whose change is.
+    /// The namespaces whose final removal is being appended, and the signals that are being set or
+    /// cleared.
     namespaces: IdMap<Namespace, ()>,
-    /// The bundles for which an [excuse](Self::excuse) is in flight: one each.
+    /// The bundles for which a request from [`exempt_from_blame`](Self::exempt_from_blame) is being
+    /// appended. Each has at most one in flight.
     excuses: IdMap<BundleId, ()>,
     raises_rules: bool,
     has_marker: bool,
-    /// Where namespaces ended while entries about namespaces waited or were in flight.
+    /// The log positions at which namespaces were removed, kept while entries about namespaces are
+    /// queued or in flight.
     ended: IdMap<Namespace, Position>,
-    /// The last position that the table has jumped over.
+    /// The last log position that the table has skipped by jumping to a snapshot.
     jumped: Position,
 }
 
-/// The lanes, in the order in which they send.
+/// Identifies a [`Lane`], one of the queues of appends. Lanes send in the order of these variants.
 #[derive(Clone, Copy, Debug)]
 enum Kind {
-    /// The leader's work.
+    /// The leader's entries, such as takeovers.
     Leader,
     /// Changes that complete a handover, while keys are unserved.
     Finishing,
@@ -117,30 +122,32 @@ struct InFlight {
     entry: Arc<Entry>,
     guard: Guard,
     kind: Kind,
-    /// One for the whole entry, or one for each of its changes.
+    /// The reasons for the append: one for the whole entry, or one for each of its changes.
     purposes: Vec<Purpose>,
-    /// Where it is in the log, once that was acknowledged.
+    /// The entry's position in the log, once the append is acknowledged.
     position: Option<Position>,
-    /// Whether the answer to an attempt was lost, so that it may be in the log.
+    /// Whether the outcome of an attempt to append is unknown, so that the entry may be in the log.
     in_doubt: bool,
-    /// Whether the table has jumped since it was sent: an attempt may lie below the snapshot.
+    /// Whether the table has jumped to a snapshot since the entry was sent, and so may have skipped
+    /// it.
     jumped: bool,
 }
 
 /// The outcome of an entry.
 #[derive(Clone, Debug)]
 pub(crate) enum Resolution {
-    /// It was accepted.
+    /// The entry is in the log, and the table has accepted it.
     Accepted { position: Position },
-    /// It is in the log, but was rejected.
+    /// The entry is in the log, but the table has rejected it.
     Rejected(Rejection),
-    /// It lies below a snapshot that the table jumped to. Whether it was accepted is unknown.
+    /// The table has skipped the entry by jumping to a snapshot. Whether it was accepted is
+    /// unknown.
     Skipped,
-    /// It is certainly not in the log.
+    /// The log has refused the append, so the entry is certainly not in it.
     Refused(AppendRefused),
 }
 
-/// Parts of an entry that have ended in the same way.
+/// The outcome of one or more changes of an entry, with the reasons why they were appended.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     pub(crate) purposes: Vec<Purpose>,
@@ -252,7 +259,8 @@ impl Appends {
     /// Only the assignee can write the notice `declined`. Any other broker has the same effect by
     /// asking it to give the bundle up, as an operator does.
     ///
-    /// Returns whether a reassignment has to wait for that request, which it could overtake.
+    /// Returns whether the caller must delay a reassignment, which could otherwise reach the log
+    /// before that request.
     pub(crate) fn excuse(&mut self, view: &BrokerView, bundle: &BundleId, row: &Row) -> bool {
         if view.table.attempts().current(bundle).is_some() {
             return false;
@@ -285,7 +293,8 @@ impl Appends {
         self.push(Kind::Leader, Content::Change(change), Some(epoch), purpose);
     }
 
-    /// Appends this broker's next step with a bundle, once for each version of its row.
+    /// Queues this broker's next change of a bundle's row, unless one for the same row version is
+    /// in flight.
     pub(crate) fn append_step(&mut self, bundle: &BundleId, row: &Row, next: Record) {
         if let Some(purpose) = self.begin_step(bundle, row) {
             let is_in_flight = row.record.state().is_in_flight();
@@ -303,12 +312,14 @@ impl Appends {
         }
     }
 
-    /// Whether this broker's step with this version of a bundle is in flight.
+    /// Returns whether this broker is already appending its next change for this version of the
+    /// bundle's row.
     pub(crate) fn has_step(&self, bundle: &BundleId, row: &Row) -> bool {
         self.steps.get(bundle) == Some(&row.version)
     }
 
-    /// The purpose for a step with this version of a bundle; none if one is in flight.
+    /// Marks a change for this version of a bundle's row as in flight, and returns the purpose to
+    /// append it with. Returns `None` if one is already in flight.
     pub(crate) fn begin_step(&mut self, bundle: &BundleId, row: &Row) -> Option<Purpose> {
         let before = self.steps.insert(bundle.clone(), row.version);
         (before != Some(row.version)).then(|| Purpose::Step(bundle.clone()))
@@ -365,7 +376,8 @@ impl Appends {
         }
     }
 
-    /// A namespace has ended at this position.
+    /// Records that a namespace was removed at `position`, so that older entries about it are not
+    /// retried.
     pub(crate) fn on_namespace_ended(&mut self, namespace: &Namespace, position: Position) {
         self.ended.insert(namespace.clone(), position);
     }
@@ -429,7 +441,8 @@ impl Appends {
         }
     }
 
-    /// The table has jumped: returns the entries that it skipped, with their outcomes.
+    /// Handles a jump of the table to a snapshot. Returns the acknowledged entries that it skipped,
+    /// with their outcomes.
     pub(crate) fn on_jump(&mut self, view: &BrokerView) -> Vec<(EntryId, Resolution)> {
         self.jumped = view.table.next().previous();
         let in_flight = self.in_flight.iter_mut();
@@ -563,7 +576,8 @@ impl InFlight {
         ended
     }
 
-    /// The outcome of an entry that a snapshot skipped: accepted if a row shows it.
+    /// Returns the outcome of an entry that a jump to a snapshot has skipped: `Accepted` if a row
+    /// shows its effect, and otherwise `Skipped`. Returns `None` if it is not known to be skipped.
     fn outcome_if_skipped(&self, view: &BrokerView) -> Option<Resolution> {
         let position = self.position.filter(|at| *at < view.table.next())?;
         // The version of a row is the position of the last entry that changed it.

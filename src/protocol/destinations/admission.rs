@@ -16,13 +16,14 @@ use crate::table::{Destination, RowChange};
 /// An assignment or an offer to this broker.
 #[derive(Debug)]
 pub(crate) struct Incoming {
-    /// `None` if it was read from a snapshot.
+    /// The broker that wrote the assignment or offer, or `None` if it was read from a snapshot.
     sender: Option<BrokerId>,
     pub(crate) since: Tick,
 }
 
 impl Destinations {
-    /// Whether an outsider offers a transfer that this broker would have refused as a command.
+    /// Returns whether an offer violates this broker's constraints, and comes from a member that
+    /// does not serve the namespace, such as a gateway.
     pub(crate) fn forbids(&self, view: &BrokerView, bundle: &BundleId) -> bool {
         if !self.is_from_outsider(view, bundle) {
             return false;
@@ -35,8 +36,9 @@ impl Destinations {
         matches!(verdict, Err(Refused::Barred { .. }))
     }
 
-    /// Whether an outsider has sent a bundle that this broker would not have placed here: it is
-    /// forbidden, or the constraints prefer another broker that is available.
+    /// Whether a member that does not serve the namespace has sent a bundle that this broker would
+    /// not have placed here: it is forbidden, or the constraints prefer another broker that is
+    /// available.
     pub(crate) fn is_misdirected(&self, view: &BrokerView, bundle: &BundleId) -> bool {
         if !self.is_from_outsider(view, bundle) {
             return false;

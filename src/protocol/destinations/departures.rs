@@ -23,8 +23,9 @@ use crate::protocol::appends::Appends;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeMap;
 
-/// In how many batches a broker offers its bundles. A successor is recognised as taken once it has
-/// a quarter of another broker's bundles, so smaller batches would only add round trips.
+/// The number of batches in which a broker offers its bundles when others are leaving too. A
+/// successor is recognised as taken once it has a quarter of another broker's bundles, so smaller
+/// batches would only add round trips.
 const BATCHES: usize = 4;
 
 /// After this many retry intervals, the next step offers all remaining bundles. On a log that is slow
@@ -36,21 +37,23 @@ const BATCHING_INTERVALS_MAX: u32 = 3;
 pub(crate) struct Departures {
     /// The position of the record that marks each leaving session.
     marks: BTreeMap<SessionToken, Position>,
-    /// The earlier brokers; `None` until this one hands over.
+    /// The brokers that began to leave before this one, or `None` until this one starts its
+    /// handovers.
     earlier: Option<Vec<Holder>>,
     pending: Vec<BundleId>,
-    /// `None` if it makes all its offers at once.
+    /// The current batch of offers, or `None` if this broker makes all its offers at once.
     batch: Option<Batch>,
 }
 
-/// The offers that rest on one guess.
+/// A group of offers that are based on the same prediction of where other leaving brokers send
+/// their bundles.
 #[derive(Debug)]
 struct Batch {
     size: usize,
     offers: usize,
-    /// The bundle whose offer has filled it.
+    /// The bundle whose offer filled the batch, or `None` while the batch has room.
     last: Option<BundleId>,
-    /// When the time for all batches ends.
+    /// The time after which all remaining bundles are offered without batching.
     deadline: Tick,
 }
 
@@ -72,14 +75,15 @@ impl Departures {
         }
     }
 
-    /// Notes a bundle that has no destination, such as one whose offer was declined.
+    /// Schedules a new prediction for a bundle that has no destination, for example after a
+    /// declined offer, if its holder began to leave before this broker.
     pub(super) fn on_staying(&mut self, bundle: &BundleId, holder: &Holder) {
         if self.earlier.as_ref().is_some_and(|it| it.contains(holder)) {
             self.pending.push(bundle.clone());
         }
     }
 
-    /// Counts an offer of this broker.
+    /// Counts an offer of this broker towards the current batch.
     pub(crate) fn on_offer(&mut self, bundle: &BundleId) {
         if let Some(batch) = &mut self.batch {
             batch.offers += 1;
@@ -122,7 +126,8 @@ impl Departures {
             && view.table.holders().any(is_unordered)
     }
 
-    /// Returns the bundles to anticipate, in the order in which their brokers hand them over.
+    /// Takes the bundles of other leaving brokers whose destinations must be predicted, in the
+    /// order in which their brokers hand them over.
     pub(super) fn take_pending(&mut self, view: &BrokerView) -> Vec<BundleId> {
         if self.earlier.is_none() {
             self.earlier = Some(self.find_earlier(view));
@@ -149,8 +154,9 @@ impl Departures {
         bundles
     }
 
-    /// If the order is unknown, as on an engine without membership records, this broker takes
-    /// itself for the last: an empty broker then gets too little, which is the smaller harm.
+    /// Returns the brokers that began to leave before this one, the earliest first. If the order is
+    /// unknown, as on an engine without membership records, this broker takes itself for the last:
+    /// an empty broker then gets too little, which is the smaller harm.
     fn find_earlier(&self, view: &BrokerView) -> Vec<Holder> {
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
             return Vec::new();
@@ -166,7 +172,8 @@ impl Departures {
     }
 }
 
-/// Returns `None` if only this broker's bundles need new owners.
+/// Creates the first batch of this broker's offers. Returns `None` if only this broker's bundles
+/// need new owners.
 fn first_batch(view: &BrokerView) -> Option<Batch> {
     let mut others = view.table.holders().filter(|it| it.broker != view.me);
     others.find(|it| !view.is_destination(&it.broker))?;

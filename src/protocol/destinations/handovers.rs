@@ -17,7 +17,8 @@ use crate::table::{RowChange, Table};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Which brokers can take bundles, and which bundles are failing.
+/// Tracks open offers and failed attempts, to tell which brokers can take bundles and which bundles
+/// are failing.
 #[derive(Debug)]
 pub struct Handovers {
     config: Config,
@@ -27,24 +28,27 @@ pub struct Handovers {
     members: IdMap<BrokerId, Member>,
     /// The bundles with failed or pending attempts, and those that go to a broker with failures.
     watched: IdMap<BundleId, Watched>,
-    /// Those of them that are unserved. The balancer takes this set after every move.
+    /// The bundles that are unserved after a failed attempt. The balancer takes this set after
+    /// every move.
     unserved: Arc<BTreeSet<BundleId>>,
-    /// Whether a slow `acquire` is unusual in this cluster.
+    /// Whether some member opens bundles quickly, so that a slow `acquire` is unusual in this
+    /// cluster.
     has_quick_broker: bool,
 }
 
 #[derive(Debug, Default)]
 struct Member {
     session: SessionToken,
-    /// How many watched bundles are testing its windows.
+    /// The number of attempts in flight whose outcome will show whether this member can open
+    /// bundles.
     probes: u32,
-    /// How many of those it is slow to open.
+    /// The number of `probes` whose `acquire` this member has reported as slow.
     opening: u32,
 }
 
 #[derive(Debug)]
 struct Watched {
-    /// The member whose window the current attempt tests.
+    /// The member whose ability to open bundles the current attempt tests.
     probed: Option<BrokerId>,
     is_opening: bool,
     /// Whether a broker has yet to report how its attempt ends.
@@ -54,7 +58,7 @@ struct Watched {
 }
 
 impl Handovers {
-    /// Starts without members and without handovers.
+    /// Creates a tracker that knows no members and no handovers.
     #[must_use]
     pub fn new(config: Config) -> Self {
         Self {
@@ -68,7 +72,8 @@ impl Handovers {
         }
     }
 
-    /// Returns the brokers whose window for all namespaces is not open at `now`.
+    /// Returns the brokers that are avoided for all namespaces at `now` because their hooks fail or
+    /// hang, with the reasons.
     #[must_use]
     pub fn avoided(&self, now: Tick) -> BTreeMap<BrokerId, Avoided> {
         let avoided =
@@ -86,7 +91,8 @@ impl Handovers {
             .collect()
     }
 
-    /// Like [`retried`](Self::retried), with the bundles whose attempt after a crash has been announced.
+    /// Returns the bundles that are unserved after a failed attempt. Unlike
+    /// [`retried`](Self::retried), this includes those whose next attempt has been announced.
     pub(crate) const fn unserved(&self) -> &Arc<BTreeSet<BundleId>> {
         &self.unserved
     }
@@ -95,7 +101,7 @@ impl Handovers {
         self.watched.get(bundle)?.failing_since
     }
 
-    /// Returns why a broker's window for all namespaces is not open, if it is not.
+    /// Returns why a broker is avoided for all namespaces, or `None` if it is not.
     pub(crate) fn verdict(&self, now: Tick, broker: &BrokerId) -> Option<Avoided> {
         let member = self.members.get(broker)?;
         let timed = self.streak(now, broker, &Scope::All);
@@ -121,7 +127,8 @@ impl Handovers {
         closed.or(may_hang.then(|| hangs(AvoidReason::AcquireHangs, None)))
     }
 
-    /// Returns why a broker's windows do not admit this bundle, if they do not.
+    /// Returns the hook failure that keeps this bundle from a broker, or `None` if the broker may
+    /// receive it, at least as a trial.
     pub(crate) fn objection(
         &self,
         now: Tick,
@@ -141,7 +148,7 @@ impl Handovers {
         closed.map(|avoided| avoided.fault)
     }
 
-    /// Returns why a broker's window for the namespace of a bundle is not open, if it is not.
+    /// Returns why a broker is avoided for the namespace of a bundle, or `None` if it is not.
     pub(crate) fn namespace_verdict(
         &self,
         now: Tick,
@@ -166,7 +173,7 @@ impl Handovers {
         )
     }
 
-    /// Updates the members.
+    /// Applies a new member list, and forgets the offers to brokers that have left or are draining.
     pub fn on_members(&mut self, now: Tick, members: &Members, table: &Table) {
         let staying = members.sessions().iter().filter(|(_, info)| !info.draining);
         let staying: IdMap<_, _> = staying
@@ -214,7 +221,8 @@ impl Handovers {
         self.follow(now, author, change, offer, table);
     }
 
-    /// Like [`on_change`](Self::on_change). Returns the stalled offer that the change gives up.
+    /// Processes a change like [`on_change`](Self::on_change), given the bundle's new offer. If the
+    /// change abandons a stalled offer, returns that offer.
     pub(crate) fn follow(
         &mut self,
         now: Tick,
@@ -281,7 +289,8 @@ impl Handovers {
         }
     }
 
-    /// Reads the attempts of a bundle again, as after a notice.
+    /// Reloads the failed and pending attempts of a bundle from the table. Call it after a notice,
+    /// which changes them without changing the row.
     #[inline]
     pub fn watch(&mut self, now: Tick, bundle: &BundleId, table: &Table) {
         if self.windows.follow(now, table) {
@@ -337,7 +346,8 @@ impl Handovers {
         Some(watched)
     }
 
-    /// The member about which the current attempt at a bundle will tell something.
+    /// Returns the member whose ability to open bundles is tested by the current attempt at a
+    /// bundle, if any.
     fn probed_member<'a>(
         &self,
         row: &'a Row,
@@ -370,7 +380,8 @@ impl Handovers {
         self.has_quick_broker = self.members.keys().any(|broker| !is_slow(broker));
     }
 
-    /// A streak of a member, unless it has expired or was that of an earlier session.
+    /// Returns a member's series of consecutive failures in `scope`, unless it has expired or
+    /// belongs to an earlier session.
     fn streak(&self, now: Tick, broker: &BrokerId, scope: &Scope) -> Option<&TimedStreak> {
         let timed = self.windows.streak(broker, scope)?;
         let session = self.members.get(broker)?.session;
@@ -378,7 +389,8 @@ impl Handovers {
         applies.then_some(timed)
     }
 
-    /// Whether all open offers to a broker were made after its window had closed.
+    /// Returns whether a broker is avoided after failures, and is preparing offers that were all
+    /// made after the last failure.
     fn is_probe_stalled(&self, now: Tick, broker: &BrokerId) -> bool {
         let closed = self
             .streak(now, broker, &Scope::All)
@@ -390,7 +402,8 @@ impl Handovers {
         })
     }
 
-    /// Describes a window, unless it is open.
+    /// Describes why a series of failures makes a broker avoided, or returns `None` if the series
+    /// is too short for that.
     fn describe(&self, now: Tick, broker: &BrokerId, timed: &TimedStreak) -> Option<Avoided> {
         let is_busy = self.offers.is_preparing(broker) || self.members.get(broker)?.probes > 0;
         timed.streak.closes_window().then(|| Avoided {
@@ -407,8 +420,8 @@ impl Handovers {
     }
 }
 
-/// Other records only list the brokers that did not take a bundle. Any bundle may have one after a
-/// full stop.
+/// Returns whether a bundle has failed or pending attempts. Other records only list the brokers
+/// that did not take a bundle, and any bundle may have one after the whole cluster has stopped.
 const fn needs_watching(record: &BundleAttempts) -> bool {
     record.failures > 0 || record.is_pending()
 }

@@ -23,27 +23,29 @@ use std::sync::Arc;
 /// and is short because a broker that stays alone waits too.
 const WAIT_INTERVALS: u32 = 3;
 
-/// What every member knows about restarts, whether or not it leads.
+/// The recent arrivals of brokers, from which every member detects a restart of the cluster.
 #[derive(Debug, Default)]
 pub(crate) struct Restarts {
-    /// The sessions that have appeared within the longest wait.
+    /// The sessions that have appeared within the last `Config::restart_wait_max`.
     arrivals: BTreeMap<SessionToken, Arrival>,
     newest_session: Option<SessionToken>,
-    /// The bundles that this member has requested since the last member list.
+    /// The bundles that this member has asked the leader to assign at once, since the last member
+    /// list.
     requested: BTreeSet<BundleId>,
 }
 
 #[derive(Debug)]
 struct Arrival {
     at: Tick,
-    /// Its place in the log.
+    /// The log position of the arrival, as a session token.
     position: SessionToken,
-    /// The sessions that were alive then.
+    /// The sessions that were alive at the time of the arrival.
     peers: Arc<BTreeSet<SessionToken>>,
 }
 
 impl Restarts {
-    /// Whether any bundle may be waiting.
+    /// Returns whether a broker has arrived recently, so that bundles may be waiting for more
+    /// brokers.
     pub(crate) fn has_arrivals(&self) -> bool {
         !self.arrivals.is_empty()
     }
@@ -75,8 +77,8 @@ impl Restarts {
         }
     }
 
-    /// The registry answers again. This broker counts as an arrival even if its session has survived,
-    /// because the others may lose theirs to the same outage.
+    /// Records the end of an outage of the registry. This broker counts as an arrival even if its
+    /// session has survived, because the others may lose theirs to the same outage.
     pub(super) fn on_reconnected(&mut self, view: &BrokerView) {
         let (Some(own), Some(list)) = (view.session.token(), view.members.list()) else {
             return;
@@ -100,7 +102,8 @@ impl Restarts {
 }
 
 impl Destinations {
-    /// Until when a bundle without a live holder waits for more brokers, unless it is requested.
+    /// Returns until when a bundle without a live holder waits for more brokers to join, or `None`
+    /// if it need not wait. The caller skips the wait if a client requests the bundle.
     pub(crate) fn restart_ends(
         &self,
         view: &BrokerView,

@@ -12,25 +12,25 @@ use crate::state::{Rejection, Row, State};
 pub enum Answer {
     /// The request completed and is in the log.
     Done {
-        /// The position of the entry that completed it.
+        /// The log position of the entry that completed the request.
         position: Position,
         /// The fencing token of the new ownership, if there is one.
         fence: Option<Fence>,
     },
-    /// The broker that serves the bundle.
+    /// The lookup found the broker that serves the bundle.
     Served {
-        /// The bundle.
+        /// The bundle that was looked up, or the one that contains the key.
         bundle: BundleId,
-        /// The broker.
+        /// The broker that serves the bundle.
         broker: BrokerId,
     },
     /// No broker serves the bundle.
     #[doc(alias = "NoOwner")]
     Nobody {
-        /// The bundle.
+        /// The bundle that was looked up, or the one that contains the key.
         bundle: BundleId,
     },
-    /// Another change came first.
+    /// The request was rejected, because a conflicting change reached the log first.
     Conflict {
         /// Why this change was rejected.
         rejection: Rejection,
@@ -40,31 +40,31 @@ pub enum Answer {
     },
     /// The request was accepted, but a later change superseded it before it completed.
     Superseded {
-        /// The current row.
+        /// The bundle's current row, if there is one.
         row: Option<Row>,
     },
-    /// Nothing was appended.
+    /// The request was refused, and nothing was appended to the log.
     Refused(Refused),
     /// The request timed out. It may still take effect.
     TimedOut {
-        /// The current row.
+        /// The bundle's row when the request timed out, if there was one.
         last_seen: Option<Row>,
     },
     /// The drain timed out while the broker still held bundles. The drain continues.
     NotEmpty {
-        /// The bundles that it still held or was being assigned, in order.
+        /// The bundles that the drained broker still held or was being assigned, in order.
         left: Vec<BundleId>,
     },
     /// The broker lost its session. The command may have taken effect.
     Unknown {
-        /// The current row.
+        /// The bundle's row when the session was lost, if there was one.
         last_seen: Option<Row>,
     },
     /// The broker closed before the answer was known.
     Closed,
     /// The request completed, but `release` timed out, so writes may be lost.
     ReleaseTimedOut {
-        /// The position of the entry that completed it.
+        /// The log position of the entry that completed the request.
         position: Position,
         /// The fencing token of the new ownership, if there is one.
         fence: Option<Fence>,
@@ -74,7 +74,8 @@ pub enum Answer {
 }
 
 impl Answer {
-    /// The answer for a caller that only needs to know where the bundles are.
+    /// Converts `ReleaseTimedOut` into `Done`, for a caller that only needs to know where the
+    /// bundles are.
     pub(crate) fn ignoring_releases(self) -> Self {
         match self {
             Self::ReleaseTimedOut {
@@ -114,37 +115,37 @@ pub enum Refused {
     /// registry first.
     #[error("{broker} is not alive, or about to leave")]
     NotADestination {
-        /// The destination.
+        /// The destination that the command named.
         broker: BrokerId,
     },
     /// A constraint excludes the destination.
     #[error("{broker} is not eligible, as it {rule}")]
     Barred {
-        /// The destination.
+        /// The destination that the command named.
         broker: BrokerId,
-        /// The [constraint](crate::protocol::Config::constraints) that excludes it.
+        /// The [constraint](crate::protocol::Config::constraints) that excludes the destination.
         rule: Barred,
     },
     /// The broker is not a member: it has no live session.
     #[error("{broker} has no live session")]
     NotAMember {
-        /// The broker.
+        /// The broker that the command named.
         broker: BrokerId,
     },
     /// The broker's session differs from the one that the client saw.
     #[error("{broker} has session {found}, not {expected}")]
     OtherSession {
-        /// The broker.
+        /// The broker that the command named.
         broker: BrokerId,
-        /// What the client saw.
+        /// The session that the client expected the broker to have.
         expected: SessionToken,
-        /// The actual value.
+        /// The broker's current session.
         found: SessionToken,
     },
     /// The destination already owns the bundle.
     #[error("{broker} owns it already")]
     OwnerAlready {
-        /// The owner.
+        /// The bundle's current owner.
         broker: BrokerId,
     },
     /// No live broker is eligible for the bundle.
@@ -157,7 +158,7 @@ pub enum Refused {
         None => "no other broker is available".to_owned(),
     })]
     NowhereToGo {
-        /// The first such bundle.
+        /// The first bundle that no other broker may take.
         bundle: BundleId,
         /// The constraint that excludes the first other broker; `None` if there is no other broker.
         rule: Option<Barred>,
@@ -169,89 +170,90 @@ pub enum Refused {
         covering => format!("its keys belong to {covering:?}"),
     })]
     Absent {
-        /// The bundle.
+        /// The bundle that was requested, and does not exist.
         bundle: BundleId,
-        /// The bundles that contain its keys.
+        /// The existing bundles that contain the requested bundle's keys. Empty if the namespace
+        /// does not exist.
         covering: Vec<BundleId>,
     },
     /// There is no such namespace.
     #[error("there is no namespace {namespace}")]
     UnknownNamespace {
-        /// The namespace.
+        /// The namespace that was requested, and does not exist.
         namespace: Namespace,
     },
     /// The bundle's state does not allow the command.
     #[error("{bundle} is {state}")]
     WrongState {
-        /// The bundle.
+        /// The bundle that the command named.
         bundle: BundleId,
-        /// Its state.
+        /// The bundle's current state.
         state: State,
     },
     /// An operator keeps the bundle out of service.
     #[error("{bundle} is suspended until an operator resumes it")]
     Suspended {
-        /// The bundle.
+        /// The suspended bundle.
         bundle: BundleId,
     },
     /// The cuts do not lie inside the bundle.
     #[error("the cuts do not lie inside {bundle}")]
     NotAPartition {
-        /// The bundle.
+        /// The bundle that was to be split.
         bundle: BundleId,
     },
     /// The bundles are not adjacent in one namespace.
     #[error("{left} and {right} are not adjacent")]
     NotNeighbours {
-        /// The first of them.
+        /// Of the two bundles to merge, the one that sorts first.
         left: BundleId,
-        /// The second.
+        /// Of the two bundles to merge, the one that sorts last.
         right: BundleId,
     },
     /// The bundles have different owners.
     #[error("{left} and {right} have different owners; transfer one of them first")]
     OwnersDiffer {
-        /// The first of them.
+        /// Of the two bundles to merge, the one with the lower keys.
         left: BundleId,
-        /// The second.
+        /// Of the two bundles to merge, the one with the higher keys.
         right: BundleId,
     },
     /// Fixed [partitions](crate::Partitions) cannot be split or merged.
     #[error("{namespace} holds fixed partitions, which cannot be split or merged")]
     FixedPartitions {
-        /// Their namespace.
+        /// The namespace of the fixed partitions.
         namespace: Namespace,
     },
     /// The namespace exists with a different number of [partitions](crate::Partitions).
     #[error("{namespace} already exists with {found} partitions")]
     PartitionCount {
-        /// Their namespace.
+        /// The namespace of the fixed partitions.
         namespace: Namespace,
-        /// How many it has.
+        /// The number of partitions that the existing namespace has.
         found: usize,
     },
     /// The command needs a newer protocol version than the log uses.
     #[doc(alias = "ProtocolVersionTooOld")]
     #[error("this needs protocol version {needed}, which not all brokers support yet")]
     OlderRules {
-        /// The version that the command needs.
+        /// The protocol version that the command needs.
         needed: u32,
     },
     /// The split strategy found no split point.
     #[doc(alias = "NotSplit")]
     #[error("{bundle} was not split: {why}")]
     StaysWhole {
-        /// The bundle.
+        /// The bundle that was to be split.
         bundle: BundleId,
-        /// The reason.
+        /// The reason why the strategy left the bundle whole.
         why: Whole,
     },
     /// The namespace's version differs from the one that the client saw.
     #[error("{namespace} was last changed at {found}, not at {expected}")]
     StaleNamespace {
-        /// The namespace.
+        /// The namespace that the command named.
         namespace: Namespace,
-        /// What the client saw.
+        /// The version that the client expected the namespace to have.
         expected: Position,
         /// The actual version; [`Position::ZERO`] if the namespace does not exist.
         found: Position,
@@ -259,11 +261,11 @@ pub enum Refused {
     /// The bundle's version differs from the one that the client saw.
     #[error("{bundle} was last changed at {found}, not at {expected}")]
     StaleVersion {
-        /// The bundle.
+        /// The bundle that the command named.
         bundle: BundleId,
-        /// What the client saw.
+        /// The version that the client expected the bundle to have.
         expected: Position,
-        /// The actual value.
+        /// The bundle's current version.
         found: Position,
     },
     /// The log refused the entry.
@@ -272,7 +274,7 @@ pub enum Refused {
     /// Too many requests are pending.
     #[error("too many requests are pending")]
     TooMany,
-    /// The broker is leaving.
+    /// The broker that received the command is closing.
     #[error("this broker is leaving")]
     Leaving,
 }

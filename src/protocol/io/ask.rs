@@ -3,7 +3,8 @@
 use crate::ids::{BrokerId, BundleId, Position};
 use crate::protocol::io::{Action, Merge, Request};
 
-/// A request. The public [`Request`] is exhaustive, so newer kinds are added here.
+/// Any command or lookup that the protocol accepts. The public [`Request`] is exhaustive, so newer
+/// kinds are added here.
 #[derive(Debug)]
 pub(crate) enum Ask {
     Request(Request),
@@ -31,13 +32,13 @@ pub(crate) enum Ask {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Intervention {
-    /// Move it to this broker, without waiting for its hooks.
+    /// Move the bundle to the given broker, without waiting for its hooks to finish.
     Transfer(BrokerId),
-    /// Free it, without waiting for its hooks.
+    /// Free the bundle, without waiting for its hooks to finish.
     Unload,
-    /// Keep it out of service.
+    /// Take the bundle out of service until it is resumed.
     Suspend,
-    /// Return it to service.
+    /// Return a suspended bundle to service.
     Resume,
 }
 
@@ -48,7 +49,7 @@ impl From<Request> for Ask {
 }
 
 impl Ask {
-    /// Whether it is a lookup; all others are commands.
+    /// Returns `true` for a lookup, and `false` for a command.
     pub(crate) const fn is_lookup(&self) -> bool {
         matches!(
             self,
@@ -56,7 +57,8 @@ impl Ask {
         )
     }
 
-    /// Whether it is handled differently once the protocol version has offers.
+    /// Returns whether the request is a transfer, split, merge or drain. These run the `prepare`
+    /// hook if the protocol version has offers.
     pub(crate) const fn is_prepared(&self) -> bool {
         match self {
             Self::Request(Request::Bundle { action, .. }) => {

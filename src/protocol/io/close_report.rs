@@ -34,7 +34,8 @@ pub struct CloseReport {
 pub struct UncleanClose {
     bundles: usize,
     first: BundleId,
-    /// A field, because `main` prints its error with `Debug`.
+    /// The possible causes of the error. They are a field, because `main` prints its error with
+    /// `Debug`.
     help: &'static str,
 }
 

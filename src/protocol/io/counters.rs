@@ -33,17 +33,17 @@ pub struct Counters {
     pub hooks: BTreeMap<&'static str, HookTimes>,
 }
 
-/// How long hooks of one kind took.
+/// The counts and durations of the hooks of one kind, such as `acquire`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct HookTimes {
-    /// How many have ended.
+    /// The number of hooks that have ended, including those that failed.
     pub count: u64,
-    /// How many of them failed.
+    /// The number of hooks that have failed.
     pub failed: u64,
-    /// Their total duration.
+    /// The total duration of the hooks that have ended.
     pub total: Duration,
-    /// Their maximum duration.
+    /// The longest duration of a hook that has ended.
     pub longest: Duration,
 }
 

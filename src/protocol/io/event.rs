@@ -14,7 +14,7 @@ use crate::state::Entry;
 use crate::table::{Applied, RowChange, Table};
 use std::sync::Arc;
 
-/// Everything that can happen to a broker.
+/// An input to the protocol's state machine.
 #[derive(Debug)]
 pub(crate) enum Event {
     /// The next item of the log.
@@ -42,7 +42,7 @@ pub(crate) enum Event {
     GraceExpired(HookId),
     /// An async hook was woken.
     HookWoken(HookId),
-    /// A hook sent a heartbeat, which restarts its timeout.
+    /// A hook sent a progress report, which restarts its timeout.
     HookProgress(HookId),
     /// A hook ended.
     HookDone { id: HookId, end: HookEnd },
@@ -80,7 +80,7 @@ pub(crate) enum Checkup {
     TimedOut,
 }
 
-/// Everything that a driver does for the state machine.
+/// An output of the protocol's state machine, for its driver to carry out.
 #[derive(Debug)]
 pub(crate) enum Command {
     /// Append an entry, and answer with [`Event::Appended`].
@@ -108,7 +108,8 @@ pub(crate) enum Command {
     Closed(CloseReport),
 }
 
-/// A call to the registry. The first four are answered with a [`RegistryAnswer`].
+/// A call to the registry. `Register`, `Renew`, `Members` and `Campaign` are answered with a
+/// [`RegistryAnswer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RegistryCall {
     /// Start a session. The protocol requests no other one until it has the answer.

@@ -8,23 +8,23 @@ use std::time::Duration;
 pub enum Hook {
     /// Start serving a bundle. Pass the fencing token to storage with every write.
     Acquire {
-        /// The bundle.
+        /// The bundle to open.
         bundle: BundleId,
         /// The fencing token of this ownership.
         fence: Fence,
     },
     /// Stop serving a bundle.
     Release {
-        /// The bundle.
+        /// The bundle to close.
         bundle: BundleId,
-        /// The fencing token that it was acquired with.
+        /// The fencing token that the bundle was acquired with.
         fence: Fence,
         /// The next owner, if known, so that clients can be redirected.
         destination: Option<BrokerId>,
     },
     /// Prepare a bundle's data for a split. The bundle is served until its children take over.
     Split {
-        /// The bundle.
+        /// The bundle that is being split.
         bundle: BundleId,
         /// The fencing token of the parent's ownership.
         fence: Fence,
@@ -61,19 +61,19 @@ impl Hook {
 pub enum Origin {
     /// Another broker serves the bundle and will hand it over.
     Transfer {
-        /// That broker.
+        /// The broker that currently serves the bundle.
         source: BrokerId,
     },
     /// The bundle will be a child of one that this broker serves.
     Split {
-        /// That bundle.
+        /// The bundle that is being split.
         parent: BundleId,
     },
     /// The bundle will replace two that this broker serves.
     Merge {
-        /// The one with the lower keys.
+        /// Of the two bundles being merged, the one with the lower keys.
         left: BundleId,
-        /// The one with the higher keys.
+        /// Of the two bundles being merged, the one with the higher keys.
         right: BundleId,
     },
 }
@@ -85,16 +85,16 @@ pub enum Preparation {
     /// Prepare to serve a bundle; answer with
     /// [`Input::HookDone`](crate::protocol::Input::HookDone).
     Begin {
-        /// Identifies the run.
+        /// The ID with which to report the end of this hook.
         id: HookId,
-        /// The bundle.
+        /// The bundle to prepare.
         bundle: BundleId,
-        /// Where its keys come from.
+        /// The broker or bundles that currently serve the keys.
         origin: Origin,
     },
     /// Stop preparing a bundle and discard the prepared state. No response is needed.
     Cancel {
-        /// The bundle.
+        /// The bundle whose preparation is cancelled.
         bundle: BundleId,
     },
 }
@@ -106,9 +106,9 @@ pub struct HookId(pub u64);
 /// How a hook ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HookResult {
-    /// It succeeded.
+    /// The hook succeeded.
     Done,
-    /// It failed or panicked.
+    /// The hook failed or panicked.
     Failed,
 }
 
@@ -130,8 +130,8 @@ impl HookResult {
 pub struct OverdueHook {
     /// The hook's name: `acquire`, `release` or `split`.
     pub kind: &'static str,
-    /// The bundle.
+    /// The bundle that the hook was called for.
     pub bundle: BundleId,
-    /// How long it has run.
+    /// The time since the hook was called.
     pub running_for: Duration,
 }

@@ -27,34 +27,35 @@ pub struct Ticket(pub u64);
 /// A response from the registry. `sent_at` is when the request was sent.
 #[derive(Debug)]
 pub enum RegistryAnswer {
-    /// To [`Effect::Register`](crate::protocol::Effect::Register).
+    /// The response to [`Effect::Register`](crate::protocol::Effect::Register).
     Registered {
         /// When the request was sent.
         sent_at: Tick,
-        /// The new session.
+        /// The token of the new session, or the reason why the registration failed.
         result: Result<SessionToken, registry::Error>,
     },
-    /// To [`Effect::Renew`](crate::protocol::Effect::Renew).
+    /// The response to [`Effect::Renew`](crate::protocol::Effect::Renew).
     Renewed {
         /// When the request was sent.
         sent_at: Tick,
-        /// The session.
+        /// The session whose lease was to be renewed.
         session: SessionToken,
-        /// Whether the session is still alive.
+        /// `Ok` if the lease was renewed. An error means that the session has ended, or that the
+        /// call failed.
         result: Result<(), registry::Error>,
     },
-    /// To [`Effect::ListMembers`](crate::protocol::Effect::ListMembers).
+    /// The response to [`Effect::ListMembers`](crate::protocol::Effect::ListMembers).
     Members {
-        /// The request.
+        /// The number of the request that this response answers.
         request: u64,
-        /// The list.
+        /// The live members and the leader, or the reason why they could not be listed.
         result: Result<Members, registry::Error>,
     },
-    /// To [`Effect::Campaign`](crate::protocol::Effect::Campaign).
+    /// The response to [`Effect::Campaign`](crate::protocol::Effect::Campaign).
     Campaigned {
-        /// The session.
+        /// The session that ran for leader.
         session: SessionToken,
-        /// The epoch; `None` if another broker is the leader.
+        /// The epoch in which the session leads, or `None` if another broker is the leader.
         result: Result<Option<Epoch>, registry::Error>,
     },
 }
@@ -64,9 +65,9 @@ pub enum RegistryAnswer {
 pub enum Request {
     /// Create a namespace.
     CreateNamespace {
-        /// The namespace.
+        /// The namespace to create.
         namespace: Namespace,
-        /// The boundaries of its bundles; `None` for a single bundle.
+        /// The boundaries of the namespace's bundles; `None` for a single bundle.
         cuts: Option<Cuts>,
         /// The version that the client saw, as returned by
         /// [`Protocol::version_of`](crate::protocol::Protocol::version_of): [`Position::ZERO`] if
@@ -75,37 +76,38 @@ pub enum Request {
     },
     /// Delete a namespace and all its bundles.
     DeleteNamespace {
-        /// The namespace.
+        /// The namespace to delete.
         namespace: Namespace,
         /// The version that the client saw; `None` matches any version.
         expected: Option<Position>,
     },
-    /// Drain a broker: it hands over its bundles and receives no more until its process exits.
+    /// Drain a broker: it hands over its bundles and receives no more until its process exits or
+    /// the drain is ended.
     Drain {
-        /// The broker.
+        /// The broker to drain.
         broker: BrokerId,
         /// The session that the client saw; `None` matches any session.
         expected: Option<SessionToken>,
     },
     /// Change who owns a bundle.
     Bundle {
-        /// The bundle.
+        /// The bundle to change.
         bundle: BundleId,
         /// The version that the client saw; `None` matches any version.
         expected: Option<Position>,
-        /// The change.
+        /// The assignment, transfer, unload or split to carry out.
         action: Action,
     },
     /// Look up the owner of a bundle.
     Owner {
-        /// The bundle.
+        /// The bundle to look up.
         bundle: BundleId,
     },
     /// Look up the owner of the bundle that contains a key, and assign the bundle if it is free.
     Locate {
-        /// The namespace.
+        /// The namespace that contains the key.
         namespace: Namespace,
-        /// The key.
+        /// The key to look up, usually the hash of a topic's name.
         key: u32,
     },
 }
@@ -115,19 +117,19 @@ pub enum Request {
 pub enum Action {
     /// Assign a free bundle to a broker.
     Assign {
-        /// The broker; `None` leaves the choice to placement.
+        /// The broker that is to own the bundle, or `None` to let placement choose.
         destination: Option<BrokerId>,
     },
     /// Move an owned bundle to another broker. Naming the current owner withdraws the offer.
     Transfer {
-        /// The broker.
+        /// The broker that is to own the bundle.
         destination: BrokerId,
     },
     /// Take a bundle from its owner and leave it free.
     Unload,
     /// Divide an owned bundle.
     Split {
-        /// Where its children meet.
+        /// The keys at which the bundle is divided.
         cuts: Cuts,
     },
 }
@@ -135,9 +137,9 @@ pub enum Action {
 /// A request to merge two adjacent bundles that one broker owns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Merge {
-    /// One of them.
+    /// One of the two bundles to merge.
     pub bundle: BundleId,
-    /// Its version as the client saw it; `None` matches any version.
+    /// The version of `bundle` as the client saw it; `None` matches any version.
     pub expected: Option<Position>,
     /// The adjacent bundle, on either side.
     pub neighbour: BundleId,
@@ -147,14 +149,14 @@ pub struct Merge {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Wait {
-    /// The session and its broker.
+    /// The dead session and its broker.
     pub holder: Holder,
-    /// How many bundles it holds.
+    /// The number of bundles that the dead session still holds.
     pub bundles: usize,
-    /// When this leader first saw it dead, by its own clock.
+    /// When this leader first saw that the session was dead, by its own clock.
     pub since: Tick,
-    /// When the leader takes over its bundles. Bundles in flight are taken over earlier, by the
-    /// [grace period](crate::protocol::Config::reclaim_grace) for the broker's return.
+    /// When the leader takes over the session's bundles. Bundles in flight are taken over earlier,
+    /// by the [grace period](crate::protocol::Config::reclaim_grace) for the broker's return.
     pub until: Tick,
 }
 
@@ -164,7 +166,7 @@ pub struct Wait {
 pub enum Mine {
     /// This broker owns the bundle. Pass the fencing token to storage with every write.
     Yes {
-        /// The fencing token.
+        /// The fencing token of this broker's ownership.
         fence: Fence,
     },
     /// This broker does not serve the bundle.

@@ -33,7 +33,6 @@ impl Output {
         HookId(self.hook_count)
     }
 
-    /// Sets a timer.
     pub(crate) fn set(&mut self, at: Tick, timer: Timer) {
         self.timers.set(at, timer);
     }

@@ -1,4 +1,4 @@
-//! What is fixed when a broker's process starts.
+//! The settings that are fixed when a broker's process starts.
 
 use crate::registry::Registration;
 use crate::state::RULES_VERSION;
@@ -9,40 +9,46 @@ use crate::state::RULES_VERSION;
 pub(crate) struct Startup {
     /// The protocol version that the broker announces to the other members.
     pub(crate) rules: u32,
-    /// The newest version that it reads. Only a simulated older broker reads less than the library.
+    /// The newest protocol version that the broker can read. Only a simulated older broker reads
+    /// less than the library.
     pub(crate) rules_read: u32,
     /// Whether a supervisor guarantees that all earlier processes with this name have exited.
     pub(crate) replaces_predecessor: bool,
     pub(crate) behavior: Behavior,
-    /// Whether it owns nothing, and only sends requests.
+    /// Whether the member is a guest, which owns no bundles and only sends requests.
     pub(crate) is_guest: bool,
-    /// Whether it has a handler that may flush the writes of requests in `release`.
+    /// Whether the broker has a handler that may flush the writes of requests in `release`.
     pub(crate) caches_writes: bool,
-    /// Whether its driver may leave a registration unanswered, as one outside the library may.
+    /// Whether the protocol's driver may leave a registration unanswered, as one outside the
+    /// library may.
     pub(crate) may_lose_answers: bool,
 }
 
-/// The behaviors in which the ways to start a broker differ.
+/// The behaviors that differ between `Channel::join` and the constructors of earlier releases.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Behavior {
-    /// A bundle that no broker can take waits for one. Otherwise it becomes free.
+    /// Whether a bundle that no broker can take waits for one. Otherwise it becomes free.
     pub(crate) keeps_bundles_wanted: bool,
-    /// Once drained, it takes the bundles that no other broker can serve. Otherwise it stays empty.
+    /// Whether a drained broker takes the bundles that no other broker can serve. Otherwise it
+    /// stays empty.
     pub(crate) serves_as_last_resort: bool,
-    /// It cancels an async `acquire` or `release` that is overdue.
+    /// Whether the broker cancels async hooks that are overdue.
     pub(crate) cancels_overdue_hooks: bool,
-    /// Its commands fail if they have moved a bundle before its `release` had ended.
+    /// Whether the broker's commands fail if they have moved a bundle before its `release` had
+    /// ended.
     pub(crate) reports_unfinished_releases: bool,
-    /// It checks incoming bundles against its constraints. Otherwise those bind only its own choices.
+    /// Whether the broker checks incoming bundles against its constraints. Otherwise those bind
+    /// only its own choices.
     pub(crate) declines_forbidden_bundles: bool,
-    /// As the leader, it waits for more brokers when the first one of a namespace appears.
+    /// Whether the broker, as leader, waits for more brokers to join before it assigns bundles to
+    /// the first broker of a namespace.
     pub(crate) waits_after_restart: bool,
-    /// It uses fast failover without being configured to.
+    /// Whether the broker uses a witness file for fast failover without being configured to.
     pub(crate) has_witness_by_default: bool,
 }
 
 impl Behavior {
-    /// That of `Channel::join`.
+    /// The behavior of a broker that is started with `Channel::join`.
     pub(crate) const CURRENT: Self = Self {
         keeps_bundles_wanted: true,
         serves_as_last_resort: true,

@@ -6,11 +6,11 @@ use crate::protocol::io::Ticket;
 use crate::protocol::io::hook::HookId;
 use std::collections::{BTreeSet, VecDeque};
 
-/// Fewer timers are not worth a purge.
+/// The minimum number of timers at which obsolete ones are purged.
 const PURGE_MIN: usize = 1024;
 
-/// Something that becomes due. A timer need not be cancelled: the code that it wakes checks whether
-/// there is still something to do.
+/// An action that is scheduled for a later time. A timer need not be cancelled: the code that it
+/// wakes checks whether there is still something to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// Ask for a session.
@@ -27,7 +27,8 @@ pub(crate) enum Timer {
     Hook(HookId),
     /// An acquire hook has run for so long that its bundle is confirmed before it ends.
     Confirm(HookId),
-    /// Step aside from this session: only the leader can take a bundle from it.
+    /// Stop serving and end this session, so that the leader can take over a bundle whose split
+    /// hangs.
     GiveUp(SessionToken),
     /// Send an entry again.
     Resend(EntryId),
@@ -39,9 +40,10 @@ pub(crate) enum Timer {
     Load,
     /// The close deadline is near: further handovers skip `prepare`.
     CloseSkipPrepares,
-    /// Only the reserve of the close timeout is left.
+    /// Only the reserve of the close timeout is left: stop serving, and wait for the releases until
+    /// `until`.
     CloseReserve { until: Tick },
-    /// The releases of a broker that steps aside have timed out.
+    /// A broker that is giving up its session has waited long enough for its releases.
     Leave,
 }
 
@@ -49,8 +51,8 @@ pub(crate) enum Timer {
 #[derive(Debug, Default)]
 pub(crate) struct Timers {
     sorted: BTreeSet<(Tick, Timer)>,
-    /// Requests and hooks mostly use fixed timeouts, so each of these kinds arrives in order and
-    /// needs no search.
+    /// One queue each for `Deadline`, `Hook` and `Confirm` timers. They mostly have fixed timeouts,
+    /// so they arrive in order and need no search.
     in_order: [VecDeque<(Tick, Timer)>; 3],
     /// The earliest deadline.
     next: Option<Tick>,
@@ -98,7 +100,7 @@ impl Timers {
         self.next = first.chain(self.sorted.first()).map(|(at, _)| *at).min();
     }
 
-    /// When the next one becomes due.
+    /// Returns the time of the earliest timer, if there is one.
     pub(crate) const fn next(&self) -> Option<Tick> {
         self.next
     }

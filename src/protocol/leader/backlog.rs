@@ -9,7 +9,8 @@ use crate::clock::Tick;
 use crate::ids::{BundleId, IdMap, Position, Shrinking};
 use std::collections::{BTreeMap, VecDeque};
 
-/// A work queue. It may list a bundle twice, or one that needs nothing any more.
+/// The queue of bundles for the leader's cleanup rounds to check. It may list a bundle twice, or
+/// one that needs nothing any more.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog {
     is_valid: bool,
@@ -33,7 +34,7 @@ impl Backlog {
         !self.ready.is_empty()
     }
 
-    /// When the first wait ends.
+    /// Returns when the earliest delayed bundle is due for a check.
     pub(super) fn next_due(&self) -> Option<Tick> {
         self.delayed.keys().next().copied()
     }
@@ -55,7 +56,8 @@ impl Backlog {
         }
     }
 
-    /// Like [`add`](Self::add), unless the version is [forgotten](Self::forget_version) first.
+    /// Makes the next round check a bundle in flight, unless its row version is
+    /// [forgotten](Self::forget_version) first.
     pub(super) fn add_in_flight(&mut self, bundle: &BundleId, version: Position) {
         if self.is_valid {
             self.in_flight
@@ -65,12 +67,13 @@ impl Backlog {
         }
     }
 
-    /// No row of this version is in flight any more.
+    /// Drops the bundles that were queued under a row version, once no row of that version is in
+    /// flight.
     pub(super) fn forget_version(&mut self, version: Position) {
         self.in_flight.remove(&version);
     }
 
-    /// Makes the first round from `due` on check a bundle.
+    /// Schedules a bundle for the first cleanup round at or after `due`.
     pub(super) fn delay(&mut self, bundle: &BundleId, due: Tick) {
         self.delayed.entry(due).or_default().push(bundle.clone());
     }

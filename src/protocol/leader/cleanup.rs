@@ -230,8 +230,8 @@ impl<'a> Cleanup<'a> {
         Some(Holder::new(broker, session))
     }
 
-    /// The next record of an assignment that is not confirmed or cannot be, or of a split without a
-    /// holder.
+    /// Returns the record that replaces a stuck assignment, or gives a holder to a split that has
+    /// none. Returns `None` if the row should stay. `is_early` skips the backoff after crashes.
     fn if_stuck(&mut self, bundle: &BundleId, row: &Row, is_early: bool) -> Option<Record> {
         match &row.record {
             Record::Assigning { destination } => {
@@ -245,7 +245,8 @@ impl<'a> Cleanup<'a> {
         }
     }
 
-    /// What replaces an assignment to `destination`; none if the assignment remains.
+    /// Returns the record that replaces an assignment to `destination`, or `None` if the assignment
+    /// should stay for now. `is_early` skips the backoff after crashes.
     fn replacement_for(
         &mut self,
         bundle: &BundleId,

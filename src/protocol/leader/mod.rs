@@ -19,36 +19,40 @@ use backlog::Backlog;
 use quarantine::Quarantine;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An election that this broker won, and what it has seen since.
+/// The state of this broker's current term as leader.
 #[derive(Debug)]
 pub(crate) struct Leadership {
     pub(crate) epoch: Epoch,
-    /// The first member list requested after its first entry was read. It acts once that list
-    /// arrives.
+    /// The number of the first member list request after the leader read back its first entry. The
+    /// leader acts once that list arrives.
     pub(crate) acts_from: Option<u64>,
     pub(crate) is_active: bool,
-    /// How far it had read when it was elected.
+    /// The table's read position when this broker was elected.
     began_at: Position,
     /// The sessions of the last member list.
     members: Vec<Holder>,
     /// The dead brokers that have assignments, and how far the log was read when they left the list.
     departed: IdMap<BrokerId, Position>,
-    /// The newest ended session that the table listed at an earlier time, and that time.
+    /// The newest ended session that the table listed in an earlier round, and the time of that
+    /// round. The table is later told to forget the ended sessions up to this one.
     pub(crate) ended: Option<(SessionToken, Tick)>,
-    /// When it first saw each version that rows in flight or deleted have, and how many have it.
+    /// For each version of the rows that are in flight or deleted: when the leader first saw it,
+    /// and how many rows have it.
     first_seen: IdMap<Position, Sighting>,
-    /// When it first saw each holder dead.
+    /// When the leader first saw each holder dead.
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
-    /// Those of them whose process may still serve, because their lease has not run out.
+    /// The dead holders whose process may still be serving, because their lease has not run out.
     unproven: BTreeSet<Holder>,
     pub(crate) backlog: Backlog,
-    /// It is rebuilt with the backlog, and is current only while that is valid.
+    /// The bundles that have crashed several brokers. This is rebuilt with the backlog, and is
+    /// current only while the backlog is valid.
     quarantine: Quarantine,
     /// The bundles for which a client of another broker waits during a restart.
     pub(crate) requested: BTreeSet<BundleId>,
     /// Whether the backlog may have bundles that wait for brokers that may come back.
     pub(crate) awaits_restart: bool,
-    /// Whether the last round had no room for all that is due.
+    /// Whether the last cleanup round reached the limit on forced changes, and so may have left
+    /// work undone.
     pub(crate) has_more: bool,
     /// When the next periodic cleanup round is due.
     pub(crate) next_round: Tick,
@@ -70,7 +74,7 @@ struct Sighting {
 }
 
 impl Leadership {
-    /// A new leader, which ages what is in flight from now on.
+    /// Starts a term as leader. The age of rows that are in flight or deleted is measured from now.
     pub(crate) fn begin(view: &BrokerView, output: &mut Output, epoch: Epoch) -> Self {
         let mut leadership = Self {
             epoch,
@@ -101,7 +105,7 @@ impl Leadership {
         leadership
     }
 
-    /// A bundle has changed.
+    /// Updates the ages of rows, the backlog and the quarantine after a bundle's row has changed.
     pub(crate) fn on_change(&mut self, view: &BrokerView, output: &mut Output, change: &RowChange) {
         let ages =
             |row: &&Row| row.record.state().is_in_flight() || matches!(row.record, Record::Deleted);
@@ -128,7 +132,7 @@ impl Leadership {
         }
     }
 
-    /// A notice may have changed the attempts of a bundle.
+    /// Makes the next cleanup round check a bundle, because a notice may have changed its attempts.
     pub(crate) fn on_notice(&mut self, view: &BrokerView, bundle: &BundleId) {
         self.quarantine.update(&view.table, bundle);
         self.backlog.add(bundle);
@@ -145,7 +149,8 @@ impl Leadership {
         }
     }
 
-    /// Lists all wanted bundles that have no live holder, the orphans first.
+    /// Refills the backlog with all wanted bundles that have no live holder, those of dead holders
+    /// first.
     fn rebuild_backlog(&mut self, view: &BrokerView) {
         let table = &view.table;
         let orphans = self.dead_since.keys().flat_map(|dead| table.held_by(dead));

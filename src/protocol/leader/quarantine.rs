@@ -13,7 +13,8 @@ use std::time::Duration;
 /// The longest pause between two attempts while most bundles wait, in session TTLs.
 const OUTAGE_PAUSE_TTLS: u32 = 9;
 
-/// After a rollback, one more bundle is retried at a time for this many that have opened.
+/// The number of bundles that must open successfully, after a bad release is rolled back, for each
+/// further concurrent retry.
 const SUCCESSES_PER_RETRY: usize = 8;
 
 /// The bundles that have killed several brokers. After a single crash there is no backoff to shorten.
@@ -23,7 +24,7 @@ const SUCCESSES_PER_RETRY: usize = 8;
 pub(super) struct Quarantine {
     /// The version of each bundle's row.
     versions: IdMap<BundleId, Position>,
-    /// Those that no broker is trying, the longest waiting first.
+    /// The quarantined bundles that no broker is trying, the longest waiting first.
     waiting: BTreeSet<(Position, BundleId)>,
 }
 

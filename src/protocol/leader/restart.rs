@@ -6,7 +6,8 @@ use crate::ids::BundleId;
 use crate::state::Row;
 
 impl Cleanup<'_> {
-    /// Begins a round. Forgets the requests of a restart that is over.
+    /// Forgets which bundles clients have requested, once the restart is over. Called at the start
+    /// of each cleanup round.
     pub(super) fn update_restart(&mut self) {
         if !self.destinations.restarts.has_arrivals() {
             self.leadership.requested.clear();

@@ -41,8 +41,8 @@ impl Machine {
         }
     }
 
-    /// Marks the bundles of system namespaces, once this broker hands over and has no others left:
-    /// they go last.
+    /// Schedules a check of the bundles of system namespaces, once this broker hands over and has
+    /// no others left: they go last.
     pub(super) fn touch_last_bundles(&mut self) {
         let holder = self
             .view
@@ -55,7 +55,8 @@ impl Machine {
         }
     }
 
-    /// Closes once nothing is left to hand over, others serve what was, and no hook runs.
+    /// Finishes closing once nothing is left to hand over, the outgoing bundles have their new
+    /// owners, and no hook runs except overdue ones.
     pub(super) fn close_if_empty(&mut self) {
         let view = &self.view;
         if !view.leaving.is_closing() || view.leaving.is_closed() || !self.bundles.is_idle() {
@@ -88,8 +89,9 @@ impl Machine {
         }
     }
 
-    /// Excuses the assignments that came too late for their destination. The next leader may start
-    /// long after the registry has forgotten those sessions, and would count them as crashes.
+    /// Records in the log that closed brokers are not to blame for assignments that came too late
+    /// for them. The next leader may start long after the registry has forgotten those sessions,
+    /// and would count them as crashes.
     fn excuse_closed_brokers(&mut self) {
         let view = &self.view;
         for broker in view.members.closed() {

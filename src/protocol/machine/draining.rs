@@ -28,7 +28,7 @@ impl Machine {
         self.view.leaving.drain_check = Some(check);
     }
 
-    /// A marker of this broker has come back.
+    /// Continues a pending request to end a drain, after this broker has read back its empty entry.
     pub(super) fn check_drain_after_marker(&mut self) {
         match self.view.leaving.drain_check {
             Some(DrainCheck::EarlierMarker) => self.end_drain(),
@@ -40,7 +40,8 @@ impl Machine {
         }
     }
 
-    /// The member list that answers `request` has arrived.
+    /// Carries out a pending request to end a drain, if the member list that answers `request` is
+    /// recent enough.
     pub(super) fn check_drain_after_list(&mut self, request: u64) {
         if matches!(self.view.leaving.drain_check, Some(DrainCheck::List(first)) if request >= first)
         {

@@ -15,7 +15,8 @@ use crate::table::{Destination, Error, Notice, Table};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A leader without a backlog starts no round while more changes than this are in flight.
+/// The number of forced changes in flight above which the end of one starts no cleanup round,
+/// unless the leader has a backlog.
 const FEW_OVERRIDES: usize = 100;
 
 impl Machine {
@@ -130,7 +131,8 @@ impl Machine {
         }
     }
 
-    /// The protocol version may have been raised.
+    /// Handles a possible rise of the protocol version: stops if it is too new, and otherwise
+    /// begins the commands that waited for it.
     fn on_rules(&mut self) {
         let version = self.view.table.facts().rules_version;
         let known = self.view.startup.rules_read;
@@ -197,7 +199,8 @@ impl Machine {
         self.schedule_cleanup(wait);
     }
 
-    /// A member joined or left: requests the list immediately.
+    /// Applies a membership record from the log, and requests a new member list unless the log is
+    /// still being replayed.
     pub(super) fn on_member(&mut self, position: Position, member: &Member) {
         if self.view.stopped.is_some() {
             return;
@@ -232,7 +235,8 @@ impl Machine {
         self.on_members_changed();
     }
 
-    /// The log shows that the member list is outdated. A replay asks for one list at its end.
+    /// Marks the member list as outdated, and requests a new one. The initial replay requests only
+    /// one, at its end.
     fn on_members_changed(&mut self) {
         self.view.members.invalidate();
         if self.view.caught_up {
@@ -255,7 +259,8 @@ impl Machine {
         }
     }
 
-    /// The tail fell behind what the log retains, and the table jumps to a snapshot.
+    /// Replaces the table with a snapshot, for example after the reader fell behind the retained
+    /// log, and passes the differences to all parts.
     pub(super) fn on_jump(&mut self, table: Table) {
         let changes = self.view.table.difference(&table);
         // A row that goes back means that the store has lost entries, which ends all sessions. This
@@ -298,7 +303,8 @@ impl Machine {
         self.schedule_full_cleanup();
     }
 
-    /// Notices change no row, so the difference between two tables does not show them.
+    /// Rechecks the bundles with recorded attempts after a jump to a snapshot. Notices change no
+    /// row, so the difference between two tables does not show them.
     fn follow_attempts_after_jump(&mut self, before: &Table) {
         let view = &self.view;
         let attempts = view.table.attempts();
@@ -333,13 +339,15 @@ impl Machine {
         }
     }
 
-    /// The log contains something newer than this library, so nothing after it can be trusted.
+    /// Stops applying entries for good. The log contains something newer than this library, so
+    /// nothing after it can be trusted.
     fn stop(&mut self, error: Error) {
         self.view.stopped = Some(error);
         self.stop_reading();
     }
 
-    /// A broker that reads no more serves nothing: other brokers get its bundles.
+    /// Stops serving and gives up the session, because this broker can no longer follow the log.
+    /// Other brokers then get its bundles.
     pub(super) fn stop_reading(&mut self) {
         self.publish_peers();
         self.step_aside();
@@ -430,7 +438,8 @@ impl Machine {
         }
     }
 
-    /// A change of the leader has ended: there may be more to do, or the same again.
+    /// Handles the outcome of a leader's entry: ends the leadership if its epoch is stale, and
+    /// otherwise schedules a cleanup round when one is needed.
     fn on_override(&mut self, resolution: &Resolution) {
         match resolution {
             Resolution::Rejected(Rejection::StaleEpoch { .. })

@@ -55,7 +55,8 @@ mod urging;
 
 pub use readers::Protocol;
 
-/// All decisions of one broker. Drivers call [`step`](Self::step), and nothing else changes it.
+/// The state machine that makes all ownership decisions of one broker. Drivers call
+/// [`step`](Self::step), and nothing else changes it.
 #[derive(Debug)]
 pub(crate) struct Machine {
     /// The shared state that all parts read.
@@ -71,11 +72,12 @@ pub(crate) struct Machine {
     lookups: WaitingLookups,
     awaiting_members: AwaitingMembers,
     deferred: DeferredAssignments,
-    /// Only the elected leader has one.
+    /// The state of this broker's term as leader, or `None` if it does not lead.
     leadership: Option<Leadership>,
-    /// The bundles that it hands over while it closes.
+    /// The bundles that this broker hands over while it closes.
     outgoing: OutgoingBundles,
-    /// Whether it has excused the brokers that closed before it.
+    /// Whether this closing broker has recorded that the brokers that closed before it are not to
+    /// blame for their unread assignments.
     has_excused: bool,
     /// How many health checks in a row have failed.
     failed_checks: u32,
@@ -83,7 +85,8 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// A broker that has read nothing yet. Its first step returns the command to register.
+    /// Creates the state machine of a broker that has read nothing yet. Its first step returns the
+    /// command to register.
     fn new(
         me: BrokerId,
         config: Config,
@@ -119,7 +122,8 @@ impl Machine {
         self.output.drain()
     }
 
-    /// Like [`step`](Self::step), for a driver that unlocks the machine before it runs the commands.
+    /// Handles one event like [`step`](Self::step), but replaces the content of `commands` with the
+    /// result, so that the driver can unlock the machine before it runs them.
     pub(crate) fn step_into(&mut self, now: Tick, event: Event, commands: &mut Vec<Command>) {
         self.handle(now, event);
         self.output.move_commands(commands);
@@ -153,7 +157,7 @@ impl Machine {
         &self.view.startup
     }
 
-    /// For changes before the first step.
+    /// Returns the startup settings, which may be changed only before the first step.
     pub(crate) const fn startup_mut(&mut self) -> &mut Startup {
         &mut self.view.startup
     }
@@ -231,7 +235,7 @@ impl Machine {
         }
     }
 
-    /// Marks the requests whose answer depends on who serves the bundle.
+    /// Schedules a check of the requests whose answer depends on who serves the bundle.
     #[inline]
     fn touch_requests(&mut self, bundle: &BundleId) {
         self.lookups.touch(bundle);
@@ -300,7 +304,8 @@ impl Machine {
         }
     }
 
-    /// Marks all bundles that this broker holds, is assigned or serves, and all lookups.
+    /// Schedules a check of all bundles that this broker holds, is assigned or serves, and all
+    /// lookups.
     fn touch_own(&mut self) {
         let table = &self.view.table;
         let me = &self.view.me;
@@ -314,8 +319,8 @@ impl Machine {
         self.touch_offers();
     }
 
-    /// Marks the bundles that this broker offers, is offered or prepares, and the requests about
-    /// other offers.
+    /// Schedules a check of the bundles that this broker offers, is offered or prepares, and the
+    /// requests about other offers.
     fn touch_offers(&mut self) {
         let view = &self.view;
         for (bundle, offer) in view.table.unsorted_offers() {

@@ -253,7 +253,8 @@ impl Protocol {
         self.machine.bundles.losses.problem(now)
     }
 
-    /// The bundles behind [`loss_problem`](Self::loss_problem).
+    /// Returns the bundles that may have lost writes, while [`loss_problem`](Self::loss_problem)
+    /// reports that.
     #[cfg(feature = "sim")]
     pub(crate) fn recent_losses(&self) -> impl Iterator<Item = &BundleId> {
         self.machine
@@ -327,7 +328,8 @@ impl Protocol {
         )
     }
 
-    /// Like [`unserved`](Self::unserved), for one bundle.
+    /// Describes a bundle that this broker is opening or knows to have failed. Returns `None` for
+    /// any other.
     pub(crate) fn unserved_bundle(&self, now: Tick, bundle: &BundleId) -> Option<UnservedBundle> {
         unserved::one(
             &self.machine.view,

@@ -70,7 +70,7 @@ impl Machine {
         self.touch_own();
     }
 
-    /// The session was renewed. Lookups and takeovers may have waited for that.
+    /// Extends the lease after a renewal, and resumes the lookups and takeovers that waited for it.
     fn on_renewed(&mut self, sent_at: Tick) {
         let was_ready = self.view.is_ready();
         self.membership().on_renewed(sent_at);
@@ -221,7 +221,8 @@ impl Machine {
         }
     }
 
-    /// A new broker may take what the others did not.
+    /// Ends the backoff of the handovers that some broker has not tried yet, after a new broker has
+    /// joined.
     fn retry_with_arrivals(&mut self) {
         let view = &self.view;
         for (bundle, last) in &mut self.bundles.tried {
@@ -259,8 +260,8 @@ impl Machine {
         }
     }
 
-    /// The session is over: stops serving, then registers again, unless another process has the
-    /// name.
+    /// Handles the end of the session: stops serving, then registers again, unless another process
+    /// has the name.
     pub(super) fn on_session_lost(&mut self) {
         self.forget_session();
         let wait = self.view.config.retry_interval;

@@ -17,7 +17,7 @@ use crate::protocol::io::event::RegistryCall;
 use crate::protocol::io::timers::Timer;
 
 impl Machine {
-    /// Steps aside, and gives the releases the usual timeout of a hook.
+    /// Stops serving, and ends the session when all bundles are released, or after `hook_limit`.
     pub(super) fn step_aside(&mut self) {
         self.step_aside_until(self.view.now.after(self.view.config.hook_limit));
     }
@@ -40,7 +40,8 @@ impl Machine {
         self.touch_own();
     }
 
-    /// Completes stepping aside, if that is due.
+    /// Ends the session of a broker that has stopped serving, or finishes its `close`, once its
+    /// releases have ended or timed out.
     pub(super) fn leave_if_released(&mut self) {
         let Some(deadline) = self.view.leaving.releases_until else {
             return;

@@ -33,7 +33,8 @@ impl Machine {
             });
     }
 
-    /// Another broker has asked for a move to start now.
+    /// Handles another broker's notice that a move must start now, by exempting it from the limit
+    /// on concurrent moves.
     pub(super) fn on_move_requested(&mut self, notice: &Change) {
         let view = &self.view;
         let bundle = &notice.bundle;

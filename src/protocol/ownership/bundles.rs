@@ -22,7 +22,7 @@ use std::time::Duration;
 pub(crate) struct Bundles {
     pub(crate) local: LocalBundles,
     pub(crate) runs: HookRuns,
-    /// The bundles that this broker has, but must not open yet.
+    /// The bundles that have failed on this broker, and wait before their next attempt.
     pub(crate) backoffs: IdMap<BundleId, Backoff>,
     /// The bundles that have failed on this broker, until some broker serves them.
     pub(crate) failures: IdMap<BundleId, LocalFailure>,
@@ -44,7 +44,8 @@ pub(crate) struct Bundles {
     pub(crate) delayed: IdMap<BundleId, Opening>,
 }
 
-/// An ownership whose keys have been waiting for this broker since some time.
+/// A pending `acquire`: its fencing token, and since when the keys have been waiting for this
+/// broker.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Opening {
     pub(crate) fence: Fence,
@@ -54,9 +55,9 @@ pub(crate) struct Opening {
 /// An attempt to hand a bundle over.
 #[derive(Debug, Default)]
 pub(crate) struct HandoverAttempt {
-    /// The wait after it.
+    /// The current backoff between attempts to hand the bundle over.
     pub(crate) wait: Duration,
-    /// When the next one may begin.
+    /// The earliest time for the next handover attempt.
     pub(crate) next_at: Tick,
 }
 
@@ -65,7 +66,7 @@ pub(crate) struct HandoverAttempt {
 #[derive(Debug)]
 pub(crate) struct LocalFailure {
     pub(crate) fence: Fence,
-    /// How many attempts had failed on all brokers by then.
+    /// The number of consecutive failed attempts on all brokers, including this failure.
     pub(crate) attempts: u32,
     /// When the first attempt on this broker began.
     pub(crate) since: Tick,
@@ -77,24 +78,24 @@ pub(crate) struct LocalFailure {
 pub(crate) struct Backoff {
     fence: Fence,
     pub(crate) until: Tick,
-    /// Storage has rejected the fencing token, so another attempt needs a new one.
+    /// Whether storage has rejected the fencing token, so another attempt needs a new one.
     pub(crate) needs_new_fence: bool,
 }
 
 impl Bundles {
-    /// Marks the bundle: it is reconciled before the step ends.
+    /// Schedules a bundle to be reconciled before the current step ends.
     #[inline]
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
         self.touched.push(bundle.clone());
     }
 
-    /// Marks all open bundles.
+    /// Schedules all open bundles to be reconciled.
     pub(crate) fn touch_served(&mut self) {
         let open = self.local.stages();
         self.touched.extend(open.map(|(bundle, _)| bundle.clone()));
     }
 
-    /// Marks the bundles that are prepared, and those whose rows or commands wait for a move.
+    /// Schedules the bundles with a preparation or a queued command to be reconciled.
     pub(crate) fn touch_prepared(&mut self) {
         for (bundle, work) in self.local.all_pending() {
             if work.cause.is_some() || work.target.is_some() || work.command.is_some() {
@@ -103,7 +104,8 @@ impl Bundles {
         }
     }
 
-    /// Marks `waiting` when the hook of `bundle` ends, if one runs.
+    /// Schedules `waiting` to be reconciled when the running hook of `bundle` ends. Does nothing if
+    /// no hook runs.
     pub(crate) fn touch_after_hook(&mut self, bundle: &BundleId, waiting: &BundleId) {
         if self.stage(bundle).is_some_and(Stage::is_running) {
             self.wait_for(bundle, waiting);
@@ -115,7 +117,8 @@ impl Bundles {
         work.waiting.push(waiting.clone());
     }
 
-    /// Marks a bundle whose hook has ended or timed out, and all that waited for it.
+    /// Schedules a bundle whose hook has ended or timed out to be reconciled, with all bundles that
+    /// waited for that hook.
     fn touch_with_waiting(&mut self, bundle: BundleId) {
         if let Some(work) = self.local.pending_mut(&bundle) {
             self.touched.extend(work.waiting.drain(..));
@@ -128,7 +131,8 @@ impl Bundles {
         self.touched.pop_first()
     }
 
-    /// Holds the change of a command back until its bundle may pause.
+    /// Queues a command that interrupts the service of its bundle, until the limit on concurrent
+    /// moves lets it start.
     pub(crate) fn queue_command(&mut self, id: OperationId, change: Change) {
         self.touch(&change.bundle);
         let work = self.local.pending_or_default(&change.bundle);
@@ -144,7 +148,7 @@ impl Bundles {
         self.local.pending_mut(bundle)?.command.take()
     }
 
-    /// The entry of a command has failed, so its move needs no slot.
+    /// Lets a move give up its slot, after the entry of its command has failed.
     pub(crate) fn on_command_failed(&mut self, bundle: &BundleId) {
         let work = self.local.pending_mut(bundle);
         if let Some(moving) = work.and_then(|work| work.moving.as_mut()) {
@@ -153,7 +157,8 @@ impl Bundles {
         }
     }
 
-    /// Lets the bundle move from this version of its row without waiting for a slot.
+    /// Lets the bundle move from this version of its row regardless of the limit on concurrent
+    /// moves, because a deadline is near.
     pub(crate) fn urge(&mut self, bundle: &BundleId, version: Position) {
         let work = self.local.pending_or_default(bundle);
         if work.urgent < Some(version) {
@@ -162,13 +167,15 @@ impl Bundles {
         }
     }
 
-    /// This broker has read its own notice about the bundle's overdue `release`.
+    /// Records that the log now reports the bundle's overdue `release`, and resumes the work that
+    /// waited for that notice.
     pub(crate) fn on_unreleased(&mut self, bundle: &BundleId) {
         self.runs.on_reported(bundle);
         self.touch_with_waiting(bundle.clone());
     }
 
-    /// The table may have learnt how an attempt at the bundle went.
+    /// Schedules a bundle to be reconciled after its attempts may have changed in the table, and
+    /// forgets a local failure that is resolved.
     pub(crate) fn on_attempts_changed(&mut self, view: &BrokerView, bundle: &BundleId) {
         self.touch(bundle);
         self.forget_resolved_failure(view, bundle);
@@ -220,8 +227,8 @@ impl Bundles {
         }
     }
 
-    /// The row of a bundle in which this broker is involved has changed. An own step is one that this
-    /// session has written, and not as the leader.
+    /// Handles a change of a row that involves this broker. `is_own_step` says that this session
+    /// wrote the change, and not as the leader.
     #[inline]
     pub(crate) fn on_change(&mut self, view: &BrokerView, is_own_step: bool, change: &RowChange) {
         let bundle = &change.bundle;
@@ -294,7 +301,7 @@ impl Bundles {
             .is_some_and(|stage| self.serves_in(stage, bundle, fence))
     }
 
-    /// Like [`serves`](Self::serves), for a caller that has the stage.
+    /// Returns whether a bundle in this stage is served with this fencing token.
     #[inline]
     pub(crate) fn serves_in(&self, stage: &Stage, bundle: &BundleId, fence: Fence) -> bool {
         stage.fence() == Some(fence) && self.backoff(bundle, fence).is_none()
@@ -323,7 +330,7 @@ impl Bundles {
         known_here.max(view.table.attempts().failures(bundle))
     }
 
-    /// Counts an attempt of this broker that began at `since`.
+    /// Records a failed attempt of this broker to serve a bundle. The attempt began at `since`.
     pub(crate) fn count_failure(
         &mut self,
         view: &BrokerView,
@@ -413,7 +420,8 @@ impl Bundles {
         }
     }
 
-    /// A `release` no longer waits for the requests of its bundle.
+    /// Records a possible loss of writes, because a `release` begins while requests still hold its
+    /// bundle.
     pub(crate) fn on_grace_expired(&mut self, view: &BrokerView, id: HookId) {
         // Without a cache, a late request cannot miss a flush.
         if !view.startup.caches_writes {
@@ -459,7 +467,8 @@ impl Bundles {
         output.push(Command::RunHook { id, hook });
     }
 
-    /// A timer of a hook is due.
+    /// Handles a hook's timer. If the hook has become overdue, records a failed `acquire` or a
+    /// possible loss in `release`.
     pub(crate) fn check_hook(&mut self, view: &BrokerView, output: &mut Output, id: HookId) {
         let Some(bundle) = self.runs.get(id).map(|run| run.bundle.clone()) else {
             return;
@@ -483,7 +492,8 @@ impl Bundles {
         self.touch_with_waiting(bundle);
     }
 
-    /// Storage has rejected the fence with which the bundle is served.
+    /// Counts a failure after storage has rejected the bundle's current fencing token, so that the
+    /// bundle is released and assigned with a new one.
     pub(crate) fn on_fence_rejected(&mut self, view: &BrokerView, bundle: &BundleId, fence: Fence) {
         if self.serves(bundle, fence) && view.has_fence(bundle, fence) {
             let error = format!("storage rejected fencing token {fence}");
@@ -498,7 +508,7 @@ impl Bundles {
         }
     }
 
-    /// A hook has ended: the bundle continues to its next stage.
+    /// Records the result of a hook, and moves its bundle to the next stage.
     pub(crate) fn on_hook_done(
         &mut self,
         view: &BrokerView,

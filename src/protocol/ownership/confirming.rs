@@ -52,8 +52,9 @@ impl Ownership<'_> {
         is_possible
     }
 
-    /// This broker serves the bundle. Says so if the table leaves that in doubt, and returns
-    /// whether it does.
+    /// Appends a notice for a bundle that this broker serves, if the table still shows a failed or
+    /// unfinished attempt. Returns whether the log has yet to catch up, in which case a handover
+    /// must wait.
     pub(super) fn report_service(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let table = &self.view.table;
         let Some(record) = table.attempts().of(bundle) else {
@@ -75,8 +76,8 @@ impl Ownership<'_> {
         true
     }
 
-    /// The bundle has failed on this broker. Says so if giving it up would look like a planned
-    /// move, and returns whether the caller has to wait for that.
+    /// Appends a notice that the bundle has failed on this broker, if giving it up would otherwise
+    /// look like a planned move. Returns whether the caller must wait for that notice.
     pub(super) fn report_failure(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let view = self.view;
         let is_unknown = row.record.state() == State::Owned
@@ -89,7 +90,8 @@ impl Ownership<'_> {
         is_unknown
     }
 
-    /// The task of a job's partition has given up with an error, or has run for long enough.
+    /// Handles the outcome of a job's task. `Ok` means that it has run long enough to be reported
+    /// as served, and an error counts as a failed attempt.
     pub(crate) fn on_task_outcome(&mut self, bundle: &BundleId, outcome: Result<(), String>) {
         let row = self.view.table.get(bundle);
         let Some(row) = row.filter(|row| self.bundles.serves(bundle, row.fence)) else {

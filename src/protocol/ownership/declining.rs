@@ -42,7 +42,8 @@ impl Ownership<'_> {
         self.append_step(bundle, row, assigning(Some(signals::probe().clone())));
     }
 
-    /// A bundle that no broker accepts keeps coming back. Without a delay, it would fill the log.
+    /// Returns whether to wait before declining a bundle again. A bundle that no broker accepts
+    /// keeps coming back. Without a delay, it would fill the log.
     fn must_delay(&self, bundle: &BundleId) -> bool {
         let view = self.view;
         let attempts = view.table.attempts().of(bundle);

@@ -1,4 +1,7 @@
-//! A drained broker can wait, and can take a bundle back. So for its bundles the
+//! Tests this broker with one bundle, the *probe*, before it takes the others from a drained
+//! broker.
+//!
+//! A drained broker can wait, and can take a bundle back, so for its bundles the
 //! [windows](crate::protocol::destinations::windows) of this broker start with a probe. They are
 //! applied here and not by the source, so that all bundles are prepared during the probe.
 
@@ -11,7 +14,8 @@ use crate::protocol::signals::SessionSignal;
 use crate::state::{FAILURES_MAX, Scope};
 use std::collections::BTreeSet;
 
-/// The windows of this broker for each drained one.
+/// Tracks, for each drained broker, whether this broker has opened a trial bundle from it, and so
+/// may take the rest.
 #[derive(Debug, Default)]
 pub(crate) struct DrainProbes {
     drains: IdMap<BrokerId, IdMap<Scope, DrainWindow>>,
@@ -20,7 +24,7 @@ pub(crate) struct DrainProbes {
 #[derive(Debug, Default)]
 struct DrainWindow {
     is_open: bool,
-    /// The number of probes in flight.
+    /// The number of trial bundles that are moving to this broker.
     probes: u32,
     probed_at: Tick,
     waiting: BTreeSet<BundleId>,
@@ -29,9 +33,9 @@ struct DrainWindow {
 /// Whether a prepared bundle may come to this broker.
 pub(super) enum Admission {
     Open,
-    /// It may, as the probe of this window.
+    /// The bundle may move, as the trial for this scope.
     Probe(Scope),
-    /// It is reconciled again when the probe in flight has ended.
+    /// The bundle must wait, and is reconciled again when the trial in flight has ended.
     Wait,
 }
 
@@ -60,7 +64,8 @@ impl DrainProbes {
         Admission::Open
     }
 
-    /// A probe has arrived, or does not come. Marks the bundles that have waited for it.
+    /// Ends the move of a trial bundle, and admits the others if it is now open here. The bundles
+    /// that waited for it are reconciled either way.
     pub(super) fn end(
         &mut self,
         bundles: &mut Bundles,
@@ -94,7 +99,8 @@ impl DrainProbes {
 }
 
 impl DrainWindow {
-    /// Makes the bundle a probe, or lets it wait for the one in flight.
+    /// Returns `true` if the bundle may move as a trial. Otherwise queues it behind the trial in
+    /// flight.
     fn try_probe(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
         // A probe that is stuck may be at fault itself, and must not hold up the drain.
         let timeout = view

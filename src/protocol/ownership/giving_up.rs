@@ -174,9 +174,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// The bundle's hook has sent no progress report for too long. The broker continues without it, as if
-    /// it had failed: `is_mine` is false for what it gives up, and the fence stops late writes. The
-    /// bundle's next hook here still waits for this one.
+    /// Takes the next step for a bundle whose hook has sent no progress report for too long. The
+    /// broker continues without it, as if it had failed: `is_mine` is false for what it gives up,
+    /// and the fence stops late writes. The bundle's next hook here still waits for this one.
     pub(super) fn while_overdue(&mut self, bundle: &BundleId, row: &Row, want: Want<'_>) {
         let is_needed = matches!(want, Want::Take | Want::Serve | Want::Split(_));
         if is_needed
@@ -204,8 +204,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// Protocol version 1 has no way out of a split but the end of the session. That is only for a
-    /// hook that cannot be cancelled: otherwise the next session would reclaim the bundle and hang.
+    /// Gives up the session to end a hung split, because protocol version 1 has no other way out.
+    /// That is only for a hook that cannot be cancelled: otherwise the next session would reclaim
+    /// the bundle and hang.
     fn escape_split(&mut self, bundle: &BundleId) {
         let view = self.view;
         let runs = &mut self.bundles.runs;
@@ -228,8 +229,8 @@ impl Ownership<'_> {
         due.is_none()
     }
 
-    /// Doubles the wait before the next attempt, within these numbers of retry intervals. It never
-    /// shortens it.
+    /// Doubles the backoff before the next handover attempt, clamped to `range`, in retry
+    /// intervals. The backoff never shrinks.
     fn delay_next_attempt(&mut self, bundle: &BundleId, range: RangeInclusive<u32>) {
         let intervals = |count| self.view.config.retry_interval.saturating_mul(count);
         let last = self.bundles.tried.entry(bundle.clone()).or_default();

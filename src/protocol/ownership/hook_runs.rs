@@ -39,17 +39,19 @@ struct ReportedCall {
 pub(crate) struct Run {
     pub(crate) bundle: BundleId,
     pub(crate) kind: &'static str,
-    /// Its position in the driver's queue: its own id, or an unused later one if it was requeued.
+    /// The hook's position in the driver's queue: its own id, or an unused later one if it was
+    /// requeued.
     position: HookId,
-    /// When it was called.
+    /// The time at which the hook was called.
     pub(crate) since: Tick,
-    /// Its last progress report.
+    /// The time of the hook's last sign of progress, from which its timeout is measured.
     alive_at: Tick,
-    /// Whether the broker has ended a session because of it.
+    /// Whether the broker has already ended a session because this hook hangs.
     has_ended_session: bool,
     /// Since when the next hook of its bundle has been waiting for this overdue `release`.
     awaited_since: Option<Tick>,
-    /// Whether the log says that its bundle is given up without waiting for it.
+    /// Whether the log has the notice that the bundle is given up without waiting for this
+    /// `release`.
     is_reported: bool,
 }
 
@@ -98,7 +100,7 @@ impl HookRuns {
         self.running.insert(id, run);
     }
 
-    /// Returns the hook that has ended, and whether it was overdue.
+    /// Removes a hook that has ended. Returns its run, and whether it was overdue.
     pub(crate) fn end(&mut self, view: &BrokerView, id: HookId) -> Option<(Run, bool)> {
         let run = self.running.remove(&id)?;
         let was_overdue = self.overdue.remove(&run.bundle).is_some();
@@ -147,8 +149,9 @@ impl HookRuns {
         self.running.values()
     }
 
-    /// The driver has just called this hook. It reports only some calls: those in between followed
-    /// the previous report closely.
+    /// Records that the driver has just called this hook, so that time in its queue does not count
+    /// towards timeouts. The driver reports only some calls: those in between followed the previous
+    /// report closely.
     pub(crate) fn on_called(&mut self, now: Tick, id: HookId) {
         let HookId(position) = self.get(id).map_or(id, |run| run.position);
         let previous = self.called;
@@ -165,7 +168,8 @@ impl HookRuns {
         self.called = ReportedCall { position, at: now };
     }
 
-    /// The driver has moved a hook that it had not called yet to the end of its queue.
+    /// Records that the driver has moved an uncalled hook to the end of its queue, and restarts the
+    /// hook's timeout.
     pub(crate) fn on_requeued(&mut self, now: Tick, id: HookId, position: HookId) {
         if let Some(run) = self.running.get_mut(&id) {
             run.position = position;
@@ -174,15 +178,15 @@ impl HookRuns {
         }
     }
 
-    /// An explicit progress report restarts the hook's timeout.
+    /// Restarts a hook's timeout after an explicit progress report.
     pub(crate) fn on_progress(&mut self, now: Tick, id: HookId) {
         if let Some(run) = self.running.get_mut(&id) {
             run.alive_at = now;
         }
     }
 
-    /// A wake-up of an async hook counts as a progress report, but not forever: a retry loop is woken
-    /// too.
+    /// Restarts the timeout of an async hook that was woken, but not beyond `prepare_limit`,
+    /// because an endless retry loop is woken too.
     pub(crate) fn on_woken(&mut self, config: &Config, now: Tick, id: HookId) {
         let is_young = |run: &Run| {
             now.since(run.since).saturating_add(config.hook_limit) <= config.prepare_limit
@@ -227,7 +231,7 @@ impl HookRuns {
         run.is_some_and(|run| run.is_release() && !run.is_reported)
     }
 
-    /// This broker has read its own notice about the bundle's overdue `release`.
+    /// Records that this broker has read back its notice about the bundle's overdue `release`.
     pub(crate) fn on_reported(&mut self, bundle: &BundleId) {
         let id = self.overdue.get(bundle);
         if let Some(run) = id.and_then(|id| self.running.get_mut(id)) {
@@ -258,8 +262,8 @@ impl HookRuns {
             .map(|run| &run.bundle)
     }
 
-    /// The bundle is needed here again. If its overdue hook is a `release`, has that cancelled, and
-    /// returns whether the caller should still wait for its end.
+    /// Has the bundle's overdue `release` cancelled, if it has one, because this broker needs the
+    /// bundle again. Returns whether the caller should still wait for the hook to end.
     pub(crate) fn cancel_release(
         &mut self,
         view: &BrokerView,

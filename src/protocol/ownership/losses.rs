@@ -9,7 +9,8 @@ use std::time::Duration;
 /// How long a loss is listed as a problem. Nothing can heal it, but an alert needs time to fire.
 const LISTED_FOR: Duration = Duration::from_secs(600);
 
-/// Feeds both the broker's list of problems and the report of `close`.
+/// The bundles that may have lost writes, for the broker's list of problems and the report of
+/// `close`.
 #[derive(Debug, Default)]
 pub(crate) struct Losses {
     recent: Option<RecentLosses>,
@@ -17,7 +18,7 @@ pub(crate) struct Losses {
     pub(crate) for_close: BTreeSet<BundleId>,
 }
 
-/// Losses with less than [`LISTED_FOR`] between them.
+/// A series of possible write losses, with less than [`LISTED_FOR`] between one and the next.
 #[derive(Debug)]
 struct RecentLosses {
     bundles: BTreeSet<BundleId>,
@@ -27,7 +28,8 @@ struct RecentLosses {
 }
 
 impl Losses {
-    /// The bundles behind the [problem](Self::problem).
+    /// Returns the bundles that may have lost writes, while that is listed as a
+    /// [problem](Self::problem).
     #[cfg(feature = "sim")]
     pub(crate) fn recent_bundles(&self, now: Tick) -> impl Iterator<Item = &BundleId> {
         self.listed(now)

@@ -50,20 +50,20 @@ pub(crate) struct Ownership<'a> {
     pub(crate) output: &'a mut Output,
 }
 
-/// What a row wants of this broker.
+/// The action that a bundle's row requires of this broker.
 #[derive(Clone, Copy)]
 enum Want<'a> {
     /// Nothing: the bundle is not this session's.
     Nothing,
-    /// To take a bundle that is assigned to it.
+    /// Acquire and confirm a bundle that is assigned to this broker.
     Take,
-    /// To serve it.
+    /// Serve a bundle that this session owns.
     Serve,
-    /// To split it.
+    /// Split the bundle at these cuts.
     Split(&'a Cuts),
-    /// To release it.
+    /// Release the bundle to this destination, or free it if there is none.
     Release(Option<&'a BrokerId>),
-    /// To take over what an older session of this broker holds.
+    /// Reclaim a bundle from an older session of this broker. The value is the live session.
     TakeOver(&'a Holder),
 }
 
@@ -158,10 +158,11 @@ impl Ownership<'_> {
         }
     }
 
-    /// The bundle is not open here. If it is to be, its keys have been waiting since `since`.
+    /// Takes the next step for a bundle that is not open on this broker. `since` is when its keys
+    /// began to wait for an `acquire` here.
     fn while_idle(&mut self, bundle: &BundleId, row: &Row, want: Want<'_>, since: Tick) {
         let leaving = &self.view.leaving;
-        // It would claim bundles that it cannot serve.
+        // A broker that cannot use the log would claim bundles that it cannot serve.
         if self.view.log.is_stalled() {
             return;
         }
@@ -203,7 +204,7 @@ impl Ownership<'_> {
         }
     }
 
-    /// The bundle is open here, and none of its hooks runs.
+    /// Takes the next step for a bundle that is open on this broker, and has no running hook.
     fn while_open(&mut self, bundle: &BundleId, row: Option<&Row>, want: Want<'_>, stage: &Stage) {
         let may_serve = |row: &&Row| {
             self.bundles.serves_in(stage, bundle, row.fence) && !self.view.leaving.stops_serving()
@@ -342,7 +343,8 @@ impl Ownership<'_> {
         self.run_hook(hook, Stage::Acquiring { fence, since });
     }
 
-    /// `acquire` has to wait for a release or for a free slot.
+    /// Records that an `acquire` has to wait for a release or a free hook slot, and makes sure that
+    /// the assignment is confirmed in time.
     fn delay_acquire(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let opening = Opening {
             fence: row.fence,
@@ -359,7 +361,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Whether this broker takes bundles of this namespace.
+    /// Returns whether this broker accepts the bundle: it is not leaving, and the namespace is not
+    /// being deleted.
     fn may_take(&self, bundle: &BundleId) -> bool {
         !self.view.leaving.refuses_bundles()
             && !self.view.table.is_being_deleted(bundle.namespace())
@@ -387,7 +390,8 @@ impl Ownership<'_> {
         self.may_keep(bundle) && (self.has_failed(bundle) || has_declined || better().is_err())
     }
 
-    /// Whether this broker has confirmed a failing bundle as its last resort, but not opened it.
+    /// Returns whether a bundle has failed attempts and this broker may keep it. A drained broker
+    /// then opens it as a last resort, instead of handing it over.
     fn has_returned(&self, bundle: &BundleId) -> bool {
         self.has_failed(bundle) && self.may_keep(bundle)
     }
@@ -397,7 +401,8 @@ impl Ownership<'_> {
         self.bundles.failed_attempts(self.view, bundle) > 0
     }
 
-    /// The process has released the bundle: it goes to its destination, or is free.
+    /// Appends the change that ends a release: the bundle is assigned to its destination, or
+    /// becomes free.
     fn finish_release(&mut self, bundle: &BundleId, row: &Row, destination: Option<&BrokerId>) {
         // A child that was never acquired here may still have unflushed keys in its parent.
         if self.bundles.awaits_release(bundle) {
@@ -498,7 +503,7 @@ pub(crate) fn releasing(row: &Row, destination: Option<BrokerId>) -> Record {
     }
 }
 
-/// The record of a bundle without a holder.
+/// Returns the record that assigns a bundle to `destination`, or `Free` if there is none.
 pub(crate) fn assigning(destination: Option<BrokerId>) -> Record {
     destination.map_or(Record::Free, |destination| Record::Assigning {
         destination,

@@ -15,8 +15,9 @@ use crate::state::{Record, Row, Scope, State};
 use crate::table::Destination;
 use std::time::Duration;
 
-/// A closing broker of release 0.4.0 or earlier does not ask for its moves to start when its deadline
-/// nears. So once none has ended for this long, the destination starts the rest by itself.
+/// How long a destination waits without any move from a closing broker ending, before it starts all
+/// the remaining ones. A closing broker of release 0.4.0 or earlier does not ask for that when its
+/// deadline nears.
 const CLOSING_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A planned move that this broker has started.
@@ -29,9 +30,10 @@ pub(super) struct Move {
     fence: Fence,
     /// The next owner, if it is a broker.
     destination: Option<BrokerId>,
-    /// Whether the entry of a command is in flight for it. `Appends` only knows that of steps.
+    /// Whether a command's entry for this move is in flight. `Appends` tracks that only for the
+    /// broker's own changes.
     pub(super) has_command: bool,
-    /// The window whose [probe](super::drain_probes) it is.
+    /// The scope for which this move is the [trial of a drain](super::drain_probes), if it is one.
     pub(super) probes: Option<Scope>,
 }
 
@@ -71,7 +73,8 @@ impl Ownership<'_> {
             && !view.is_standby(source)
     }
 
-    /// Takes a slot for the change to `Releasing` that the caller appends.
+    /// Registers a planned move against the limit on concurrent moves. The caller appends the
+    /// change to `Releasing`. Returns `None` if the bundle has no holder.
     pub(super) fn start_move(
         &mut self,
         bundle: &BundleId,
@@ -183,8 +186,9 @@ impl Ownership<'_> {
     }
 }
 
-/// The lowest limit of a destination. All peers of the source may be taking its bundles, so they
-/// divide its slots. Each gets at least two, so that one hung hook does not block the rest.
+/// Returns the minimum number of concurrent moves that one destination may start from `source`. All
+/// peers of the source may be taking its bundles, so they divide its slots. Each gets at least two,
+/// so that one hung hook does not block the rest.
 fn share_of_destination(view: &BrokerView, source: &BrokerId) -> usize {
     let members = &view.members;
     let peers = members.destinations().len() - usize::from(members.has_destination(source));

@@ -12,7 +12,7 @@ use crate::state::{Body, Offer, Record, Row, merge_changes};
 use crate::table::Destination;
 
 impl Ownership<'_> {
-    /// Does this broker's part of the bundle's offer.
+    /// Takes this broker's next step for the bundle's offer, as its owner or its destination.
     pub(super) fn follow_offer(&mut self, bundle: &BundleId, row: Option<&Row>) {
         let offer = self.view.table.offer_for(bundle, row);
         if let (Some(offer), Some(row)) = (offer, row) {
@@ -39,7 +39,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// The destination prepares, and then asks the owner to release the bundle.
+    /// Handles an offer to this broker: declines it, or prepares the bundle and then asks the owner
+    /// to release it.
     fn take_offer(&mut self, bundle: &BundleId, row: &Row, from: &Holder) {
         if self.view.leaving.was_asked_to_leave() && self.view.is_live(bundle.namespace()) {
             return self.decline_offer(bundle, row);
@@ -78,7 +79,8 @@ impl Ownership<'_> {
         self.append_step(bundle, row, releasing(row, Some(me.clone())));
     }
 
-    /// The owner withdraws an offer whose destination is gone, takes too long, or blocks others.
+    /// Withdraws this owner's offer if its destination is gone, takes too long, or blocks other
+    /// offers.
     fn watch_offer(&mut self, bundle: &BundleId, row: &Row, destination: &BrokerId) {
         let view = self.view;
         let work = self.bundles.local.pending_or_default(bundle);

@@ -1,39 +1,45 @@
 //! How many bundles of one owner may pause at once for planned moves.
 //!
-//! If all bundles stopped together, their hooks would queue for connections or disks while their keys
-//! are unserved. The right number depends on the hooks, so it is measured. Moves are counted in
-//! rounds, and after each round the limit is scaled by how far the pauses were from an acceptable
-//! one. It grows while hooks are instant or run in parallel, and settles where they start to queue.
+//! If all bundles stopped together, their hooks would queue for connections or disks while their
+//! keys are unserved. The right number depends on the hooks, so it is measured. Moves are counted
+//! in batches, and after each batch the limit is scaled by how far the pauses were from an
+//! acceptable one. It grows while hooks are instant or run in parallel, and settles where they
+//! start to queue.
 //!
-//! A round ends only when all its moves have ended. If each quick move raised the limit, the bundles
-//! with nothing to flush would raise it to the maximum before the first real flush had been measured.
+//! A batch ends only when all its moves have ended. If each quick move raised the limit, the
+//! bundles with nothing to flush would raise it to the maximum before the first real flush had been
+//! measured.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, IdMap};
 use crate::protocol::io::touched::WaitList;
 use std::time::Duration;
 
-/// The initial and lowest limit. Connection pools commonly have ten connections.
+/// The initial and lowest limit on concurrent moves from one owner. Connection pools commonly have
+/// ten connections.
 pub(super) const MOVES_MIN: usize = 8;
 
-/// Beyond this, the brokers' own work would lengthen the pauses, and moves would be no faster.
+/// The highest limit on concurrent moves from one owner. Beyond this, the brokers' own work would
+/// lengthen the pauses, and moves would be no faster.
 const MOVES_MAX: usize = 500;
 
-/// The most that one round multiplies the limit by.
+/// The largest factor by which the limit on concurrent moves grows after one batch.
 const GROWTH_MAX: f64 = 8.0;
 
-/// Hooks may always take this long plus twice the time in the log, even if they spend it in a queue.
+/// The time in hooks that is always acceptable for a move, even if it is spent in a queue. Twice
+/// the move's time in the log is added to it.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
 
-/// Slower hooks may take this multiple of their time in the quickest round.
+/// The acceptable time in hooks as a multiple of that in the quickest batch, for hooks that are too
+/// slow for [`SHORT_PAUSE`].
 const SLOWDOWN_MAX: f64 = 1.5;
 
 /// The later entries of a move are assumed to take at most this multiple of its first one. A longer
 /// round trip is probably a stall, which delays only one of its entries.
 const LOG_SLOWDOWN_MAX: u32 = 2;
 
-/// The moves that this broker has started, by their old owner. An owner with slow hooks blocks no
-/// other.
+/// Limits the concurrent moves that this broker starts. Each old owner has its own limit, so one
+/// with slow hooks blocks no other.
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     sources: IdMap<BrokerId, Source>,
@@ -43,13 +49,13 @@ pub(crate) struct Pace {
     latest_round_trip: Duration,
 }
 
-/// A move's place within the limit.
+/// A permit for one move in flight, which counts against the limit of its source.
 #[derive(Debug)]
 pub(super) struct Slot {
     pub(super) source: BrokerId,
     number: usize,
     since: Tick,
-    /// How long its first entry took to come back from the log.
+    /// How long the move's first entry took to come back from the log.
     round_trip: Option<Duration>,
 }
 
@@ -62,7 +68,7 @@ struct Source {
     /// When the last move ended, or the first one started.
     progress_at: Tick,
     round: Round,
-    /// The [time in hooks](Round::hook_time) of the quickest round so far.
+    /// The [time in hooks](Round::hook_time) of the quickest batch so far, in seconds.
     baseline: f64,
     waiting: WaitList,
 }
@@ -70,7 +76,7 @@ struct Source {
 /// Moves that are measured together. Times are sums over those that have ended, in seconds.
 #[derive(Debug, Default)]
 struct Round {
-    /// The number of the first move that is not part of it.
+    /// The sequence number of the first move after this batch.
     end: usize,
     size: usize,
     ended: usize,
@@ -97,7 +103,8 @@ impl Pace {
         source.map_or(Duration::ZERO, |source| now.since(source.progress_at))
     }
 
-    /// Starts a move, also beyond the limit. `limit_min` applies if it is the first one.
+    /// Takes a slot for a move from `broker`, even beyond the limit. If no moves from that broker
+    /// are being tracked, `limit_min` gives its initial and lowest limit.
     pub(super) fn start(
         &mut self,
         now: Tick,
@@ -119,7 +126,7 @@ impl Pace {
         }
     }
 
-    /// An entry of the move has been read.
+    /// Records the log's round-trip time when the first entry of a move is read back.
     pub(super) fn on_entry(&mut self, now: Tick, slot: &mut Slot) {
         if slot.round_trip.is_none() {
             self.latest_round_trip = now.since(slot.since);
@@ -127,7 +134,8 @@ impl Pace {
         }
     }
 
-    /// Ends a move that consists of this many log entries.
+    /// Frees the slot of a finished move, and measures its pause. `entries` is the number of log
+    /// entries that the move took.
     pub(super) fn end(&mut self, now: Tick, slot: Slot, entries: u32) {
         // Only a move's first entry can be timed, because the others also wait for hooks. If the log
         // was congested then, that time would explain the whole pause, and hooks would seem instant.
@@ -207,7 +215,7 @@ impl Source {
         self.moving -= 1;
         self.progress_at = now;
         if self.round.ended == self.round.size {
-            // The few moves of a mostly cancelled round say little about the others.
+            // The few moves of a mostly cancelled batch say little about the others.
             if self.round.size * 2 >= self.limit {
                 self.adjust_limit();
             }
@@ -227,7 +235,8 @@ impl Source {
         self.limit = scaled.clamp(self.limit_min, MOVES_MAX);
     }
 
-    /// A round consists of the moves in flight, and of those that fill the limit.
+    /// Starts a new batch, which consists of the moves in flight and as many further ones as fill
+    /// the limit.
     fn begin_round(&mut self) {
         let free = self.limit.saturating_sub(self.moving);
         self.round = Round {
@@ -239,13 +248,13 @@ impl Source {
 }
 
 impl Round {
-    /// The mean time that a move has spent in the log.
+    /// Returns the mean seconds that a move of this batch has spent waiting for the log.
     fn log_time(&self) -> f64 {
         self.in_log / self.size as f64
     }
 
-    /// The mean time that a move has spent in hooks, weighted by that time, so that bundles with
-    /// nothing to flush do not hide a queue.
+    /// Returns the mean seconds that a move has spent in hooks, weighted by that time, so that
+    /// bundles with nothing to flush do not hide a queue.
     fn hook_time(&self) -> f64 {
         if self.in_hooks == 0.0 {
             return 0.0;
@@ -266,8 +275,8 @@ impl Round {
 mod tests {
     use super::*;
 
-    /// The limit after a round of pauses of 900 ms. The arguments are the times of their first entries,
-    /// and of the entry of a move that starts in between, in milliseconds.
+    /// The limit after a batch of pauses of 900 ms. The arguments are the times of their first
+    /// entries, and of the entry of a move that starts in between, in milliseconds.
     fn limit_after(round_trip: u64, later_round_trip: u64) -> usize {
         let at = |millis| Tick::ZERO.after(Duration::from_millis(millis));
         let owner = BrokerId::new("owner").unwrap();

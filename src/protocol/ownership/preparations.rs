@@ -16,11 +16,12 @@ use crate::protocol::ownership::pace::Pace;
 use crate::protocol::session::view::BrokerView;
 use crate::state::{Record, Row};
 
-/// The running `prepare` hooks. Causes and targets are in the records of their bundles.
+/// The running `prepare` hooks, and the limits on starting the moves that follow them. The state of
+/// each preparation is in the record of its bundle.
 #[derive(Debug, Default)]
 pub(crate) struct Preparations {
     running: IdMap<HookId, BundleId>,
-    /// The causes whose next hook waits for
+    /// The offered, splitting or merging bundles whose next `prepare` waits for
     /// [`prepares_max`](crate::protocol::Config::prepares_max).
     waiting: WaitList,
     pub(crate) pace: Pace,
@@ -61,7 +62,7 @@ impl Cause {
 }
 
 impl Preparations {
-    /// How many hooks run.
+    /// Returns the number of running `prepare` hooks.
     pub(crate) fn running_count(&self) -> usize {
         self.running.len()
     }
@@ -70,7 +71,8 @@ impl Preparations {
         self.running.len() < view.config.prepares_max
     }
 
-    /// Whether a hook may start now. If not, the cause waits for a slot.
+    /// Returns whether a `prepare` hook may start now. If not, queues `cause`, the bundle whose row
+    /// asks for the hook.
     pub(crate) fn try_take_slot(&mut self, view: &BrokerView, cause: &BundleId) -> bool {
         let has_slot = self.has_slot(view);
         if !has_slot {
@@ -79,7 +81,7 @@ impl Preparations {
         has_slot
     }
 
-    /// The next waiting cause, if a slot is free.
+    /// Dequeues the next bundle that waits to start a `prepare` hook, if a slot is free.
     #[inline]
     pub(crate) fn next_waiting(&mut self, view: &BrokerView) -> Option<BundleId> {
         if self.waiting.is_empty() || !self.has_slot(view) {
@@ -119,7 +121,8 @@ impl Preparations {
         }
     }
 
-    /// A hook has ended. Returns its cause, if it was a `prepare`.
+    /// Records the end of a `prepare` hook, and returns the bundle whose row asked for it. Returns
+    /// `None` if `id` is not a running `prepare`.
     pub(crate) fn on_hook_done(
         &mut self,
         view: &BrokerView,
@@ -149,8 +152,8 @@ impl Preparations {
         Some(cause)
     }
 
-    /// The bundle is acquired, with what is prepared. Its keys wait, so a hook that still runs is
-    /// cancelled.
+    /// Ends a bundle's preparation because its `acquire` starts. A `prepare` hook that still runs
+    /// is cancelled, because the keys are already unserved.
     pub(crate) fn on_acquire(
         &mut self,
         local: &mut LocalBundles,

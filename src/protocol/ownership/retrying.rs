@@ -12,7 +12,8 @@ use crate::protocol::ownership::local::Stage;
 use crate::state::{Row, State};
 
 impl Ownership<'_> {
-    /// `acquire` or a task has failed, or storage has rejected the fence. The bundle is not open.
+    /// Retries a bundle here or passes it on, once its backoff has elapsed. The bundle is not open,
+    /// because its `acquire` or task has failed, or storage has rejected its fencing token.
     pub(super) fn after_failure(&mut self, bundle: &BundleId, row: &Row, backoff: Backoff) {
         let view = self.view;
         let is_splitting = row.record.state() == State::Splitting;
@@ -40,8 +41,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// An overdue hook keeps this broker from serving the bundle. If the bundle has come back while
-    /// that hook still runs, this is another failed attempt: it may hang on every broker.
+    /// Passes a bundle to another broker, because an overdue hook keeps this one from serving it.
+    /// If the bundle has come back while that hook still runs, this is another failed attempt: it
+    /// may hang on every broker.
     pub(super) fn pass_on_overdue(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         let fence = row.fence;

@@ -12,7 +12,8 @@ use crate::state::{Record, Row};
 const SPLIT_FAILURES_MAX: u32 = 5;
 
 impl Ownership<'_> {
-    /// The bundle is served here, and its row asks for a split.
+    /// Takes the next step in splitting a bundle that this broker serves: runs or retries the
+    /// `split` hook, or finishes or cancels the split.
     pub(super) fn run_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts, stage: &Stage) {
         let view = self.view;
         let failures = match stage {
@@ -49,8 +50,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// The `split` hook runs, and delays `release`. Notifies the driver if it is no longer needed,
-    /// and if the bundle is no longer served.
+    /// Tells the driver if a running `split` hook is no longer needed, and if its bundle is no
+    /// longer served. The hook delays `release`.
     pub(super) fn while_split_runs(
         &mut self,
         bundle: &BundleId,
@@ -74,7 +75,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// The split hook is done: prepares the children, and then replaces the parent by them.
+    /// Prepares the children after the `split` hook has succeeded, and then replaces the parent
+    /// with them.
     fn finish_split(&mut self, bundle: &BundleId, row: &Row, cuts: &Cuts) {
         if self.view.prepares() && self.view.leaving.refuses_bundles() {
             return self.cancel_change(bundle, row);

@@ -15,17 +15,17 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnservedBundle {
-    /// The bundle.
+    /// The bundle that no broker serves.
     pub bundle: BundleId,
-    /// The broker that is releasing it or is to serve it now. While it waits for a broker, the last
-    /// one that failed.
+    /// The broker that is releasing the bundle, or is to serve it next. While the bundle waits for
+    /// a broker, this is the last one that failed.
     pub broker: BrokerId,
-    /// How long it has been unserved, over all attempts that the reporting broker has seen.
+    /// How long the bundle has been unserved, over all attempts that the reporting broker has seen.
     pub unserved_for: Duration,
-    /// How many attempts to open it have failed, on any broker.
+    /// How many attempts to open the bundle have failed, on any broker.
     pub failed_attempts: u32,
     /// The error of the last failed attempt on the reporting broker, or how many brokers have died
-    /// while opening it.
+    /// while opening the bundle.
     pub error: Option<String>,
 }
 

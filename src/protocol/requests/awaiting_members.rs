@@ -19,11 +19,13 @@ pub(crate) struct AwaitingMembers(BTreeMap<Ticket, Waiting>);
 struct Waiting {
     request: Ask,
     deadline: Tick,
-    /// The first member list that is recent enough, if it needs one.
+    /// The number of the first member list request that is recent enough for the command, if it
+    /// needs a new list.
     listed_from: Option<u64>,
 }
 
-/// Whether a command has to wait.
+/// Returns whether a command must wait for a newer member list, or for the protocol version to be
+/// raised.
 pub(crate) fn must_wait(view: &BrokerView, destinations: &Destinations, request: &Ask) -> bool {
     first_list(view, destinations, request).is_some() || awaits_rules(view, request)
 }
@@ -75,7 +77,8 @@ impl AwaitingMembers {
         listed_from == Some(view.members.next_request())
     }
 
-    /// Removes the commands that have nothing more to wait for.
+    /// Removes and returns the commands that need not wait any longer, with their tickets and
+    /// deadlines.
     pub(crate) fn take(&mut self, view: &BrokerView) -> Vec<(Ticket, Ask, Tick)> {
         let listed = view.members.answered();
         let all = std::mem::take(&mut self.0).into_iter();
@@ -88,7 +91,8 @@ impl AwaitingMembers {
             .collect()
     }
 
-    /// Removes a waiting command. Returns the bundle that it is about, if it is about one.
+    /// Removes a waiting command, and returns its bundle. The outer `None` means that the ticket is
+    /// unknown, and the inner one that the command is not about a bundle.
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Option<BundleId>> {
         let waiting = self.0.remove(&ticket)?;
         Some(waiting.request.into_bundle())

@@ -15,13 +15,14 @@ use crate::protocol::requests::goal::{Goal, Reach, Subject};
 use crate::state::{Body, Change, OFFERS_SINCE, Offer, Phase, Record, Row, View, merge_changes};
 use crate::table::Destination;
 
-/// What a checked command needs.
+/// The way to carry out a command that has been validated.
 enum Plan {
-    /// Append this record, then follow the goal.
+    /// Append this record, and then wait until the row reaches the goal.
     Append(Record, Goal),
-    /// The change is in flight: follow the goal.
+    /// The change is already in flight, so only wait until the row reaches the goal.
     Follow(Goal),
-    /// The next step is not this command's: steer towards the goal when that is possible.
+    /// The command cannot append its change yet. [Steer](super::steering) the bundle towards the
+    /// goal when its row allows that.
     Steer(Goal),
 }
 
@@ -178,7 +179,8 @@ impl<'a> Requests<'a> {
         Ok(row)
     }
 
-    /// Offers two neighbours to their owner.
+    /// Validates a merge of two adjacent bundles, and appends the offer that asks their owner to
+    /// carry it out.
     fn merge(&mut self, merge: &Merge) -> Result<OperationId, Refused> {
         check_resizable(&merge.bundle)?;
         if !self.view.has_offers() {

@@ -21,11 +21,12 @@ use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// All moves start within this part of the timeout.
+/// The divisor of the timeout that gives the period within which all moves start.
 const START_DIVISOR: u32 = 3;
 
-/// A hook is slow if it lasts for this part of the timeout. Quicker ones easily meet the deadline, so
-/// starting them sooner would only make them wait longer for a connection.
+/// The divisor of the timeout that gives the duration from which a hook counts as slow. Quicker
+/// ones easily meet the deadline, so starting them sooner would only make them wait longer for a
+/// connection.
 const SLOW_DIVISOR: u32 = 20;
 
 /// The period in which moves start shrinks by this multiple of the time for which a hook has been
@@ -36,7 +37,8 @@ const SHRINK_FACTOR: u32 = 4;
 /// commonly have ten connections.
 const RUNNING_HOOKS: usize = 8;
 
-/// How often moves are checked within their timeout, unless the interval leaves the range below.
+/// The number of times that moves are checked within their timeout, unless [`INTERVAL_MIN`] or
+/// [`INTERVAL_MAX`] limits the interval.
 const CHECKS: u32 = 100;
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 const INTERVAL_MAX: Duration = Duration::from_secs(1);
@@ -59,7 +61,7 @@ struct Batch {
     /// The longest time that a hook has been among the [`RUNNING_HOOKS`].
     longest_hook: Duration,
     total: usize,
-    /// Those that had not ended at the last check.
+    /// The moves that had not ended at the last check.
     moves: Vec<WatchedMove>,
 }
 
@@ -70,11 +72,13 @@ struct WatchedMove {
     /// The version of the row at the last check.
     version: Position,
     progress: Progress,
-    /// Where the table last had the row. A closing broker checks all its bundles many times.
+    /// The last known index of the bundle's row in the table, as a hint for the next lookup. A
+    /// closing broker checks all its bundles many times.
     row_slot: u32,
-    /// The first check that found the hook of that version among the [`RUNNING_HOOKS`].
+    /// The time of the first check that found the move's current hook among the oldest
+    /// [`RUNNING_HOOKS`].
     running_since: Option<Tick>,
-    /// Whether it was asked to start from that version.
+    /// Whether the move was told to start at once, for the current version of its row.
     is_urged: bool,
 }
 
@@ -86,7 +90,7 @@ enum Progress {
 }
 
 impl Deadlines {
-    /// Watches all bundles of a broker that leaves.
+    /// Tracks all bundles of a leaving broker, so that their moves start in time for `deadline`.
     pub(crate) fn add_departure(
         &mut self,
         view: &BrokerView,
@@ -100,7 +104,8 @@ impl Deadlines {
         }
     }
 
-    /// Watches the bundle of a transfer or an unload.
+    /// Tracks the bundle of a transfer or an unload, so that its move starts in time for
+    /// `deadline`.
     pub(crate) fn add_command(
         &mut self,
         view: &BrokerView,
@@ -120,8 +125,8 @@ impl Deadlines {
         batch.add(bundle.clone(), &owner.broker);
     }
 
-    /// A batch's timer is due. Calls `urge` for each move that has to start now. If that returns
-    /// false, it is called again at the next check.
+    /// Checks a batch of moves against its deadline. Calls `urge` for each move that has to start
+    /// now. If that returns false, it is called again at the next check.
     pub(crate) fn check(
         &mut self,
         view: &BrokerView,

@@ -14,8 +14,8 @@ use crate::state::Record;
 use crate::table::RowChange;
 use std::collections::BTreeMap;
 
-/// The keys that are still wanted. Requests add at most
-/// [`waiting_max`](crate::protocol::Config::waiting_max) of them.
+/// The keys whose bundles are to be assigned once this broker can append again. Requests add at
+/// most [`waiting_max`](crate::protocol::Config::waiting_max) of them.
 #[derive(Debug, Default)]
 pub(crate) struct DeferredAssignments(BTreeMap<(Namespace, u32), Assignment>);
 
@@ -33,7 +33,8 @@ pub(crate) enum Retry {
 }
 
 impl DeferredAssignments {
-    /// A command is refused, because the session is in doubt.
+    /// Remembers the bundle of an unconditional `place` that is refused because the broker is not
+    /// ready. Ignores other requests.
     pub(crate) fn add_request(&mut self, view: &BrokerView, request: &Ask) {
         if let Ask::Request(Request::Bundle {
             bundle,
@@ -45,14 +46,15 @@ impl DeferredAssignments {
         }
     }
 
-    /// The session of an operation has ended.
+    /// Remembers the assignment of a free bundle that was in flight when the session ended.
     pub(crate) fn add_operation(&mut self, view: &BrokerView, subject: &Subject) {
         if let Subject::Bundle(bundle, Goal::OwnedBy(destination)) = subject {
             self.add_bundle(view, bundle, Some(destination.clone()));
         }
     }
 
-    /// A legacy leader frees an orphan that no broker can take. It is assigned when one can.
+    /// Remembers a wanted bundle that the leader has freed, so that it is assigned when a broker
+    /// can take it. Only leaders with the behavior of earlier releases free such bundles.
     pub(crate) fn add_orphan(&mut self, view: &BrokerView, change: &RowChange) {
         let was_wanted = change.before.as_ref().is_some_and(|row| {
             matches!(row.record, Record::Owned { .. }) || row.record.destination().is_some()
@@ -95,7 +97,8 @@ impl DeferredAssignments {
         }
     }
 
-    /// Assigns the bundles that have not changed since, and forgets the others.
+    /// Returns the assignments and namespace creations to retry, if the broker is ready. Forgets
+    /// the keys whose bundles have changed since they were requested.
     pub(crate) fn retry(&mut self, view: &BrokerView) -> Vec<Retry> {
         let mut retries = Vec::new();
         if !view.is_ready() || view.leaving.is_closing() {

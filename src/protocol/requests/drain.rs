@@ -181,7 +181,8 @@ fn check(
     }
 }
 
-/// Each step asks this, so the holders of the whole cluster are listed last.
+/// Returns whether no session of a drained broker holds a bundle, and none is on its way there.
+/// Each step asks this, so the scan of all holders comes last.
 fn has_nothing(table: &Table, drained: &Holder) -> bool {
     table.held_by(drained).next().is_none()
         && table.destined_to(&drained.broker).next().is_none()

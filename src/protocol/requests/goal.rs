@@ -19,7 +19,8 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// The bundle under which lookups wait for it.
+    /// Returns the bundle under which lookups wait for this command, if any can. For a new
+    /// namespace, that is its full key range.
     pub(crate) fn looked_up(&self) -> Option<BundleId> {
         match self {
             Self::Bundle(bundle, _) => Some(bundle.clone()),
@@ -28,7 +29,7 @@ impl Subject {
         }
     }
 
-    /// The bundle that it is about, if it is about one.
+    /// Returns the bundle that the command is about, or `None` for a namespace or a broker.
     pub(crate) const fn bundle(&self) -> Option<&BundleId> {
         match self {
             Self::Bundle(bundle, _) => Some(bundle),
@@ -37,18 +38,18 @@ impl Subject {
     }
 }
 
-/// What a command wants of a bundle.
+/// The state that a command wants its bundle to reach.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Goal {
     OwnedBy(BrokerId),
-    /// By any broker.
+    /// The bundle is served by any broker.
     Served,
     Unloaded,
     Suspended,
     Split(Cuts),
-    /// Its split is cancelled.
+    /// The bundle's split is cancelled.
     SplitCancelled,
-    /// With this bundle, which follows it.
+    /// The bundle is merged with this neighbour, which has the higher keys.
     Merged(BundleId),
 }
 
@@ -61,23 +62,23 @@ pub(crate) struct Steering {
     pub(crate) sent: Option<(Position, Tick)>,
 }
 
-/// What a steered command may interrupt.
+/// The work on a bundle that a [steered](super::steering) command may interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
-    /// Nothing: it acts only on a bundle that no broker has.
+    /// The command interrupts nothing, and acts only on a bundle that no broker has.
     Idle,
-    /// Everything but a `release`.
+    /// The command may interrupt anything except a running `release`.
     AfterRelease,
-    /// Everything.
+    /// The command may interrupt anything, including a `release`.
     Forced,
 }
 
-/// How far a goal is.
+/// The progress of a command towards its goal.
 pub(crate) enum Progress {
-    /// It is reached, by the entry at this position; [`Position::ZERO`] if the row is gone.
+    /// The goal was reached by the entry at this position; [`Position::ZERO`] if the row is gone.
     Complete(Position),
     Pending,
-    /// Another change took over.
+    /// Another change has taken the bundle away from the goal.
     Superseded,
 }
 

@@ -24,7 +24,7 @@ impl Requests<'_> {
         }
     }
 
-    /// Whether the lookup is answered; if not, it waits.
+    /// Answers a lookup if possible, and queues it otherwise. Returns whether it was answered.
     fn answer_or_wait(&mut self, ticket: Ticket, lookup: Lookup) -> bool {
         let answer = self.try_answer(&lookup);
         let answered = answer.is_some();
@@ -54,14 +54,16 @@ impl Requests<'_> {
         }
     }
 
-    /// Ends the lookups of a bundle: what they wait for does not happen.
+    /// Gives `answer` to all lookups that wait for a bundle, because the change that they wait for
+    /// has failed.
     pub(crate) fn end_lookups(&mut self, bundle: &BundleId, answer: &Answer) {
         for (ticket, _) in self.lookups.take(bundle) {
             self.output.answer_lookup(ticket, answer.clone());
         }
     }
 
-    /// The answer; none while the lookup has to wait.
+    /// Returns the answer to a lookup, or `None` if it has to wait. Starts the assignment or
+    /// namespace creation that it needs.
     fn try_answer(&mut self, lookup: &Lookup) -> Option<Answer> {
         let view = self.view;
         if !view.reads() {
@@ -97,7 +99,8 @@ impl Requests<'_> {
         }
     }
 
-    /// Checks that a lookup has something to wait for.
+    /// Fails if waiting for the bundle is pointless: it is suspended, or it is unassigned and no
+    /// broker may take it.
     fn check_available(&self, bundle: &BundleId) -> Result<(), Refused> {
         let view = self.view;
         let any = || {
@@ -115,7 +118,8 @@ impl Requests<'_> {
         }
     }
 
-    /// There is no such namespace: creates it, if the configuration allows that, and waits.
+    /// Starts creating the missing namespace of a lookup, and returns `None` so that the lookup
+    /// waits. Returns a refusal if the configuration forbids that, or the broker is not ready.
     fn create_for_lookup(&mut self, namespace: &Namespace) -> Option<Answer> {
         let view = self.view;
         let namespace = namespace.clone();
@@ -135,7 +139,8 @@ impl Requests<'_> {
         Some(Answer::Refused(refused))
     }
 
-    /// No broker serves the bundle: assigns it if it is free, and waits.
+    /// Starts assigning the bundle of a lookup, if it is free. Returns `None` if the lookup should
+    /// wait, or its answer if the bundle cannot be assigned.
     fn assign_for_lookup(&mut self, bundle: &BundleId, row: &Row) -> Option<Answer> {
         let view = self.view;
         if row.record != Record::Free {

@@ -104,7 +104,8 @@ impl Requests<'_> {
         }
     }
 
-    /// A member list has come, or the protocol version was raised: begins the commands that waited.
+    /// Begins the commands and assignments that waited for a member list, or for the protocol
+    /// version to be raised.
     pub(crate) fn begin_waiting(&mut self) {
         for retry in self.deferred.retry(self.view) {
             match retry {
@@ -188,7 +189,8 @@ impl Requests<'_> {
         }
     }
 
-    /// The session has ended: the commands in flight may or may not have happened.
+    /// Fails all waiting requests after the session has ended. The commands in flight may or may
+    /// not have taken effect.
     pub(crate) fn on_session_lost(&mut self) {
         let view = self.view;
         let last_seen = |bundle| view.table.get(&bundle).cloned();
@@ -215,7 +217,7 @@ impl Requests<'_> {
         }
     }
 
-    /// The broker has closed: answers all that wait.
+    /// Answers all waiting requests with `Answer::Closed`.
     pub(crate) fn on_closed(&mut self) {
         for (ticket, _) in self.operations.drain() {
             self.output.answer_command(ticket, Answer::Closed);

@@ -18,14 +18,15 @@ impl OutgoingBundles {
         self.in_flight.extend(bundles);
     }
 
-    /// Those that no other broker serves yet.
+    /// Returns the outgoing bundles that are still being released or assigned.
     pub(crate) fn in_transit(&self, view: &BrokerView) -> impl Iterator<Item = &BundleId> {
         self.in_flight
             .iter()
             .filter(|bundle| is_in_transit(view, bundle))
     }
 
-    /// Whether none of them is still in transit.
+    /// Returns whether no outgoing bundle is still being released or assigned. Moves the finished
+    /// ones that it passes to `arrived`.
     pub(crate) fn has_arrived(&mut self, view: &BrokerView) -> bool {
         while let Some(bundle) = self.in_flight.first() {
             if is_in_transit(view, bundle) {
@@ -68,7 +69,8 @@ pub(crate) fn bundles_at(view: &BrokerView, broker: &BrokerId) -> Vec<BundleId> 
     bundles
 }
 
-/// Like [`bundles_at`], in no particular order. A bundle may come twice.
+/// Returns the bundles that a broker holds or is assigned, in no particular order, and possibly
+/// with duplicates.
 pub(super) fn unsorted_bundles_at<'a>(
     view: &'a BrokerView,
     broker: &'a BrokerId,

@@ -13,8 +13,8 @@ pub(crate) enum Lookup {
 }
 
 impl Lookup {
-    /// The bundle that it refers to in the current table, or the full key range if the namespace
-    /// does not exist.
+    /// Returns the bundle that the lookup refers to in the current table, or the full key range if
+    /// the namespace does not exist.
     pub(crate) fn bundle(&self, view: &BrokerView) -> BundleId {
         match self {
             Self::Owner(bundle) => bundle.clone(),
@@ -36,7 +36,7 @@ pub(crate) struct WaitingLookups {
 }
 
 impl WaitingLookups {
-    /// Marks the lookups of a bundle: they are checked before the step ends.
+    /// Schedules the lookups of a bundle to be checked before the current step ends.
     #[inline]
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) {
@@ -52,7 +52,7 @@ impl WaitingLookups {
         self.touched.pop_first()
     }
 
-    /// The keys that are to be served.
+    /// Returns the keys of the waiting lookups that assign a free bundle.
     pub(crate) fn located(&self) -> impl Iterator<Item = (&Namespace, u32)> {
         self.waiting
             .values()
@@ -62,7 +62,7 @@ impl WaitingLookups {
             })
     }
 
-    /// Marks the lookups that wait for a namespace.
+    /// Schedules a check of the lookups that wait for a namespace to be created.
     pub(crate) fn touch_namespace(&mut self, namespace: &Namespace) {
         self.touch(&BundleId::new(namespace.clone(), KeyRange::FULL));
     }
@@ -79,7 +79,6 @@ impl WaitingLookups {
         self.waiting.get(&ticket).map(|(_, bundle)| bundle)
     }
 
-    /// How many wait.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }

@@ -15,11 +15,14 @@ pub(crate) struct Leaving {
     pub(crate) drain_check: Option<DrainCheck>,
     /// The version of the last `undrain` signal that was obeyed, or was meant for an earlier process.
     pub(crate) undrain_seen: Position,
-    /// Whether a member list has shown this process without the mark. A guest always has it.
+    /// Whether this process is known not to be a guest, because a member list has shown it as not
+    /// draining. A guest is always listed as draining.
     pub(crate) is_broker: bool,
-    /// While this broker steps aside: when it leaves even if releases are still running.
+    /// The deadline for the releases of a broker that has stopped serving in order to end its
+    /// session. `None` otherwise.
     pub(crate) releases_until: Option<Tick>,
-    /// Since when it hands over because its health check fails. This ends with the session.
+    /// The time at which the broker began to hand its bundles over because its health check fails.
+    /// This ends with the session.
     pub(crate) unhealthy_since: Option<Tick>,
     pub(crate) load: LoadState,
     closing: Option<Closing>,
@@ -31,18 +34,20 @@ pub(crate) enum LoadState {
     #[default]
     Current,
     Outdated,
-    /// They are outdated, and the handovers wait for new ones.
+    /// The load reports are outdated, and the handovers wait for new ones.
     Awaited,
 }
 
-/// What a broker waits for, to be sure that it knows of every drain that has begun.
+/// What a broker waits for before it ends a drain, to be sure that it knows of every drain that has
+/// begun.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DrainCheck {
-    /// A marker that was already in flight, and may precede the drain.
+    /// The broker waits for an empty entry that was already in flight. That entry may precede the
+    /// drain, so another must follow.
     EarlierMarker,
-    /// A marker, after which it has read the log far enough.
+    /// The broker waits to read back an empty entry, after which it has read the log far enough.
     Marker,
-    /// This member list, or a later one.
+    /// The broker waits for the member list with this request number, or a later one.
     List(u64),
 }
 
@@ -51,7 +56,7 @@ struct Closing {
     /// The first member list requested after closing began. Bundles are handed over from then on: a
     /// broker that left meanwhile must not get one.
     listed_from: u64,
-    /// Whether that list has come.
+    /// Whether the member list `listed_from` has arrived, so that handovers can start.
     hands_over: bool,
     phase: Phase,
 }
@@ -59,9 +64,9 @@ struct Closing {
 /// The phases of closing, in order. A broker that has handed everything over skips the middle ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Phase {
-    /// Handovers are prepared.
+    /// Handovers wait for the destination's `prepare` hook.
     Preparing,
-    /// There is no time left to prepare them.
+    /// Handovers skip the `prepare` hook, because the deadline is near.
     SkippingPrepares,
 
     /// The remaining releases start, regardless of the limit on concurrent hooks.
@@ -79,7 +84,8 @@ impl Leaving {
         });
     }
 
-    /// A member list shows the live session as leaving. Returns whether that starts a drain.
+    /// Handles a member list that shows the live session as draining. Returns whether that starts a
+    /// drain.
     pub(crate) fn on_mark(&mut self, session: SessionToken) -> bool {
         let begins = self.undraining != Some(session) && !self.refuses_bundles();
         self.is_drained |= begins;
@@ -149,17 +155,18 @@ impl Leaving {
         self.was_asked_to_leave() || self.is_unhealthy()
     }
 
-    /// Whether it was asked to leave, by a drain or by `close`.
+    /// Whether this broker was asked to leave, by a drain or by `close`.
     pub(crate) const fn was_asked_to_leave(&self) -> bool {
         self.is_drained || self.closing.is_some()
     }
 
-    /// Whether it is drained, but still serves what no other broker can.
+    /// Whether this broker is drained, but still serves what no other broker can.
     pub(crate) const fn is_standby(&self) -> bool {
         self.is_drained && self.is_broker && self.closing.is_none() && !self.is_unhealthy()
     }
 
-    /// Whether it hands its bundles over.
+    /// Returns whether this broker should hand its bundles over now. A closing broker first waits
+    /// for a new member list.
     pub(crate) fn hands_over(&self) -> bool {
         let closing = self.closing.as_ref();
         closing.map_or(self.refuses_bundles(), |closing| closing.hands_over)

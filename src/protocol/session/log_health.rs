@@ -11,18 +11,21 @@ use std::collections::BTreeSet;
 pub(crate) struct LogHealth {
     /// How far the table had read at the last check.
     read_to: Position,
-    /// Since when a membership record has been unread, and nothing else was read.
+    /// The time since which the registry has known of an unread membership record, while the reader
+    /// made no progress.
     behind_since: Option<Tick>,
-    /// Since when it has failed to read back any of its entries.
+    /// The time since which the broker has been trying to append without reading any of its entries
+    /// back.
     waiting_since: Option<Tick>,
     stall: Option<Stall>,
-    /// How far it had read when it ended its session for being isolated, until it reads more.
+    /// The read position at which the broker ended its session because it alone could not use the
+    /// log. Cleared when it reads further.
     pub(crate) left_at: Option<Position>,
-    /// Ages the changes that wait for other brokers.
+    /// The reference point for timing how long changes have waited for other brokers.
     pub(crate) checkpoint: Checkpoint,
-    /// The sessions that have shown since then that they can use the log.
+    /// The sessions that have shown since `checkpoint` that they can use the log.
     pub(crate) heard_from: BTreeSet<SessionToken>,
-    /// Ages the changes that wait for this broker.
+    /// The reference point for timing how long changes have waited for this broker.
     pub(crate) own_checkpoint: Checkpoint,
     /// Why the log last refused to write, unless it has recovered.
     pub(crate) refusal: Option<Refusal>,
@@ -30,7 +33,8 @@ pub(crate) struct LogHealth {
     pub(crate) requested: Position,
 }
 
-/// The rows with a version below `before` have not changed since `since`.
+/// A log position and the time at which it was reached. The rows with a version below `before` have
+/// not changed since `since`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Checkpoint {
     pub(crate) before: Position,
@@ -43,18 +47,21 @@ pub(crate) struct Refusal {
     at: Tick,
 }
 
-/// None of this broker's entries has come back for [`in_flight_limit`](Config::in_flight_limit).
+/// A period in which this broker has read none of its entries back for at least
+/// [`in_flight_limit`](Config::in_flight_limit).
 #[derive(Debug)]
 struct Stall {
-    /// How far the table had read when it began.
+    /// The table's read position when the stall was detected.
     read_to: Position,
-    /// The leader at that time. It may be idle, and so proves nothing about the log.
+    /// The leader's epoch when the stall was detected. That leader may be idle, and so proves
+    /// nothing about the log.
     first_epoch: Option<Epoch>,
-    /// The current leader, if it was elected later, and since when it is known.
+    /// The epoch of the current leader and when it was first seen, if it was elected during the
+    /// stall.
     successor: Option<(Epoch, Tick)>,
 }
 
-/// What a check observes.
+/// The inputs of one check of the log's health.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sample {
     pub(crate) now: Tick,
@@ -64,7 +71,7 @@ pub(crate) struct Sample {
     pub(crate) newest: Position,
     pub(crate) leader: Option<Epoch>,
     pub(crate) has_entries_in_flight: bool,
-    /// Whether the log has acknowledged one of them.
+    /// Whether the log has acknowledged one of this broker's entries in flight.
     pub(crate) has_acknowledged: bool,
 }
 
@@ -73,7 +80,8 @@ impl LogHealth {
         self.stall.is_some()
     }
 
-    /// Whether it has read nothing since it stalled, and so cannot know which bundles it holds.
+    /// Returns whether the broker is stalled and has read nothing since the stall was detected, so
+    /// that it cannot know which bundles it holds.
     pub(crate) fn has_read_nothing(&self) -> bool {
         self.stall
             .as_ref()
@@ -87,8 +95,8 @@ impl LogHealth {
             .is_some_and(|stall| stall.first_epoch == Some(leader))
     }
 
-    /// Whether it has stalled while the log works for others. A new leader has to append, and would
-    /// have resigned by now if it could not.
+    /// Returns whether this broker cannot use the log although other brokers can. A new leader has
+    /// to append, and would have resigned by now if it could not.
     pub(crate) fn is_isolated(&self, now: Tick, config: &Config) -> bool {
         let limit = config
             .in_flight_limit
@@ -97,13 +105,13 @@ impl LogHealth {
         successor.is_some_and(|(_, since)| now.since(since) > limit)
     }
 
-    /// An entry of this broker was read, or the broker has caught up.
+    /// Clears any stall, after the broker has read back one of its entries or has caught up.
     pub(crate) const fn on_round_trip(&mut self) {
         self.waiting_since = None;
         self.stall = None;
     }
 
-    /// The log has refused an entry.
+    /// Records that the log has refused an entry, which counts towards a stall.
     pub(crate) fn on_refused(&mut self, now: Tick, cause: &AppendRefused) {
         self.waiting_since.get_or_insert(now);
         self.record_refusal(now, cause);
@@ -133,13 +141,14 @@ impl LogHealth {
         }
     }
 
-    /// Returns whether the broker should append an entry to test the log.
+    /// Updates the stall detection with a sample. Returns whether the broker should append an entry
+    /// to test the log.
     pub(crate) fn check(&mut self, config: &Config, sample: Sample) -> bool {
         let Sample { now, read_to, .. } = sample;
         let has_read = std::mem::replace(&mut self.read_to, read_to) < read_to;
         let is_behind = sample.newest >= read_to && !has_read;
         self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
-        // It appends and reads, and only has a backlog.
+        // The broker appends and reads, and only has a backlog.
         if has_read && sample.has_acknowledged {
             self.on_round_trip();
         }

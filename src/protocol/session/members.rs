@@ -18,27 +18,27 @@ const MISSED_IN_OUTAGE: u64 = 2;
 #[derive(Debug, Default)]
 pub(crate) struct MemberList {
     list: Option<Members>,
-    /// Those of them that may get bundles, by name.
+    /// The listed members that are not draining, and so may get bundles, sorted by name.
     destinations: Vec<BrokerId>,
     /// The former members that have closed and not returned, while the registry lists their end.
     closed: Vec<Holder>,
-    /// The newest request that was answered.
+    /// The number of the newest member list request that was answered.
     answered: u64,
-    /// How far the table had read when that request was sent.
+    /// The table's read position when the current list was requested.
     answered_at: Position,
     requests: u64,
     /// The first request after the last change of members that the log has shown.
     current_from: u64,
     /// When the next periodic request is due. Earlier timers are left over from previous sessions.
     pub(crate) ask_at: Tick,
-    /// The periodic requests since the last list.
+    /// The number of periodic requests sent since the last list arrived.
     unanswered_polls: u64,
-    /// The requests that have failed since the last list. One that the driver has skipped in favour
-    /// of a later one is no sign of an outage.
+    /// The number of requests that have failed since the last list. One that the driver has skipped
+    /// in favour of a later one is no sign of an outage.
     failures: u64,
     /// The outstanding request that a membership change has triggered.
     urgent_request: Option<u64>,
-    /// Whether the membership has changed again since then.
+    /// Whether the membership has changed again since `urgent_request` was sent.
     again: bool,
     /// How far the table had read when each open request was sent.
     read_to: BTreeMap<u64, Position>,
@@ -48,11 +48,12 @@ pub(crate) struct MemberList {
 pub(crate) struct ListUpdate {
     /// How far the table had read when the list was requested.
     pub(crate) read_to: Position,
-    /// Whether several requests in a row got no answer in time.
+    /// Whether this list ends an outage of the registry, in which several requests in a row got no
+    /// answer in time.
     pub(crate) ends_outage: bool,
-    /// Whether it differs from the list before.
+    /// Whether the new list differs from the previous one.
     pub(crate) changed: bool,
-    /// Whether a new session can get bundles.
+    /// Whether the list has a new session that can receive bundles.
     pub(crate) has_arrival: bool,
 }
 
@@ -90,12 +91,13 @@ impl MemberList {
         self.list.is_some() && self.answered >= self.current_from
     }
 
-    /// The first request whose list is current, until it is answered.
+    /// Returns the number of the first request that will yield an up-to-date list, or `None` if the
+    /// list is up to date.
     pub(crate) fn awaited(&self) -> Option<u64> {
         (!self.is_current()).then_some(self.current_from)
     }
 
-    /// The newest request that was answered.
+    /// Returns the number of the newest member list request that was answered.
     pub(crate) const fn answered(&self) -> u64 {
         self.answered
     }
@@ -143,7 +145,8 @@ impl MemberList {
         self.request(read_to, output);
     }
 
-    /// Accepts a list, unless it failed or a newer one is known.
+    /// Stores a member list from the registry, and returns what has changed. Returns `None` if the
+    /// request failed, or a newer list is known.
     pub(crate) fn on_answer(
         &mut self,
         request: u64,

@@ -12,13 +12,14 @@ use crate::protocol::session::members::MemberList;
 use crate::protocol::session::{LiveSession, Session};
 use std::time::Duration;
 
-/// Keeps the session and the member list: changes these two, and nothing else.
+/// The part of the protocol that registers, renews the lease and lists the members. It changes only
+/// the session and the member list.
 pub(crate) struct Membership<'a> {
     pub(crate) me: &'a BrokerId,
     pub(crate) config: &'a Config,
     pub(crate) startup: &'a Startup,
     pub(crate) now: Tick,
-    /// Whether the log is read.
+    /// Whether the broker can read the log. It does not register otherwise.
     pub(crate) reads: bool,
     /// How far the table has read.
     pub(crate) read_to: Position,
@@ -109,8 +110,8 @@ impl Membership<'_> {
         }
     }
 
-    /// A renewal has failed. At the regular interval, the lease could run out while the registry is
-    /// already back.
+    /// Schedules an early retry after a failed renewal. At the regular interval, the lease could
+    /// run out while the registry is already back.
     pub(crate) fn retry_renewal(&mut self) {
         let at = self.now.after(self.retry_delay());
         if let Some(alive) = self.session.alive_mut().filter(|alive| at < alive.renew_at) {
@@ -119,7 +120,7 @@ impl Membership<'_> {
         }
     }
 
-    /// A renewal sent at `sent_at` was accepted.
+    /// Extends the lease after the registry has accepted a renewal that was sent at `sent_at`.
     pub(crate) fn on_renewed(&mut self, sent_at: Tick) {
         let valid_until = sent_at.after(self.config.certain_for());
         if let Some(alive) = self.session.alive_mut() {
@@ -162,7 +163,8 @@ impl Membership<'_> {
         }
     }
 
-    /// A short lease gets as many attempts as the default one.
+    /// Returns the delay before a failed registry call is retried. It is at most a tenth of the
+    /// TTL, so that a short lease gets as many attempts as the default one.
     fn retry_delay(&self) -> Duration {
         self.config.retry_interval.min(self.config.session_ttl / 10)
     }

@@ -23,7 +23,8 @@ pub(crate) struct Session {
     /// This process's own earlier sessions. It has released what they held, so it takes that over
     /// without waiting.
     past: BTreeSet<SessionToken>,
-    /// The member list that will show whether another process has this broker's name.
+    /// The number of the member list request that will show whether another process has this
+    /// broker's name.
     pub(crate) name_check: Option<u64>,
     /// Whether the log has a record of any session. Some registries write nothing there.
     pub(crate) is_in_log: bool,
@@ -31,14 +32,15 @@ pub(crate) struct Session {
     pub(crate) last_record: Position,
     /// The newest session of this broker that the log records.
     named: Option<LoggedSession>,
-    /// Where reading resumed after the last jump. Sessions of this broker before it may have been
-    /// skipped.
+    /// The log position, as a session token, at which reading resumed after the last jump to a
+    /// snapshot. Sessions of this broker before it may have been skipped.
     jumped_to: SessionToken,
-    /// After a jump, the first member list that shows whether a newer session lies below it.
+    /// The number of the first member list request after a jump to a snapshot. Until it is
+    /// answered, a newer session of this broker may be hidden in the skipped entries.
     doubted_until: Option<u64>,
 }
 
-/// A session as the log names it.
+/// A session of this broker whose start was read from the log.
 #[derive(Debug)]
 struct LoggedSession {
     token: SessionToken,
@@ -46,30 +48,35 @@ struct LoggedSession {
     before: SessionToken,
 }
 
-/// To which session of this broker a bundle is assigned. An assignment names the broker alone.
+/// The session of this broker that an assignment was meant for. It must be inferred, because an
+/// assignment names only the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Addressee {
-    /// To the live one.
+    /// The assignment is for the live session.
     This,
-    /// To an earlier one, whose process may still run hooks for it.
+    /// The assignment is for an earlier session, whose process may still run hooks for the bundle.
     Earlier,
-    /// To a later one, or that is in doubt until the next member list. This one may be over.
+    /// The assignment may be for a later session, so the live one may have ended. The log shows a
+    /// later session, or only the next member list can rule one out.
     PerhapsLater,
-    /// The live one's record has not been read.
+    /// There is no live session, or its membership record has not been read from the log.
     Unknown,
 }
 
-/// The live session.
+/// This broker's current session and its lease.
 #[derive(Debug)]
 pub(crate) struct LiveSession {
     pub(crate) holder: Holder,
-    /// When it was reported. Earlier sessions of this broker were over by then.
+    /// The time at which the registry's response started the session. Earlier sessions of this
+    /// broker were over by then.
     pub(crate) since: Tick,
-    /// When to renew it next. Earlier timers are left over from previous sessions.
+    /// The time of the next lease renewal. Earlier timers are left over from previous sessions.
     pub(crate) renew_at: Tick,
-    /// When its lease ends, however slow this clock is.
+    /// The time until which the lease is certainly valid, allowing for the drift of this broker's
+    /// clock.
     pub(crate) valid_until: Tick,
-    /// The first member list requested after it began, and so must contain it.
+    /// The number of the first member list request after the session began. A list from then on
+    /// that lacks the session proves that it has ended.
     pub(crate) listed_from: u64,
 }
 
@@ -98,12 +105,12 @@ impl Session {
         self.alive.as_ref().map(|alive| alive.holder.session)
     }
 
-    /// When its lease ends.
+    /// Returns when the live session's lease ends, or `None` without a session.
     pub(crate) fn lease_deadline(&self) -> Option<Tick> {
         self.alive.as_ref().map(|alive| alive.valid_until)
     }
 
-    /// When it began, as this process knows it.
+    /// Returns when this process learned of its live session, or `None` without a session.
     pub(crate) fn since(&self) -> Option<Tick> {
         self.alive.as_ref().map(|alive| alive.since)
     }
@@ -124,8 +131,8 @@ impl Session {
         self.doubted_until = None;
     }
 
-    /// The table has jumped to a snapshot before `position`; `next_list` is the next member list to
-    /// be requested.
+    /// Records that the table has jumped to a snapshot, and continues at `position`. `next_list` is
+    /// the number of the next member list request.
     pub(crate) const fn on_jump(&mut self, position: Position, next_list: u64) {
         self.jumped_to = SessionToken::new(position.get());
         self.doubted_until = Some(next_list);
@@ -142,17 +149,17 @@ impl Session {
         self.named().is_some()
     }
 
-    /// Handles a member list that answers `request` and has the live session. Returns whether it
-    /// resolves the doubt after a jump.
+    /// Handles a member list that answers `request` and has the live session. Returns whether it is
+    /// the first list to prove that a jump to a snapshot skipped no newer session of this broker.
     pub(crate) fn on_listed(&mut self, request: u64) -> bool {
         self.doubted_until
             .take_if(|list| request >= *list)
             .is_some()
     }
 
-    /// To which session an assignment at `position` was made. The log records the start of each
-    /// session, so an assignment is to the last one before it. Processes before `gone_below` are
-    /// gone: the first session after them has their assignments.
+    /// Returns which session of this broker an assignment at `position` was meant for. The log
+    /// records the start of each session, so an assignment is to the last one before it. Processes
+    /// before `gone_below` are gone: the first session after them has their assignments.
     pub(crate) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
         let Some(own) = self.token() else {
             return Addressee::Unknown;
@@ -171,26 +178,28 @@ impl Session {
         }
     }
 
-    /// Whether it is an earlier session of this very process.
+    /// Returns whether `token` is an earlier session of this process.
     pub(crate) fn was_mine(&self, token: SessionToken) -> bool {
         self.past.contains(&token)
     }
 
-    /// Whether this process has had its name since before `position`.
+    /// Returns whether an earlier session of this process began before `position`.
     pub(crate) fn began_before(&self, position: Position) -> bool {
         self.past
             .first()
             .is_some_and(|first| *first < SessionToken::at(position))
     }
 
-    /// Forgets the earlier sessions that hold nothing. The first and the last are still compared.
+    /// Forgets the earlier sessions that hold no bundles. The first and the last are kept, because
+    /// other sessions are compared with them.
     pub(crate) fn prune(&mut self, is_holder: impl Fn(SessionToken) -> bool) {
         let ends = [self.past.first().copied(), self.past.last().copied()];
         self.past
             .retain(|token| ends.contains(&Some(*token)) || is_holder(*token));
     }
 
-    /// Whether it is a session of an earlier process.
+    /// Returns whether `token` is older than every session of this process, and so belongs to an
+    /// earlier process.
     pub(crate) fn is_from_predecessor(&self, token: SessionToken) -> bool {
         let first = self.past.first().copied().or(self.token());
         Some(token) < first

@@ -25,7 +25,7 @@ pub(crate) struct Outage {
     pub(crate) is_ongoing: bool,
     /// When the last member list arrived.
     listed_at: Tick,
-    /// When one last arrived after several were missed.
+    /// The time at which the last outage ended: a member list arrived after several were missed.
     ended_at: Option<Tick>,
     /// The holders whose process this broker has seen exit.
     pub(crate) witnessed_exits: BTreeSet<SessionToken>,
@@ -51,7 +51,8 @@ impl Outage {
         }
     }
 
-    /// The log or a member list shows that a session has ended.
+    /// Records that a session has ended. Unless an outage can explain that, the takeover will not
+    /// wait for its broker to reconnect.
     pub(crate) fn on_session_end(&mut self, now: Tick, config: &Config, session: SessionToken) {
         // A live broker always has this much of its lease left when an outage begins.
         let lease_left = config.certain_for().saturating_sub(config.renew_interval());
@@ -66,7 +67,7 @@ impl Outage {
 }
 
 impl BrokerView {
-    /// A new member list has arrived.
+    /// Updates the outage state after a new member list has arrived.
     pub(crate) fn follow_outage(&mut self, ends_outage: bool) {
         let Some(list) = self.members.list() else {
             return;
@@ -94,7 +95,9 @@ impl BrokerView {
         outage.gone.retain(is_holder);
     }
 
-    /// Until when a holder that was first seen dead at `dead_since` may just be late after an outage.
+    /// Returns until when a takeover waits for a holder that may only be slow to reconnect after an
+    /// outage, or `None` if there is no such wait. `dead_since` is when the holder was first seen
+    /// dead.
     pub(crate) fn awaits_late_owner_until(
         &self,
         holder: &Holder,

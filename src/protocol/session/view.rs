@@ -31,8 +31,8 @@ pub(crate) struct BrokerView {
     pub(crate) stopped: Option<Error>,
     /// Whether reading the log has failed permanently.
     pub(crate) read_failed: bool,
-    /// The processes of earlier sessions than this one are certainly gone: the log was opened for
-    /// writing since, which the system allows to one process at a time.
+    /// A bound below which the processes of all sessions have certainly exited: the log has been
+    /// opened for writing since, which only one process can do at a time.
     pub(crate) gone_below: SessionToken,
     pub(crate) startup: Startup,
     pub(crate) session: Session,
@@ -73,34 +73,38 @@ impl BrokerView {
         Some(time.after(self.now.since(then)))
     }
 
-    /// This broker with its live session.
+    /// Returns this broker's name and live session, or `None` without a session.
     pub(crate) fn holder(&self) -> Option<&Holder> {
         self.session.alive().map(|alive| &alive.holder)
     }
 
-    /// Whether the log is read and applied.
+    /// Returns whether the broker still follows the log: neither reading nor applying has failed
+    /// permanently.
     pub(crate) const fn reads(&self) -> bool {
         self.stopped.is_none() && !self.read_failed
     }
 
-    /// Until when this broker may act, if it may at all.
+    /// Returns when this broker's lease ends. Returns `None` if it may not act at all: it lacks a
+    /// session, a member list or an up-to-date table, or has closed.
     pub(crate) fn lease_deadline(&self) -> Option<Tick> {
         let knows = self.caught_up && self.reads() && self.members.list().is_some();
         let until = self.session.lease_deadline();
         until.filter(|_| knows && !self.leaving.is_closed())
     }
 
-    /// Until when this broker may serve its open bundles, if it may at all.
+    /// Returns when this broker must stop serving, which is the end of its lease plus
+    /// `serve_in_doubt`, or `None` if it may not serve at all.
     pub(crate) fn serving_deadline(&self) -> Option<Tick> {
         Some(self.lease_deadline()?.after(self.config.serve_in_doubt))
     }
 
-    /// Whether this broker may act at `now`.
+    /// Returns whether `now` is before the [lease deadline](Self::lease_deadline).
     pub(crate) fn has_valid_lease(&self, now: Tick) -> bool {
         self.lease_deadline().is_some_and(|until| now < until)
     }
 
-    /// Whether this broker may act, and can append.
+    /// Returns whether this broker accepts commands: it has a valid lease, is in the member list,
+    /// can append, and is not giving up its session.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_ready_at(self.now)
     }
@@ -168,7 +172,8 @@ impl BrokerView {
         self.config.takeover_delay_after(end)
     }
 
-    /// The order that an operator has left for a bundle. Deleting its namespace takes precedence.
+    /// Returns the pending order to unload or suspend a bundle, which an operator left while no
+    /// broker was running. Deleting its namespace takes precedence.
     pub(crate) fn stop_order(&self, bundle: &BundleId) -> Option<StopOrder> {
         let order = self.table.attempts().stop_orders.get(bundle)?;
         self.is_live(bundle.namespace()).then_some(*order)
@@ -212,7 +217,8 @@ impl BrokerView {
         self.table.namespace(namespace) == Some(Phase::Live)
     }
 
-    /// Whether a bundle that loses its owner needs another. Heartbeats end with their broker.
+    /// Returns whether a bundle that loses its owner needs another. It does not if its namespace is
+    /// being deleted, or is a heartbeat namespace, which ends with its broker.
     pub(crate) fn needs_owner(&self, bundle: &BundleId) -> bool {
         self.is_live(bundle.namespace()) && heartbeat_of(bundle.namespace()).is_none()
     }
@@ -223,7 +229,7 @@ impl BrokerView {
         !leaves && self.members.has_destination(broker)
     }
 
-    /// Whether a member takes the bundles of this one's namespace.
+    /// Returns whether the member list says that `broker` serves the namespace of `bundle`.
     pub(crate) fn serves(&self, broker: &BrokerId, bundle: &BundleId) -> bool {
         self.members
             .list()
@@ -250,7 +256,8 @@ impl BrokerView {
         self.leaving.is_standby() && self.startup.behavior.serves_as_last_resort
     }
 
-    /// The next destination of a bundle whose broker leaves or is dead.
+    /// Returns the destination to write for a bundle whose broker is leaving or dead: `chosen`, or
+    /// else the reserved name for unassigned bundles. `None` frees the bundle.
     pub(crate) fn after_departure(
         &self,
         bundle: &BundleId,
@@ -262,8 +269,8 @@ impl BrokerView {
         self.or_unassigned(bundle, chosen)
     }
 
-    /// The next destination of a bundle: the chosen broker, or else the leader's queue. `None` if
-    /// the bundle needs no owner.
+    /// Returns `to`, or else the reserved name under which a bundle waits for the leader to assign
+    /// it. Returns `None` if no broker was chosen and the bundle needs no owner.
     pub(crate) fn or_unassigned(
         &self,
         bundle: &BundleId,
@@ -275,7 +282,9 @@ impl BrokerView {
         })
     }
 
-    /// The next destination of a bundle whose broker has died while opening it.
+    /// Returns the destination to write for a bundle whose broker died while opening it: the
+    /// reserved name for unassigned bundles, with one more crash. Returns `None` if the bundle
+    /// needs no owner.
     pub(crate) fn after_crash(&self, bundle: &BundleId) -> Option<BrokerId> {
         let crashes = self.table.crashes(bundle).saturating_add(1);
         self.needs_owner(bundle)

@@ -29,7 +29,7 @@ const STARTUP_TIME: Duration = Duration::from_secs(120);
 /// How a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// It was drained or closed.
+    /// The broker was drained, or closed its session.
     Graceful,
     Crash,
 }
@@ -42,18 +42,20 @@ pub(crate) struct MemberHistory {
     last_departure: Option<Tick>,
     /// This broker's session at the last member list.
     observer: SessionToken,
-    /// The sessions that took bundles then.
+    /// The sessions that were not draining in the last member list.
     members: BTreeSet<Holder>,
     /// The newest session that any list has shown.
     newest: SessionToken,
-    /// The crash loops that the table had at the last list.
+    /// The brokers that the table showed in a crash loop at the last member list, each with its
+    /// longest recent session.
     recorded: BTreeMap<BrokerId, Duration>,
-    /// Until then, sessions may still expire because of an outage that this broker has seen too.
+    /// The time until which an expired session does not count as a crash, because it may result
+    /// from an outage that this broker has seen too.
     excused_until: Tick,
 }
 
 impl Exit {
-    /// How a session that took bundles has ended, according to a list in which it takes none.
+    /// Classifies the exit of a session that `list` omits or shows as draining.
     pub(crate) fn of(session: &Holder, list: &Members) -> Self {
         if list.is_alive(session.session) || list.end_of(session) == SessionEnd::Closed {
             Self::Graceful
@@ -90,7 +92,8 @@ impl MemberHistory {
             .collect()
     }
 
-    /// The members that this broker has known for longer than a startup.
+    /// Returns the members that this broker has known for at least [`STARTUP_TIME`], whose load
+    /// reports no longer show their startup.
     pub(crate) fn established(&self, now: Tick) -> Vec<BrokerId> {
         self.brokers
             .iter()
@@ -99,15 +102,16 @@ impl MemberHistory {
             .collect()
     }
 
-    /// The window of a broker, which a crash loop narrows.
+    /// Returns the limit on the bundles that a broker may receive because of a crash loop. It is
+    /// open for any other broker.
     pub(crate) fn window(&self, broker: &BrokerId) -> Window {
         self.brokers
             .get(broker)
             .map_or(Window::OPEN, Sessions::window)
     }
 
-    /// The brokers whose window is not fully open. Placement uses them last, because after each
-    /// restart they would be the emptiest ones.
+    /// Returns the brokers that are still limited because of a crash loop. Placement uses them
+    /// last, because after each restart they would be the emptiest ones.
     pub(crate) fn unstable(&self, now: Tick) -> BTreeSet<BrokerId> {
         let unstable = self
             .brokers
@@ -116,15 +120,16 @@ impl MemberHistory {
         unstable.map(|(broker, _)| broker.clone()).collect()
     }
 
-    /// A broker about which the table is out of date, and its longest recent session if it is in a
-    /// crash loop.
+    /// Returns a broker whose crash loop has begun, changed or ended without the table showing it.
+    /// The duration is its longest recent session, or `None` if the loop has ended.
     pub(crate) fn unrecorded(&self) -> Option<(&BrokerId, Option<Duration>)> {
         let brokers = self.brokers.keys().chain(self.recorded.keys());
         let mut verdicts = brokers.map(|broker| (broker, self.crash_loop(broker)));
         verdicts.find(|(broker, verdict)| self.recorded.get(*broker) != verdict.as_ref())
     }
 
-    /// Follows a member list that contains the session `observer` of this broker.
+    /// Records the arrivals and exits in a new member list. `observer` is this broker's own
+    /// session, which the list must contain.
     pub(crate) fn on_members(
         &mut self,
         now: Tick,
@@ -225,12 +230,14 @@ impl MemberHistory {
         self.on_leaving(now, broker);
     }
 
-    /// Forgets what is too old to matter.
+    /// Forgets the brokers that left long ago, and the early exits of those that have become
+    /// stable.
     pub(crate) fn expire(&mut self, now: Tick) {
         self.brokers.retain(|_, sessions| sessions.expire(now));
     }
 
-    /// A departure lasts until the broker holds no more bundles.
+    /// Records that a broker is still leaving. A departure lasts until the broker holds no more
+    /// bundles.
     fn on_leaving(&mut self, now: Tick, broker: &BrokerId) {
         self.last_departure = Some(now);
         if self.crash_loop(broker).is_none() {

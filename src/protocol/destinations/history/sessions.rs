@@ -20,19 +20,20 @@ const ABSENCE_MAX: Duration = Duration::from_secs(60 * 60);
 /// How the current session of a broker began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Start {
-    /// Before the cluster had bundles, or while the observer was no member.
+    /// The session began before the cluster had bundles, or while the observing broker was not a
+    /// member.
     Unobserved,
-    /// Under a name that was a member recently.
+    /// The session began under a name that was recently a member.
     Returned,
-    /// Under a new name.
+    /// The session began under a new name.
     New,
 }
 
 #[derive(Debug)]
 pub(super) struct Sessions {
-    /// `None` while the broker is absent.
+    /// How the broker's current session began, or `None` while the broker is absent.
     pub(super) start: Option<Start>,
-    /// When it last joined or left.
+    /// The time at which the broker last joined or left.
     pub(super) since: Tick,
     early_exits: u32,
     /// The longest of the sessions that ended early.
@@ -49,7 +50,8 @@ impl Sessions {
         }
     }
 
-    /// Returns false if the broker is present already.
+    /// Records the start of a session. Returns `false`, and changes nothing, if the broker is
+    /// already present.
     pub(super) fn begin(&mut self, now: Tick, start: Start) -> bool {
         if self.start.is_some() {
             return false;
@@ -59,8 +61,9 @@ impl Sessions {
         true
     }
 
-    /// A graceful end counts as an early exit only if it `is_repeated`: the same broker was the
-    /// last to leave, as when a supervisor keeps stopping it.
+    /// Records the end of a session. A graceful end counts as an early exit only if it
+    /// `is_repeated`: the same broker was the last to leave, as when a supervisor keeps stopping
+    /// it.
     pub(super) fn end(&mut self, now: Tick, exit: Exit, is_repeated: bool) {
         let uptime = now.since(self.since);
         if uptime >= STABLE_AFTER {

@@ -15,21 +15,23 @@ pub(crate) struct Turnover {
     leaving_at: Option<Tick>,
     /// Whether a session has begun since the last departure.
     has_new_session: bool,
-    /// The longest time between two departures, since a session began between two of them. A
-    /// restart may stop several brokers in each step.
+    /// The longest gap between consecutive departures, counted from the last gap in which a session
+    /// began. A restart may stop several brokers in each step.
     restart_gap: Option<Duration>,
-    /// Whether the log has shown a session of the observer.
+    /// Whether the log has shown a session of this broker.
     has_joined: bool,
-    /// When it last showed another one. No member list shows the observer's own departure.
+    /// The time at which the log last showed a further session of this broker. No member list shows
+    /// a broker its own departure.
     restarted_at: Option<Tick>,
 }
 
 #[derive(Debug)]
 struct Departure {
     broker: BrokerId,
-    /// When it left, or last held bundles.
+    /// When the broker left, or last held bundles.
     at: Tick,
-    /// The time since another broker had joined, if it left gracefully and has not returned.
+    /// The time from another broker's arrival to this departure. `None` unless the departure was
+    /// graceful and the broker has not returned.
     after_successor: Option<Duration>,
 }
 

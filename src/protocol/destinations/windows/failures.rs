@@ -11,7 +11,8 @@ use crate::table::Table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The streaks of a table, with their windows.
+/// A copy of each broker's consecutive failures from the table, with the backoff that this reader
+/// times for them.
 #[derive(Debug)]
 pub(crate) struct Windows {
     pub(crate) retry_interval: Duration,
@@ -23,7 +24,8 @@ pub(crate) struct Windows {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimedStreak {
     pub(crate) streak: Streak,
-    /// It applies once the streak is long enough.
+    /// The backoff and expiry of the failures. It limits the broker only once the streak is long
+    /// enough.
     pub(crate) window: Window,
 }
 
@@ -66,8 +68,8 @@ impl Windows {
         has_changed
     }
 
-    /// A bundle of this namespace goes to the broker. If it is a probe, the backoff starts again,
-    /// because the log does not show it yet.
+    /// Records that a broker was chosen for a bundle of this namespace. If the broker has recent
+    /// failures, its backoff restarts, because the log does not show this trial yet.
     pub(crate) fn on_chosen(&mut self, now: Tick, broker: &BrokerId, namespace: &Namespace) {
         let Some(streaks) = self.brokers.get_mut(broker) else {
             return;

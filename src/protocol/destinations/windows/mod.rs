@@ -1,4 +1,4 @@
-//! The window: the one answer to how many bundles a broker may be given.
+//! Windows, which limit how many bundles a failing, crashing or new broker may be given.
 //!
 //! A window is open unless there is a reason to doubt its broker. It then starts at a small size,
 //! stays there for a wait, and grows until it is open. The constructors of [`Window`] define the
@@ -25,13 +25,14 @@ pub(in crate::protocol) const BACKOFF_MAX: u32 = 160;
 /// [`BACKOFF_MAX`] gives a balancer two rounds to send its probe.
 const FAILURE_EXPIRY: u32 = 300;
 
-/// The surge of a deploy starts with one in this many bundles, and with at least this many.
+/// The divisor for the initial share of the new brokers in a deploy. Together they may get one in
+/// this many spare bundles, and at least this many if there are enough.
 const SURGE_PARTS: usize = 10;
 
 /// How many bundles a broker may be given, as a function of time.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Window {
-    /// Its size during the wait.
+    /// The number of bundles that the broker may be given before `grows_from`.
     initial: usize,
     grows_from: Tick,
     open_from: Tick,
@@ -52,8 +53,9 @@ impl Window {
         open_from: Tick::ZERO,
     };
 
-    /// Attempts have failed. The wait doubles each time that they close the window. After it, the
-    /// broker gets one bundle at a time, the probe, until one succeeds or the failures expire.
+    /// Creates the window of a broker whose attempts have failed. The wait doubles with `closings`,
+    /// the number of times that failures have closed the window. After it, the broker gets one
+    /// bundle at a time, the probe, until one succeeds or the failures expire.
     pub(crate) fn after_failures(now: Tick, retry_interval: Duration, closings: u32) -> Self {
         let factor = 2_u32.saturating_pow(closings.saturating_sub(1));
         let intervals = BACKOFF_MIN.saturating_mul(factor).min(BACKOFF_MAX);
@@ -64,7 +66,8 @@ impl Window {
         }
     }
 
-    /// The broker keeps exiting early, so it must first clearly outlive its recent sessions.
+    /// Creates the window of a broker that keeps exiting early. It gets no bundles until it has
+    /// clearly outlived its recent sessions.
     pub(crate) fn in_crash_loop(joined: Tick, longest_session: Duration) -> Self {
         let wait = longest_session.saturating_mul(2);
         // A session that lasts long enough ends the crash loop, and with it the doubt.
@@ -75,9 +78,9 @@ impl Window {
         }
     }
 
-    /// The broker is one of `new_brokers` that may be about to inherit the bundles of old ones, so
-    /// filling them from the `spare` bundles may waste moves. Once the pause has passed without
-    /// that, no doubt is left.
+    /// Creates the window for one of `new_brokers` in a deploy. They may be about to inherit the
+    /// bundles of old brokers, so filling them from the `spare` bundles may waste moves. The window
+    /// opens fully at `pause_end`.
     pub(crate) fn in_surge(pause_end: Tick, spare: usize, new_brokers: usize) -> Self {
         let together = (spare / SURGE_PARTS).max(SURGE_PARTS).min(spare);
         Self {
@@ -105,7 +108,8 @@ impl Window {
         now >= self.open_from
     }
 
-    /// Its size, for a broker that would get `full` bundles without it. `None` if it is open.
+    /// Returns how many bundles the window admits, for a broker that would otherwise get `full`.
+    /// Returns `None` if there is no limit.
     pub(crate) fn size(&self, now: Tick, full: usize) -> Option<usize> {
         let growth = match self.state(now) {
             WindowState::Open => return None,

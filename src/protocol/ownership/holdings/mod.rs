@@ -38,7 +38,8 @@ mod slot;
 pub struct Holdings {
     /// The broker's session; 0 without one.
     session: AtomicU64,
-    /// Until when that session may serve, in nanoseconds of the broker's clock; 0 while it may not.
+    /// Until when the broker's session may serve, in nanoseconds of the broker's clock; 0 while it
+    /// may not.
     serving_deadline: AtomicU64,
     layouts: SharedIdMap<Namespace, RangeList<Slot>>,
     /// The live sessions of other brokers.
@@ -65,7 +66,7 @@ pub(crate) enum Hold {
 /// Who serves a key.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Server {
-    /// This broker, in the bundle with this range.
+    /// This broker serves the key, in the bundle with this range and fencing token.
     Me(KeyRange, Fence),
     Peer(BrokerId),
 }

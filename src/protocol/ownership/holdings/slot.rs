@@ -5,7 +5,8 @@ use crate::ids::{Fence, SessionToken};
 use crate::sync::atomic::AtomicU64;
 use crate::sync::atomic::Ordering::{Acquire, Release};
 
-/// All smaller numbers are fences. A fence is a position, and no log gets this far.
+/// The encoded value for a bundle that this broker does not hold. All smaller numbers are fencing
+/// tokens, which are log positions, and no log gets this far.
 const NOT_HELD: u64 = u64::MAX - 2;
 const RELEASING: u64 = u64::MAX - 1;
 const ACQUIRING: u64 = u64::MAX;
@@ -31,7 +32,8 @@ impl Slot {
         }
     }
 
-    /// The session is written last and read first, so it never comes with an older hold.
+    /// Publishes a new holding. The session is written last and read first, so it never comes with
+    /// an older hold.
     pub(super) fn store(&self, holding: Holding) {
         self.hold.store(encode(holding.hold), Release);
         self.session.store(holding.session.get(), Release);

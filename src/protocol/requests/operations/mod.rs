@@ -27,20 +27,21 @@ pub(crate) struct Operations {
     count: u64,
     all: IdMap<OperationId, Operation>,
     by_bundle: IdMap<BundleId, SmallVec<[OperationId; 2]>>,
-    /// The first one about each namespace or broker.
+    /// The first operation for each subject that is a namespace or a broker.
     by_subject: IdMap<Subject, OperationId>,
     by_ticket: IdMap<Ticket, OperationId>,
-    /// Those that drain a broker, and how far each is.
+    /// The progress of each operation that drains a broker.
     drains: BTreeMap<OperationId, Drain>,
-    /// The steering state of those that do not follow their row yet.
+    /// The state of the operations that must still append changes before their row heads for their
+    /// goal.
     steered: IdMap<OperationId, Steering>,
-    /// Those that wait for each bundle to be served.
+    /// For each bundle, the operations that wait until it is served.
     waits: IdMap<BundleId, SmallVec<[Wait; 1]>>,
     /// Bundles whose operations are to be checked.
     touched: Touched,
 }
 
-/// How far a drain is.
+/// The progress of a command that drains a broker.
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
     /// Whether a member list has shown that the broker leaves. It gets no more bundles since.
@@ -53,29 +54,32 @@ pub(crate) struct Drain {
 #[derive(Debug)]
 struct Operation {
     subject: Subject,
-    /// Whether its entry was accepted. Until then the row does not reflect it.
+    /// Whether the operation's entry was accepted, or it needs none. Until then the row does not
+    /// reflect the operation.
     accepted: bool,
     tickets: Tickets,
-    /// Whether it has been checked.
+    /// Whether `Operations::check` has run for this operation at least once.
     is_checked: bool,
-    /// Whether it joined a change of unknown age.
+    /// Whether the operation joined a change that was already in the log, and so does not know its
+    /// age.
     joined_late: bool,
     /// Whether the operator has chosen not to wait for `release`.
     is_forced: bool,
-    /// The bundles that it has moved before their `release` had ended.
+    /// The bundles that the operation has moved before their `release` had ended.
     unreleased: BTreeSet<BundleId>,
     finishing: Option<Box<Finishing>>,
 }
 
 impl Operations {
-    /// Marks the operations of a bundle: they are checked before the step ends.
+    /// Schedules the operations of a bundle to be checked before the current step ends.
     pub(crate) fn touch(&mut self, bundle: &BundleId) {
         if self.by_bundle.contains_key(bundle) || self.waits.contains_key(bundle) {
             self.touched.push(bundle.clone());
         }
     }
 
-    /// Marks the operations that a change of their bundle has completed or superseded.
+    /// Schedules a check of the operations that a change of their bundle has completed or
+    /// superseded.
     #[inline]
     pub(crate) fn on_change(
         &mut self,
@@ -105,8 +109,8 @@ impl Operations {
         }
     }
 
-    /// Marks the operations of a bundle that depend on more than its row: those that wait until it is
-    /// served, those that are steered, and those that a failed hook may end.
+    /// Schedules a check of the operations of a bundle that depend on more than its row: those that
+    /// wait until it is served, those that are steered, and those that a failed hook may end.
     #[inline]
     pub(crate) fn touch_waiting(&mut self, bundles: &Bundles, bundle: &BundleId) {
         let is_steered = !self.steered.is_empty() && !self.steered(bundle).is_empty();
@@ -116,7 +120,7 @@ impl Operations {
         }
     }
 
-    /// Marks all operations that still have steps to take.
+    /// Schedules a check of all operations that still have changes to append.
     pub(crate) fn touch_steered(&mut self) {
         let steered = self.steered.keys().filter_map(|id| self.all.get(id));
         let bundles = steered.filter_map(|operation| operation.subject.bundle());
@@ -153,7 +157,7 @@ impl Operations {
         self.all.get(&id).map(|operation| &operation.subject)
     }
 
-    /// How many requests wait.
+    /// Returns the number of requests that wait for an operation.
     pub(crate) fn waiting(&self) -> usize {
         self.by_ticket.len()
     }
@@ -214,7 +218,7 @@ impl Operations {
         id
     }
 
-    /// The steered operations of a bundle.
+    /// Returns the operations of a bundle that must still append changes to reach their goal.
     pub(crate) fn steered(&self, bundle: &BundleId) -> Vec<(OperationId, Goal, Steering)> {
         if self.steered.is_empty() {
             return Vec::new();
@@ -300,7 +304,7 @@ impl Operations {
         waiting
     }
 
-    /// What the operations are about whose entry has not been read.
+    /// Returns the subjects of the operations whose entry has not been accepted yet, oldest first.
     pub(crate) fn unconfirmed(&self) -> impl Iterator<Item = &Subject> {
         let open = self.all.iter().filter(|(_, operation)| !operation.accepted);
         let in_order: BTreeMap<_, _> = open.collect();
@@ -330,14 +334,15 @@ impl Operations {
         })
     }
 
-    /// The sessions that are to be drained, and have not been seen marked.
+    /// Returns the sessions that are to be drained, and have not been seen as draining yet.
     pub(crate) fn unmarked_drains(&self) -> impl Iterator<Item = SessionToken> {
         let is_marked = |id| self.drains.get(&id).is_some_and(|drain| drain.is_marked);
         self.drains()
             .filter_map(move |(id, _, session)| (!is_marked(id)).then_some(session))
     }
 
-    /// The entry of an operation has ended. Returns what the operation is about.
+    /// Records whether an operation's entry was accepted. Returns the operation's subject, or
+    /// `None` if it has already ended.
     pub(crate) fn on_entry(&mut self, id: OperationId, accepted: bool) -> Option<&Subject> {
         let operation = self.all.get_mut(&id)?;
         operation.accepted = accepted;
@@ -419,8 +424,8 @@ impl Operations {
         }
     }
 
-    /// An owner gives a bundle up before its `release` has ended. The commands that have asked for
-    /// that release will say so in their answers.
+    /// Records that an owner gives a bundle up before its `release` has ended. The commands that
+    /// have asked for that release will say so in their answers.
     pub(crate) fn on_unreleased(&mut self, view: &BrokerView, bundle: &BundleId, owner: &BrokerId) {
         let of_bundle = self.by_bundle.get(bundle).into_iter().flatten();
         // A merge is listed under its left part only, but by now it waits for the merged bundle.
@@ -446,7 +451,7 @@ impl Operations {
         }
     }
 
-    /// A namespace has ended: answers its deletion.
+    /// Completes the command that deletes a namespace, now that the namespace is gone.
     pub(crate) fn on_namespace_ended(
         &mut self,
         view: &BrokerView,
@@ -458,7 +463,7 @@ impl Operations {
         }
     }
 
-    /// The table has jumped: answers the deletions of namespaces that ended below the snapshot.
+    /// Completes the deletions of namespaces whose removal was skipped by a jump to a snapshot.
     pub(crate) fn on_jump(&mut self, view: &BrokerView, output: &mut Output) {
         let is_over = |operation: &Operation| {
             matches!(&operation.subject, Subject::Deleted(namespace)
@@ -474,7 +479,7 @@ impl Operations {
         }
     }
 
-    /// Ends an operation that is not about an ownership.
+    /// Completes an operation successfully, without a fencing token.
     pub(crate) fn finish_done(&mut self, output: &mut Output, id: OperationId, position: Position) {
         let fence = None;
         self.finish(output, id, &Answer::Done { position, fence });

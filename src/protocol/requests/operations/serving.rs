@@ -20,11 +20,11 @@ use crate::state::{Offer, Record, Row};
 use crate::table::Destination;
 use smallvec::SmallVec;
 
-/// An operation that is complete in the log.
+/// An operation that is complete in the log, and waits until its bundles are served.
 #[derive(Debug)]
 pub(super) struct Finishing {
     answer: Answer,
-    /// How many of its bundles are not known to be served.
+    /// How many of the operation's bundles are not known to be served.
     missing: usize,
 }
 
@@ -32,12 +32,13 @@ pub(super) struct Finishing {
 #[derive(Debug)]
 pub(super) struct Wait {
     pub(super) operation: OperationId,
-    /// The fence of the owner that has a probe to answer.
+    /// The fencing token of the owner that has been asked, with a probe, whether it serves the
+    /// bundle.
     probed: Option<Fence>,
 }
 
 impl Operations {
-    /// Answers once all these bundles are served.
+    /// Completes an operation with `answer` once all `bundles` are served.
     pub(crate) fn finish_when_served(
         &mut self,
         output: &mut Output,
