@@ -73,7 +73,7 @@ pub(crate) struct Appends {
     namespaces: IdMap<Namespace, ()>,
     /// The bundles for which a request from [`exempt_from_blame`](Self::exempt_from_blame) is being
     /// appended. Each has at most one in flight.
-    excuses: IdMap<BundleId, ()>,
+    blame_exemptions: IdMap<BundleId, ()>,
     raises_rules: bool,
     has_marker: bool,
     /// The log positions at which namespaces were removed, kept while entries about namespaces are
@@ -261,11 +261,16 @@ impl Appends {
     ///
     /// Returns whether the caller must delay a reassignment, which could otherwise reach the log
     /// before that request.
-    pub(crate) fn excuse(&mut self, view: &BrokerView, bundle: &BundleId, row: &Row) -> bool {
+    pub(crate) fn exempt_from_blame(
+        &mut self,
+        view: &BrokerView,
+        bundle: &BundleId,
+        row: &Row,
+    ) -> bool {
         if view.table.attempts().current(bundle).is_some() {
             return false;
         }
-        if self.excuses.insert(bundle.clone(), ()).is_some() {
+        if self.blame_exemptions.insert(bundle.clone(), ()).is_some() {
             return true;
         }
         let destination = Destination::UNASSIGNED.name();
@@ -274,13 +279,13 @@ impl Appends {
             expected: row.version,
             next: Some(Record::Assigning { destination }),
         };
-        let purpose = Purpose::Excuse(bundle.clone());
+        let purpose = Purpose::BlameExemption(bundle.clone());
         self.push(Kind::Leader, Content::Change(request), None, purpose);
         true
     }
 
-    pub(crate) fn has_excuses(&self) -> bool {
-        !self.excuses.is_empty()
+    pub(crate) fn has_blame_exemptions(&self) -> bool {
+        !self.blame_exemptions.is_empty()
     }
 
     /// Appends a change of the leader.
@@ -502,7 +507,7 @@ impl Appends {
                 Purpose::Notice(bundle) => _ = self.notices.remove(bundle),
                 Purpose::Override { bundle, .. } => _ = self.overridden.remove(bundle),
                 Purpose::End(name) | Purpose::Signal(name) => _ = self.namespaces.remove(name),
-                Purpose::Excuse(bundle) => _ = self.excuses.remove(bundle),
+                Purpose::BlameExemption(bundle) => _ = self.blame_exemptions.remove(bundle),
                 Purpose::Rules => self.raises_rules = false,
                 Purpose::Marker => self.has_marker = false,
                 Purpose::Operation(_) | Purpose::LeaderStarted => {}

@@ -59,7 +59,7 @@ impl Ask {
 
     /// Returns whether the request is a transfer, split, merge or drain. These run the `prepare`
     /// hook if the protocol version has offers.
-    pub(crate) const fn is_prepared(&self) -> bool {
+    pub(crate) const fn uses_prepare(&self) -> bool {
         match self {
             Self::Request(Request::Bundle { action, .. }) => {
                 matches!(action, Action::Transfer { .. } | Action::Split { .. })

@@ -126,7 +126,9 @@ impl<'a> Cleanup<'a> {
             }
             if self.is_due_orphan(bundle, row) {
                 orphans.push((bundle, row));
-            } else if let next @ Some(_) = self.if_stuck(bundle, row, early.contains(bundle)) {
+            } else if let next @ Some(_) =
+                self.replacement_if_stuck(bundle, row, early.contains(bundle))
+            {
                 stuck.push(Override { bundle, row, next });
                 replaced.insert(bundle, ());
             }
@@ -232,7 +234,12 @@ impl<'a> Cleanup<'a> {
 
     /// Returns the record that replaces a stuck assignment, or gives a holder to a split that has
     /// none. Returns `None` if the row should stay. `is_early` skips the backoff after crashes.
-    fn if_stuck(&mut self, bundle: &BundleId, row: &Row, is_early: bool) -> Option<Record> {
+    fn replacement_if_stuck(
+        &mut self,
+        bundle: &BundleId,
+        row: &Row,
+        is_early: bool,
+    ) -> Option<Record> {
         match &row.record {
             Record::Assigning { destination } => {
                 self.replacement_for(bundle, row, destination, is_early)
@@ -297,14 +304,14 @@ impl<'a> Cleanup<'a> {
             _ if !is_live => None,
             Destination::Suspended => return None,
             Destination::Broker(_) if view.members.has_closed(destination) => {
-                if self.appends.excuse(view, bundle, row) {
+                if self.appends.exempt_from_blame(view, bundle, row) {
                     return None;
                 }
                 view.after_departure(bundle, self.choose(bundle, None))
             }
             Destination::Broker(_)
                 if !is_alive
-                    && !view.is_excused(bundle)
+                    && !view.is_exempt_from_blame(bundle)
                     && view.may_have_begun(bundle)
                     && self.leadership.may_have_reached(destination, row) =>
             {

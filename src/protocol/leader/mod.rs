@@ -42,7 +42,7 @@ pub(crate) struct Leadership {
     /// When the leader first saw each holder dead.
     pub(crate) dead_since: BTreeMap<Holder, Tick>,
     /// The dead holders whose process may still be serving, because their lease has not run out.
-    unproven: BTreeSet<Holder>,
+    maybe_serving: BTreeSet<Holder>,
     pub(crate) backlog: Backlog,
     /// The bundles that have crashed several brokers. This is rebuilt with the backlog, and is
     /// current only while the backlog is valid.
@@ -91,7 +91,7 @@ impl Leadership {
             has_more: false,
             first_seen: IdMap::default(),
             dead_since: BTreeMap::new(),
-            unproven: BTreeSet::new(),
+            maybe_serving: BTreeSet::new(),
             next_round: view.now,
             next_ending: view.now,
             deleting_namespaces: BTreeSet::new(),
@@ -233,7 +233,7 @@ impl Leadership {
         for holder in view.table.holders() {
             let is_silent = list.end_of(holder).proves_silence();
             // A replaced session whose lease runs out is taken over like one that has just expired.
-            let has_expired = is_silent && self.unproven.remove(holder);
+            let has_expired = is_silent && self.maybe_serving.remove(holder);
             if list.is_alive(holder.session) || self.dead_since.contains_key(holder) && !has_expired
             {
                 continue;
@@ -241,14 +241,15 @@ impl Leadership {
             let mut held = view.table.held_by(holder);
             if held.any(|(_, row)| row.version < read_to) {
                 self.dead_since.insert(holder.clone(), view.now);
-                self.unproven.extend((!is_silent).then(|| holder.clone()));
+                self.maybe_serving
+                    .extend((!is_silent).then(|| holder.clone()));
                 let due = view.now.after(view.takeover_delay(holder));
                 output.set(due, Timer::Cleanup);
             }
         }
         self.dead_since
             .retain(|holder, _| view.table.held_by(holder).next().is_some());
-        self.unproven
+        self.maybe_serving
             .retain(|holder| self.dead_since.contains_key(holder));
     }
 

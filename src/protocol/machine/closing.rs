@@ -75,16 +75,16 @@ impl Machine {
         if self.bundles.has_queued_commands() {
             return;
         }
-        if view.is_ready() && !self.has_excused {
+        if view.is_ready() && !self.has_exempted_closed_brokers {
             // An assignment may be for a new process of that name, which the next list would show.
             let is_assigned = |broker| view.table.destined_to(broker).next().is_some();
             if !view.members.is_current() && view.members.closed().any(is_assigned) {
                 return;
             }
-            self.has_excused = true;
-            self.excuse_closed_brokers();
+            self.has_exempted_closed_brokers = true;
+            self.exempt_closed_brokers();
         }
-        if !self.appends.has_excuses() {
+        if !self.appends.has_blame_exemptions() {
             self.close();
         }
     }
@@ -92,12 +92,12 @@ impl Machine {
     /// Records in the log that closed brokers are not to blame for assignments that came too late
     /// for them. The next leader may start long after the registry has forgotten those sessions,
     /// and would count them as crashes.
-    fn excuse_closed_brokers(&mut self) {
+    fn exempt_closed_brokers(&mut self) {
         let view = &self.view;
         for broker in view.members.closed() {
             for (bundle, row) in view.table.destined_to(broker) {
                 if row.record.state() == State::Assigning {
-                    self.appends.excuse(view, bundle, row);
+                    self.appends.exempt_from_blame(view, bundle, row);
                 }
             }
         }

@@ -383,7 +383,10 @@ impl Machine {
     fn on_part_resolved(&mut self, purpose: Purpose, resolution: &Resolution) {
         let fenced = matches!(resolution, Resolution::Refused(AppendRefused::Fenced));
         match purpose {
-            Purpose::Step(_) | Purpose::Notice(_) | Purpose::Operation(_) | Purpose::Excuse(_)
+            Purpose::Step(_)
+            | Purpose::Notice(_)
+            | Purpose::Operation(_)
+            | Purpose::BlameExemption(_)
                 if fenced =>
             {
                 self.on_session_lost()
@@ -408,12 +411,12 @@ impl Machine {
             }
             // The next member list retries it.
             Purpose::Signal(_) => {}
-            Purpose::Excuse(bundle) => {
+            Purpose::BlameExemption(bundle) => {
                 if let Some(leadership) = &mut self.leadership {
                     leadership.backlog.add(&bundle);
                 }
                 // If it had no effect, an immediate retry would fail the same way.
-                let has_failed = !self.view.is_excused(&bundle);
+                let has_failed = !self.view.is_exempt_from_blame(&bundle);
                 self.schedule_cleanup(self.view.config.retry_interval * u32::from(has_failed));
             }
             Purpose::Marker if matches!(resolution, Resolution::Refused(_)) => {}

@@ -44,6 +44,7 @@ use std::vec::Drain;
 mod closing;
 mod draining;
 mod exits;
+mod expediting;
 mod health;
 mod load;
 mod log;
@@ -51,7 +52,6 @@ mod readers;
 mod registry;
 mod stalls;
 mod stepping_aside;
-mod urging;
 
 pub use readers::Protocol;
 
@@ -78,7 +78,7 @@ pub(crate) struct Machine {
     outgoing: OutgoingBundles,
     /// Whether this closing broker has recorded that the brokers that closed before it are not to
     /// blame for their unread assignments.
-    has_excused: bool,
+    has_exempted_closed_brokers: bool,
     /// How many health checks in a row have failed.
     failed_checks: u32,
     output: Output,
@@ -108,7 +108,7 @@ impl Machine {
             deferred: DeferredAssignments::default(),
             leadership: None,
             outgoing: OutgoingBundles::default(),
-            has_excused: false,
+            has_exempted_closed_brokers: false,
             failed_checks: 0,
             output: Output::default(),
         };
@@ -412,7 +412,7 @@ impl Machine {
             Timer::GiveUp(_) | Timer::Leave => {}
             Timer::Resend(id) => self.appends.resend(id, &mut self.output),
             Timer::Reconcile(bundle) => self.bundles.touch(&bundle),
-            Timer::Moves(batch) => self.urge_late_moves(batch),
+            Timer::Moves(batch) => self.expedite_late_moves(batch),
             Timer::Load => self.end_load_wait(),
             Timer::CloseSkipPrepares => self.enter_phase(Phase::SkippingPrepares),
             Timer::CloseReserve { until } => self.step_aside_until(until),

@@ -159,7 +159,7 @@ impl Bundles {
 
     /// Lets the bundle move from this version of its row regardless of the limit on concurrent
     /// moves, because a deadline is near.
-    pub(crate) fn urge(&mut self, bundle: &BundleId, version: Position) {
+    pub(crate) fn expedite(&mut self, bundle: &BundleId, version: Position) {
         let work = self.local.pending_or_default(bundle);
         if work.urgent < Some(version) {
             work.urgent = Some(version);

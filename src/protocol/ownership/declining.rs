@@ -28,7 +28,7 @@ impl Ownership<'_> {
         if self.appends.has_step(bundle, row) {
             return false;
         }
-        let is_announced = self.view.is_excused(bundle);
+        let is_announced = self.view.is_exempt_from_blame(bundle);
         if !is_announced {
             self.notify(Notice::Declined, bundle, row);
         }

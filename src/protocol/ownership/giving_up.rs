@@ -243,7 +243,7 @@ impl Ownership<'_> {
 
     /// Lengthens the backoff after a handover attempt that has caused a pause or killed a process.
     /// Windows do not cover this: a broken bundle or a death in `prepare` closes none.
-    pub(super) fn on_return(&mut self, bundle: &BundleId) {
+    pub(super) fn extend_handover_backoff(&mut self, bundle: &BundleId) {
         if self.bundles.tried.contains_key(bundle) {
             self.delay_next_attempt(bundle, BACKOFF_MIN..=BACKOFF_MAX);
         }

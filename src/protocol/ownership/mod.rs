@@ -180,7 +180,7 @@ impl Ownership<'_> {
             Want::Serve if self.view.table.is_being_deleted(bundle.namespace()) => {
                 self.pass_on(bundle, row, None)
             }
-            Want::Serve if leaving.hands_over() && !self.has_returned(bundle) => {
+            Want::Serve if leaving.hands_over() && !self.keeps_failed_bundle(bundle) => {
                 self.hand_over(bundle, row)
             }
             // It is handed over in a moment, so the process does not begin to serve it.
@@ -298,7 +298,7 @@ impl Ownership<'_> {
             // An earlier process was assigned the bundle, and may have died opening it.
             Addressee::Earlier
                 if !view.session.began_before(row.version)
-                    && !view.is_excused(bundle)
+                    && !view.is_exempt_from_blame(bundle)
                     && (view.may_have_begun(bundle) || is_only_author()) =>
             {
                 self.pass_on(bundle, row, view.after_crash(bundle));
@@ -334,7 +334,7 @@ impl Ownership<'_> {
         }
         self.preparations
             .on_acquire(&mut self.bundles.local, self.output, bundle);
-        self.on_return(bundle);
+        self.extend_handover_backoff(bundle);
         self.bundles.suspects.remove(bundle);
         let hook = Hook::Acquire {
             bundle: bundle.clone(),
@@ -392,7 +392,7 @@ impl Ownership<'_> {
 
     /// Returns whether a bundle has failed attempts and this broker may keep it. A drained broker
     /// then opens it as a last resort, instead of handing it over.
-    fn has_returned(&self, bundle: &BundleId) -> bool {
+    fn keeps_failed_bundle(&self, bundle: &BundleId) -> bool {
         self.has_failed(bundle) && self.may_keep(bundle)
     }
 

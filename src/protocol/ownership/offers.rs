@@ -97,7 +97,7 @@ impl Ownership<'_> {
         // Its process may have died in `prepare`, and the next one would too.
         let has_died = knows_members && session().is_none_or(has_restarted);
         if has_died && view.leaving.is_standby() && !self.appends.has_step(bundle, row) {
-            self.on_return(bundle);
+            self.extend_handover_backoff(bundle);
         }
         let is_gone = has_died || knows_members && !view.is_destination(destination);
         // A drain risks only a probe on a broker that fails to acquire.

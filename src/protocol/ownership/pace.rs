@@ -67,15 +67,15 @@ struct Source {
     started: usize,
     /// When the last move ended, or the first one started.
     progress_at: Tick,
-    round: Round,
-    /// The [time in hooks](Round::hook_time) of the quickest batch so far, in seconds.
+    batch: Batch,
+    /// The [time in hooks](Batch::hook_time) of the quickest batch so far, in seconds.
     baseline: f64,
     waiting: WaitList,
 }
 
 /// Moves that are measured together. Times are sums over those that have ended, in seconds.
 #[derive(Debug, Default)]
-struct Round {
+struct Batch {
     /// The sequence number of the first move after this batch.
     end: usize,
     size: usize,
@@ -153,7 +153,7 @@ impl Pace {
     /// or the hooks would seem instant.
     pub(super) fn cancel(&mut self, now: Tick, slot: Slot) {
         if let Some(source) = self.sources.get_mut(&slot.source) {
-            source.round.size -= usize::from(slot.number < source.round.end);
+            source.batch.size -= usize::from(slot.number < source.batch.end);
             source.free_slot(now);
         }
         self.free(slot);
@@ -194,10 +194,10 @@ impl Source {
             moving: 0,
             started: 0,
             progress_at: now,
-            round: Round {
+            batch: Batch {
                 end: limit,
                 size: limit,
-                ..Round::default()
+                ..Batch::default()
             },
             baseline: f64::INFINITY,
             waiting: WaitList::default(),
@@ -205,8 +205,8 @@ impl Source {
     }
 
     fn end(&mut self, now: Tick, slot: &Slot, in_log: Duration) {
-        if slot.number < self.round.end {
-            self.round.add(now.since(slot.since), in_log);
+        if slot.number < self.batch.end {
+            self.batch.add(now.since(slot.since), in_log);
         }
         self.free_slot(now);
     }
@@ -214,20 +214,20 @@ impl Source {
     fn free_slot(&mut self, now: Tick) {
         self.moving -= 1;
         self.progress_at = now;
-        if self.round.ended == self.round.size {
+        if self.batch.ended == self.batch.size {
             // The few moves of a mostly cancelled batch say little about the others.
-            if self.round.size * 2 >= self.limit {
+            if self.batch.size * 2 >= self.limit {
                 self.adjust_limit();
             }
-            self.begin_round();
+            self.begin_batch();
         }
     }
 
     fn adjust_limit(&mut self) {
-        let hook_time = self.round.hook_time();
+        let hook_time = self.batch.hook_time();
         self.baseline = self.baseline.min(hook_time);
         // Changes share entries, so a slow log calls for more moves at once, and not for fewer.
-        let short = SHORT_PAUSE.as_secs_f64() + 2.0 * self.round.log_time();
+        let short = SHORT_PAUSE.as_secs_f64() + 2.0 * self.batch.log_time();
         let acceptable = short.max(self.baseline * SLOWDOWN_MAX);
         // If hooks queue, their time is proportional to the limit.
         let factor = GROWTH_MAX.min(acceptable / hook_time);
@@ -237,17 +237,17 @@ impl Source {
 
     /// Starts a new batch, which consists of the moves in flight and as many further ones as fill
     /// the limit.
-    fn begin_round(&mut self) {
+    fn begin_batch(&mut self) {
         let free = self.limit.saturating_sub(self.moving);
-        self.round = Round {
+        self.batch = Batch {
             end: self.started + free,
             size: self.moving + free,
-            ..Round::default()
+            ..Batch::default()
         };
     }
 }
 
-impl Round {
+impl Batch {
     /// Returns the mean seconds that a move of this batch has spent waiting for the log.
     fn log_time(&self) -> f64 {
         self.in_log / self.size as f64

@@ -46,7 +46,7 @@ fn first_list(view: &BrokerView, destinations: &Destinations, request: &Ask) -> 
 }
 
 fn awaits_rules(view: &BrokerView, request: &Ask) -> bool {
-    request.is_prepared() && view.rules_to_raise().is_some()
+    request.uses_prepare() && view.rules_to_raise().is_some()
 }
 
 impl AwaitingMembers {

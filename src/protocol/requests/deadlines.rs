@@ -79,7 +79,7 @@ struct WatchedMove {
     /// [`RUNNING_HOOKS`].
     running_since: Option<Tick>,
     /// Whether the move was told to start at once, for the current version of its row.
-    is_urged: bool,
+    is_expedited: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl Deadlines {
         batch.add(bundle.clone(), &owner.broker);
     }
 
-    /// Checks a batch of moves against its deadline. Calls `urge` for each move that has to start
+    /// Checks a batch of moves against its deadline. Calls `expedite` for each move that has to start
     /// now. If that returns false, it is called again at the next check.
     pub(crate) fn check(
         &mut self,
@@ -133,7 +133,7 @@ impl Deadlines {
         operations: &Operations,
         output: &mut Output,
         id: u64,
-        mut urge: impl FnMut(&BundleId, &Row) -> bool,
+        mut expedite: impl FnMut(&BundleId, &Row) -> bool,
     ) {
         let Some(batch) = self.batches.get_mut(&id) else {
             return;
@@ -150,12 +150,12 @@ impl Deadlines {
             .filter(|watched| watched.progress == Progress::Waiting)
             .take(late)
         {
-            if !watched.is_urged
+            if !watched.is_expedited
                 && let Some(row) = view
                     .table
                     .get_with_hint(&watched.bundle, &mut watched.row_slot)
             {
-                watched.is_urged = urge(&watched.bundle, row);
+                watched.is_expedited = expedite(&watched.bundle, row);
             }
         }
 
@@ -212,7 +212,7 @@ impl Batch {
             progress: Progress::Ended,
             row_slot: 0,
             running_since: None,
-            is_urged: false,
+            is_expedited: false,
         });
     }
 
@@ -233,7 +233,7 @@ impl Batch {
             if version != watched.version {
                 watched.version = version;
                 watched.running_since = None;
-                watched.is_urged = false;
+                watched.is_expedited = false;
             }
             match watched.progress {
                 Progress::Waiting => waiting += 1,

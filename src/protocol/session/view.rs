@@ -303,7 +303,7 @@ impl BrokerView {
     }
 
     /// Whether the log shows that a bundle's assignee is not to blame for giving it up.
-    pub(crate) fn is_excused(&self, bundle: &BundleId) -> bool {
+    pub(crate) fn is_exempt_from_blame(&self, bundle: &BundleId) -> bool {
         self.table.attempts().current(bundle) == Some(AttemptState::Excused)
     }
 

@@ -58,7 +58,7 @@ impl Broker {
     fn report_changes(&mut self, rest: f64, bundles: &[(Presence, Work)]) -> Vec<u32> {
         let bundle = "acme/orders/0x00000000_0xffffffff".parse().unwrap();
         let own: f64 = bundles.iter().map(|(_, work)| work.time).sum();
-        let window = Window {
+        let period = Period {
             length: SECOND,
             used: Some(own + rest / 1e3),
             quota: 1.0,
@@ -71,7 +71,7 @@ impl Broker {
             messages: self.messages,
             demand,
         });
-        let load = self.meter.measure(window, samples.collect());
+        let load = self.meter.measure(period, samples.collect());
         let cores = load.bundles.iter().map(|(_, cores)| *cores);
         let cores = cores.chain([load.total.usage]);
         cores.map(|cores| (cores * 1e3).round() as u32).collect()
@@ -113,9 +113,9 @@ fn base_load_stays_on_a_broker_that_was_empty() {
 
 #[test]
 fn start_is_not_taken_for_base_load() {
-    for (windows, start) in [(2, 90.0), (5, 800.0)] {
+    for (periods, start) in [(2, 90.0), (5, 800.0)] {
         let mut broker = Broker::default();
-        for _ in 0..windows {
+        for _ in 0..periods {
             broker.report(start, &[]);
         }
         assert_eq!(broker.report(100.0, &[finished(100.0, 2.0)]), [300, 300]);

@@ -51,7 +51,7 @@ pub(crate) struct MemberHistory {
     recorded: BTreeMap<BrokerId, Duration>,
     /// The time until which an expired session does not count as a crash, because it may result
     /// from an outage that this broker has seen too.
-    excused_until: Tick,
+    outage_grace_until: Tick,
 }
 
 impl Exit {
@@ -145,8 +145,8 @@ impl MemberHistory {
         let has_observed = observer == self.observer;
         for gone in before.difference(&members) {
             let exit = Exit::of(gone, list);
-            let is_excused = exit == Exit::Crash && now < self.excused_until;
-            if has_observed && !is_excused {
+            let is_due_to_outage = exit == Exit::Crash && now < self.outage_grace_until;
+            if has_observed && !is_due_to_outage {
                 self.on_exit(now, &gone.broker, exit);
                 continue;
             }
@@ -187,7 +187,7 @@ impl MemberHistory {
 
     /// Records that the registry answers again after an outage.
     pub(crate) fn on_reconnected(&mut self, now: Tick, session_ttl: Duration) {
-        self.excused_until = now.after(session_ttl);
+        self.outage_grace_until = now.after(session_ttl);
     }
 
     /// Records that the log shows a session of this broker.

@@ -6,7 +6,7 @@ use crate::table::Notice;
 
 impl Machine {
     /// Starts the moves of a batch that are behind their deadline.
-    pub(super) fn urge_late_moves(&mut self, batch: u64) {
+    pub(super) fn expedite_late_moves(&mut self, batch: u64) {
         let view = &self.view;
         // Otherwise no slot is taken. The moves wait for something else, such as `prepare`.
         let may_lack_slots =
@@ -17,7 +17,7 @@ impl Machine {
                 let Some(owner) = row.record.holder().map(|holder| &holder.broker) else {
                     return false;
                 };
-                self.bundles.urge(bundle, row.version);
+                self.bundles.expedite(bundle, row.version);
                 let starter = view.table.offer(bundle).and_then(Offer::destination);
                 // Without an offer, only an owner that leaves has a move to start.
                 let starter = starter.or((!view.is_destination(owner)).then_some(owner));
@@ -43,7 +43,7 @@ impl Machine {
             .bundles
             .is_involved(view, bundle, row, view.table.offer_for(bundle, row))
         {
-            self.bundles.urge(bundle, notice.expected);
+            self.bundles.expedite(bundle, notice.expected);
         }
     }
 }
