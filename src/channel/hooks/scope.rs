@@ -86,8 +86,8 @@ pub fn attach_in_acquire<A: Send + Sync + 'static>(
     with_attachments(ownership, |all| all.for_ownership.push(Box::new(create())));
 }
 
-/// Like [`attach_in_acquire`], but drops the result once the ownership has ended and no request
-/// holds it, which may be long before its `release`.
+/// Attaches a value to an ownership like [`attach_in_acquire`], but drops it once the ownership has
+/// ended and no request holds it, which may be long before its `release`.
 pub fn attach_while_served<A: Send + Sync + 'static>(
     ownership: (&BundleId, Fence),
     create: impl FnOnce() -> A,

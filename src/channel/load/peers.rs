@@ -49,7 +49,7 @@ impl Peers {
         broker == other || self.0.get(broker).is_none_or(|it| it.contains(other))
     }
 
-    /// Whether `other` is a peer of the broker, and is not known to have further peers of its own.
+    /// Returns whether `other` is a peer of `broker`, and has no known peers that `broker` lacks.
     pub(super) fn covers(&self, broker: &BrokerId, other: &BrokerId) -> bool {
         let mut its_peers = self.0.get(other).into_iter().flatten();
         self.contains(broker, other) && its_peers.all(|peer| self.contains(broker, peer))

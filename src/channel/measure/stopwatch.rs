@@ -48,7 +48,7 @@ struct Stopwatch {
     began: Cell<u64>,
 }
 
-/// The time that a thread has spent for an account, and that the meter has not taken.
+/// A stretch of one thread's CPU time for one account, which the meter has not collected yet.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Lap {
     pub(super) account: Account,
@@ -96,9 +96,9 @@ impl Stopwatch {
     }
 }
 
-/// Starts a lap on this thread, and returns the one that it interrupts. Returns `None`, and starts
-/// nothing, if the thread is exiting, or if it already works for this account and `is_part_of` holds
-/// for the interval in which that work began.
+/// Starts charging this thread's CPU time to `lap`, and returns the lap that it interrupts. Returns
+/// `None`, and starts nothing, if the thread is exiting, or if it already works for this account
+/// and `is_part_of` holds for the interval in which that work began.
 pub(super) fn start(lap: Lap, is_part_of: impl FnOnce(u64) -> bool) -> Option<Lap> {
     let start = |watch: &Stopwatch| {
         let is_nested = watch.state.account.load(Relaxed) == lap.account;
@@ -114,8 +114,8 @@ pub(super) fn stop(interrupted: Lap) -> u64 {
     ended.map_or(0, |lap| lap.nanos)
 }
 
-/// Moves the time of running laps into the totals that `find` returns. Other accounts belong to
-/// other brokers of the process.
+/// Adds the CPU time of work that is still running to the total that `find` returns for its
+/// account. Other accounts belong to other brokers of the process.
 pub(super) fn collect_running<'a>(find: impl Fn(Account) -> Option<&'a AtomicU64>) {
     let threads = THREADS.pin();
     for (key, thread) in threads.iter() {

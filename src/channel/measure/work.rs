@@ -54,7 +54,8 @@ pub(crate) struct Work {
     /// The number of finished measurements that are not requests themselves, such as tasks that a
     /// request has spawned. Which request they belong to is not known.
     pub(crate) parts: f64,
-    /// How often other work, or a request that has become a long task, was resumed.
+    /// The number of times that background work, or a request older than one report period, was
+    /// polled or run.
     pub(crate) steps: f64,
     pub(crate) time: f64,
     /// The total CPU seconds of the finished requests. `part_time` is the total for `parts`, and
@@ -64,8 +65,8 @@ pub(crate) struct Work {
     pub(crate) failed_time: f64,
 }
 
-/// The measurement of one request, future or closure. Unless [`finish`](Self::finish) is called,
-/// it has failed. It does not delay the release of its bundle.
+/// Measures the CPU time of one request, future or closure. The work counts as failed unless
+/// [`finish`](Self::finish) is called. A measurement does not delay the release of its bundle.
 #[derive(Debug)]
 pub struct CpuMeasurement {
     counter: Arc<WorkCounter>,

@@ -40,7 +40,8 @@ pub(crate) struct Compaction {
     /// history after it must not make the next compaction due any sooner.
     requested_rows: u64,
     compacted_rows: u64,
-    /// The number of changes minus the number of entries read since the last attempt began.
+    /// The number of changes beyond the first in each entry, summed since the last compaction
+    /// attempt began.
     extra_changes: u64,
     last_attempt: Option<Tick>,
     has_failed: bool,

@@ -171,7 +171,7 @@ impl Appends {
             .any(|entry| entry.position.is_some())
     }
 
-    /// Whether a whole entry of offers and commands waits to be sent.
+    /// Returns whether enough offers and commands are queued to fill a whole log entry.
     pub(crate) fn is_backlogged(&self) -> bool {
         let [_, _, beginning, _] = &self.lanes.0;
         beginning.waiting.len() >= CHANGES_MAX
@@ -217,7 +217,8 @@ impl Appends {
         self.append(Body::Changes(Vec::new()), None, Purpose::Marker);
     }
 
-    /// Sets a signal, unless it exists. One that is being deleted needs another call later.
+    /// Sets a cluster-wide flag by creating its reserved namespace, unless that exists. If the
+    /// namespace is being deleted, call this again later.
     pub(crate) fn set_signal(&mut self, view: &BrokerView, signal: Namespace) {
         if view.table.namespace(&signal).is_none() {
             let body = Body::CreateNamespace {
@@ -229,7 +230,7 @@ impl Appends {
         }
     }
 
-    /// Clears a signal, if it is set.
+    /// Clears a cluster-wide flag by deleting its reserved namespace, if the flag is set.
     pub(crate) fn clear_signal(&mut self, view: &BrokerView, signal: Namespace) {
         if view.is_live(&signal) {
             let body = Body::DeleteNamespace {
@@ -338,7 +339,8 @@ impl Appends {
         });
     }
 
-    /// Sends as much as the lanes have room for. Without a session nothing is appended.
+    /// Sends the queued changes, up to each lane's limit on entries in flight. Without a session,
+    /// discards them.
     pub(crate) fn send(&mut self, view: &BrokerView, output: &mut Output) {
         let Some(author) = view.holder() else {
             return self.forget();

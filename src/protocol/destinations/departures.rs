@@ -35,7 +35,7 @@ const BATCHING_INTERVALS_MAX: u32 = 3;
 /// The order in which brokers leave, and their bundles whose moves are not anticipated yet.
 #[derive(Debug, Default)]
 pub(crate) struct Departures {
-    /// The position of the record that marks each leaving session.
+    /// The log position at which each leaving session was marked as draining.
     marks: BTreeMap<SessionToken, Position>,
     /// The brokers that began to leave before this one, or `None` until this one starts its
     /// handovers.

@@ -36,7 +36,7 @@ pub(crate) struct Cleanup<'a> {
     pub(crate) output: &'a mut Output,
 }
 
-/// What the leader changes about one bundle.
+/// A forced change of one bundle by the leader. A `next` of `None` removes the row.
 struct Override<'a> {
     bundle: &'a BundleId,
     row: &'a Row,
@@ -95,7 +95,8 @@ impl<'a> Cleanup<'a> {
         self.appends.append_override(change, self.leadership.epoch);
     }
 
-    /// Completes the backlog for this round. Returns the bundles to try ahead of their backoff.
+    /// Rebuilds the backlog if necessary, and queues the bundles that are due. Returns the bundles
+    /// to retry ahead of their crash backoff.
     fn prepare_backlog(&mut self) -> BTreeSet<BundleId> {
         let view = self.view;
         if !self.leadership.backlog.is_valid() {

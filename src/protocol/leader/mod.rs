@@ -47,9 +47,11 @@ pub(crate) struct Leadership {
     /// The bundles that have crashed several brokers. This is rebuilt with the backlog, and is
     /// current only while the backlog is valid.
     quarantine: Quarantine,
-    /// The bundles for which a client of another broker waits during a restart.
+    /// The bundles that a client of another broker has requested during a restart of the cluster,
+    /// so that they are assigned at once.
     pub(crate) requested: BTreeSet<BundleId>,
-    /// Whether the backlog may have bundles that wait for brokers that may come back.
+    /// Whether the backlog may contain bundles that are waiting for more brokers to join after a
+    /// restart.
     pub(crate) awaits_restart: bool,
     /// Whether the last cleanup round reached the limit on forced changes, and so may have left
     /// work undone.
@@ -60,7 +62,7 @@ pub(crate) struct Leadership {
     next_ending: Tick,
     /// The namespaces that are being deleted, and have changed since the last round.
     pub(crate) deleting_namespaces: BTreeSet<Namespace>,
-    /// When a round for a bundle whose wait ends is due, if one is scheduled.
+    /// The time of the cleanup round that was last scheduled for a delayed bundle.
     next_timeout_check: Tick,
     /// No round before this time looks for expired tombstones.
     pub(crate) next_tombstone_scan: Tick,

@@ -87,7 +87,8 @@ impl Cleanup<'_> {
         retries
     }
 
-    /// The bundle to try ahead of its backoff, as a probe for all others.
+    /// Returns one bundle to retry ahead of its crash backoff, as a trial for all others, if such a
+    /// retry is due.
     ///
     /// The backoff protects the other bundles of a broker. If most bundles wait, as under a release
     /// that dies in every `acquire`, there are few to protect. They then take turns, so that a

@@ -31,8 +31,8 @@ impl Cleanup<'_> {
         end.is_some() && self.is_requested(bundle)
     }
 
-    /// Whether a client waits for the bundle. A program that places a whole namespace as it starts
-    /// is not one.
+    /// Returns whether a client waits for the bundle. A command counts only if it is the only one
+    /// waiting, which excludes a program that places a whole namespace at startup.
     fn is_requested(&self, bundle: &BundleId) -> bool {
         self.lookups.waits_for(bundle)
             || self.operations.waits_only_for(bundle)

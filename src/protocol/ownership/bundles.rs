@@ -254,9 +254,9 @@ impl Bundles {
         self.replaced.contains(bundle)
     }
 
-    /// Whether a replaced bundle that shares keys with this one has yet to be released. If so, this
-    /// one is reconciled again after that. An overdue hook blocks no other bundle, once the log
-    /// reports it.
+    /// Returns whether a split, merged or removed bundle that shares keys with `bundle` has yet to
+    /// be released. If so, this one is reconciled again after that. An overdue hook blocks no other
+    /// bundle, once the log reports it.
     pub(crate) fn awaits_release(&mut self, bundle: &BundleId) -> bool {
         if self.replaced.is_empty() {
             return false;
@@ -366,7 +366,8 @@ impl Bundles {
         self.runs.is_overdue(bundle)
     }
 
-    /// Ends the wait for a `release` that runs or needs a slot, and returns whether there was one.
+    /// Stops waiting for a `release` that is running or queued, because of a forced command, and
+    /// records a possible loss of writes. Returns whether there was such a `release`.
     pub(crate) fn cut_release_short(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
         if let Some(&Stage::Stopped {
             fence,

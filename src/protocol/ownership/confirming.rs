@@ -108,8 +108,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Whether a confirmation would pass for a success that is not certain yet, and so end a run
-    /// of failures of the bundle or of this broker.
+    /// Returns whether readers would take a confirmation for a success that is not certain yet, and
+    /// so reset the failure count of the bundle or of this broker.
     fn would_erase_failures(&self, bundle: &BundleId, row: &Row) -> bool {
         let attempts = self.view.table.attempts();
         if attempts.is_empty()

@@ -14,8 +14,9 @@ use std::ops::RangeInclusive;
 const OFFER_INTERVALS_MAX: u32 = 30;
 
 impl Ownership<'_> {
-    /// Hands an owned bundle over to another broker. What is served is offered first. Bundles of
-    /// system namespaces go last. A drained broker keeps what no other broker is likely to open.
+    /// Hands an owned bundle over to another broker. A served bundle is first offered, so that the
+    /// destination can prepare it. Bundles of system namespaces go last. A drained broker keeps
+    /// what no other broker is likely to open.
     pub(super) fn hand_over(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         let is_early = |holder| view.config.is_system(bundle) && view.holds_ordinary(holder);
@@ -125,8 +126,9 @@ impl Ownership<'_> {
         self.bundles.tried.clear();
     }
 
-    /// Repeats a rejected change that only this broker may make: it ends this broker's release,
-    /// assignment or split. That is how other brokers ask for it.
+    /// Appends another broker's rejected change as this broker's own, if it ends this broker's
+    /// release, assignment or split. Only this broker may make such a change, so others request it
+    /// with an entry that is rejected.
     pub(crate) fn repeat_request(&mut self, change: &Change, row: &Row) {
         let view = self.view;
         let is_holder = view.holder().is_some() && row.record.holder() == view.holder();
@@ -242,7 +244,8 @@ impl Ownership<'_> {
     }
 
     /// Lengthens the backoff after a handover attempt that has caused a pause or killed a process.
-    /// Windows do not cover this: a broken bundle or a death in `prepare` closes none.
+    /// Avoiding failing brokers does not cover this, because neither a broken bundle nor a death in
+    /// `prepare` counts against a broker.
     pub(super) fn extend_handover_backoff(&mut self, bundle: &BundleId) {
         if self.bundles.tried.contains_key(bundle) {
             self.delay_next_attempt(bundle, BACKOFF_MIN..=BACKOFF_MAX);

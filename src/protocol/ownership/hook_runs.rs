@@ -68,7 +68,8 @@ impl HookRuns {
             || view.leaving.is_in_close_reserve()
     }
 
-    /// Whether a hook of the bundle may start now. If not, the bundle waits for a slot.
+    /// Returns whether `Config::hooks_max` lets a hook of the bundle start now. If not, queues the
+    /// bundle.
     pub(crate) fn try_take_slot(&mut self, view: &BrokerView, bundle: &BundleId) -> bool {
         let has_slot = self.has_slot(view);
         if !has_slot {
@@ -77,7 +78,7 @@ impl HookRuns {
         has_slot
     }
 
-    /// The next waiting bundle, if a slot is free.
+    /// Dequeues the next bundle that waits to start a hook, if `Config::hooks_max` allows one.
     #[inline]
     pub(crate) fn next_waiting(&mut self, view: &BrokerView) -> Option<BundleId> {
         if self.waiting.is_empty() || !self.has_slot(view) {
@@ -291,7 +292,8 @@ impl HookRuns {
         view.now < until
     }
 
-    /// When a driver that can cancel the bundle's overdue hook has certainly done so.
+    /// Returns the time by which a driver that can cancel hooks has certainly cancelled the
+    /// bundle's overdue hook, or `None` if no hook is overdue.
     pub(crate) fn cancelled_by(&self, view: &BrokerView, bundle: &BundleId) -> Option<Tick> {
         let run = self.get(*self.overdue.get(bundle)?)?;
         let overdue_at = run.alive_at.after(view.config.hook_limit);

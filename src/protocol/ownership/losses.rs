@@ -6,7 +6,8 @@ use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long a loss is listed as a problem. Nothing can heal it, but an alert needs time to fire.
+/// How long a possible loss of writes is listed as a problem. No later event can clear it, but an
+/// alert needs time to fire.
 const LISTED_FOR: Duration = Duration::from_secs(600);
 
 /// The bundles that may have lost writes, for the broker's list of problems and the report of

@@ -492,7 +492,8 @@ impl Ownership<'_> {
     }
 }
 
-/// The record that sends a bundle to a destination, after a release if it has a holder.
+/// Returns the record that sends a bundle to `destination`, or frees it for `None`. If the bundle
+/// has a holder, that is a `Releasing` record.
 pub(crate) fn releasing(row: &Row, destination: Option<BrokerId>) -> Record {
     match row.record.holder() {
         Some(source) => Record::Releasing {

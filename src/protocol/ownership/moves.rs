@@ -45,14 +45,16 @@ impl Ownership<'_> {
             .is_some_and(|moving| moving.version == row.version)
     }
 
-    /// Whether a command waits for a slot to move the bundle from this version of its row.
+    /// Returns whether a command for this version of the bundle's row is waiting for the limit on
+    /// concurrent moves.
     pub(super) fn has_queued_command(&self, bundle: &BundleId, row: &Row) -> bool {
         let work = self.bundles.local.pending(bundle);
         work.and_then(|work| work.command.as_ref())
             .is_some_and(|queued| queued.change.expected == row.version)
     }
 
-    /// Whether the bundle may stop being served now. If not, it is reconciled when a slot is free.
+    /// Returns whether the limit on concurrent moves lets the bundle stop being served now. If not,
+    /// the bundle is reconciled again when another move has ended.
     pub(super) fn may_move(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let Some(owner) = row.record.holder() else {
             return true;

@@ -149,8 +149,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Prepares bundles for what the row of `cause` wants; returns whether all are ready. Cancels
-    /// the change if one fails.
+    /// Runs `prepare` for `bundles`, which result from the transfer, split or merge of the bundle
+    /// `cause`. Returns whether all are ready. Cancels that change if a hook fails.
     pub(super) fn prepare(
         &mut self,
         cause: &BundleId,

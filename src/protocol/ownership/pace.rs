@@ -43,9 +43,9 @@ const LOG_SLOWDOWN_MAX: u32 = 2;
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
     sources: IdMap<BrokerId, Source>,
-    /// The sources at which a move has ended in this step.
+    /// The old owners from which a move has ended in this step, so that another may start.
     freed: Vec<BrokerId>,
-    /// The most recent [`Slot::round_trip`] of any move.
+    /// The most recently measured time from appending a move's first entry to reading it back.
     latest_round_trip: Duration,
 }
 
@@ -86,7 +86,8 @@ struct Batch {
 }
 
 impl Pace {
-    /// Whether a move may start now. If not, the bundle waits for a slot.
+    /// Returns whether the limit on concurrent moves from `source` allows another. If not, queues
+    /// the bundle.
     pub(super) fn has_slot_for(&mut self, source: &BrokerId, bundle: &BundleId) -> bool {
         match self.sources.get_mut(source) {
             Some(source) if source.moving >= source.limit => {
@@ -165,7 +166,7 @@ impl Pace {
         }
     }
 
-    /// The next waiting bundle for which a slot is free.
+    /// Dequeues the next waiting bundle whose owner is below its limit on concurrent moves.
     #[inline]
     pub(crate) fn next_waiting(&mut self) -> Option<BundleId> {
         while let Some(broker) = self.freed.last() {

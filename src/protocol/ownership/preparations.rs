@@ -28,7 +28,7 @@ pub(crate) struct Preparations {
     pub(crate) drain_probes: DrainProbes,
 }
 
-/// How far the preparations for a row are.
+/// The combined state of the `prepare` hooks that a transfer, split or merge needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Readiness {
     Running,
@@ -168,8 +168,8 @@ impl Preparations {
         }
     }
 
-    /// Cancels the preparations that a bundle's row no longer needs, both as a cause and as a
-    /// target.
+    /// Cancels the preparations that are no longer needed: those that this bundle's row had asked
+    /// for, and that of the bundle itself.
     pub(crate) fn cancel_outdated(
         &mut self,
         view: &BrokerView,

@@ -10,7 +10,8 @@ use crate::protocol::io::hook::HookId;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Ends are recorded with a resolution of this part of the hook timeout, which bounds their number.
+/// The hook timeout divided by this is the resolution at which the ends of releases are recorded,
+/// which bounds their number.
 const RESOLUTION_DIVISOR: u32 = 1_000;
 
 /// The recent ends of releases, ordered both by time and by position in the driver's queue.

@@ -30,7 +30,8 @@ pub(crate) fn must_wait(view: &BrokerView, destinations: &Destinations, request:
     first_list(view, destinations, request).is_some() || awaits_rules(view, request)
 }
 
-/// The first member list with which the command can be checked, unless this broker has it.
+/// Returns the number of the member list request that a command must wait for, or `None` if the
+/// current list is sufficient.
 fn first_list(view: &BrokerView, destinations: &Destinations, request: &Ask) -> Option<u64> {
     let members = &view.members;
     if let Ask::Request(Request::Drain { broker, .. }) = request
@@ -58,7 +59,7 @@ impl AwaitingMembers {
         self.0.len()
     }
 
-    /// Lets a command wait. Returns whether it needs a new member list, which the caller asks for.
+    /// Queues a command. Returns whether the caller must request a new member list for it.
     pub(crate) fn wait(
         &mut self,
         view: &BrokerView,

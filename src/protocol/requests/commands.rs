@@ -421,8 +421,8 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Assigns a free bundle whose command has ended without it: to the broker that was meant, or
-    /// else by placement.
+    /// Retries the assignment of a free bundle after its request has failed: to `destination` if
+    /// possible, and otherwise to the broker that placement chooses.
     pub(crate) fn assign_again(
         &mut self,
         bundle: &BundleId,

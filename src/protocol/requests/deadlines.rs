@@ -190,7 +190,8 @@ impl Batch {
             && deadline.since(now).abs_diff(self.timeout) < self.interval
     }
 
-    /// How many moves may wait for the next check.
+    /// Returns how many of the batch's moves may still be unstarted at `now` without endangering
+    /// the deadline.
     fn waiting_max(&self, now: Tick) -> usize {
         let slow_for = self
             .longest_hook

@@ -26,7 +26,7 @@ struct Assignment {
     destination: Option<BrokerId>,
 }
 
-/// What has to be appended for a key.
+/// The assignment or namespace creation that a deferred request needs.
 pub(crate) enum Retry {
     Assign(BundleId, Option<BrokerId>),
     Create(Namespace, Option<Cuts>),

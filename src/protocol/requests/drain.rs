@@ -84,8 +84,8 @@ pub(crate) fn check_destinations(
     first.map_or(Ok(()), |(_, refused)| Err(refused))
 }
 
-/// Marks the sessions that are being drained and are not marked yet. Only the member list confirms
-/// a mark, so the broker tries again after each list that lacks it.
+/// Marks sessions as draining if they are being drained and the member list does not show that yet.
+/// Only the list confirms the mark, so the broker tries again after each list that lacks it.
 pub(crate) fn mark_members(
     operations: &Operations,
     view: &BrokerView,

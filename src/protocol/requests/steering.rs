@@ -18,14 +18,15 @@ use crate::protocol::requests::goal::{Goal, Reach, Steering, Subject};
 use crate::state::{OFFERS_SINCE, Record, Row, State, StopOrder};
 use crate::table::{Destination, Notice, is_stopped};
 
-/// What a steered command does about the current row.
+/// The next action of a command that moves its bundle towards a goal one change at a time.
 enum Step {
     Append(Record),
     Notify(Notice),
     Wait,
-    /// The table has a stop order, which is all that can be done without a broker.
+    /// No broker is running, so the command ends by leaving an order in the table to unload or
+    /// suspend the bundle.
     Ordered,
-    /// The row is heading for the goal.
+    /// The row is already heading for the goal, so the command only has to wait for it.
     Follow,
     Superseded,
 }
@@ -80,7 +81,8 @@ impl Requests<'_> {
         id
     }
 
-    /// Takes the next step of each steered command of a bundle.
+    /// Takes the next step of each command for this bundle that needs several changes, such as a
+    /// forced transfer or a suspension.
     pub(crate) fn steer(&mut self, bundle: &BundleId) {
         let view = self.view;
         for (id, goal, steering) in self.operations.steered(bundle) {
@@ -193,7 +195,8 @@ impl Requests<'_> {
         }
     }
 
-    /// The step that writes or withdraws a stop order, if the command needs one.
+    /// Returns the step that writes, awaits or withdraws an order to unload or suspend the bundle,
+    /// if the command needs one. Such orders are for the next broker, when none is running.
     fn stop_order_step(
         &self,
         bundle: &BundleId,

@@ -27,7 +27,8 @@ pub(crate) struct MemberList {
     /// The table's read position when the current list was requested.
     answered_at: Position,
     requests: u64,
-    /// The first request after the last change of members that the log has shown.
+    /// The number of the first member list request after the last membership change that was read
+    /// from the log.
     current_from: u64,
     /// When the next periodic request is due. Earlier timers are left over from previous sessions.
     pub(crate) ask_at: Tick,
@@ -40,7 +41,7 @@ pub(crate) struct MemberList {
     urgent_request: Option<u64>,
     /// Whether the membership has changed again since `urgent_request` was sent.
     again: bool,
-    /// How far the table had read when each open request was sent.
+    /// The table's read position at the time of each unanswered request, by request number.
     read_to: BTreeMap<u64, Position>,
 }
 
@@ -121,7 +122,8 @@ impl MemberList {
         self.current_from = self.next_request();
     }
 
-    /// Whether lists have been requested, and all of them may be outdated.
+    /// Returns whether a new member list must be requested, because all requests so far predate a
+    /// membership change. `false` before the first request.
     pub(crate) const fn needs_request(&self) -> bool {
         self.requests > 0 && self.requests < self.current_from
     }
@@ -210,7 +212,8 @@ impl MemberList {
         self.list = Some(list);
     }
 
-    /// Corrects a list that arrived before the table had the signals of ended drains.
+    /// Applies the table's records of ended drains to a member list that arrived before they were
+    /// read.
     pub(crate) fn apply_undrains(&mut self, table: &Table) {
         if let Some(list) = self.list.take() {
             self.set(apply_undrains(list, table));

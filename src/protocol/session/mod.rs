@@ -44,7 +44,8 @@ pub(crate) struct Session {
 #[derive(Debug)]
 struct LoggedSession {
     token: SessionToken,
-    /// The previous session, or an upper bound for it.
+    /// This broker's session before this one, or an upper bound for its token after a jump to a
+    /// snapshot.
     before: SessionToken,
 }
 
@@ -138,7 +139,8 @@ impl Session {
         self.doubted_until = Some(next_list);
     }
 
-    /// The newest session that the log names, unless it is older than the live one.
+    /// Returns this broker's newest session in the log, or `None` if that is older than the live
+    /// session or either is missing.
     fn named(&self) -> Option<&LoggedSession> {
         let own = self.token()?;
         self.named.as_ref().filter(|named| named.token >= own)

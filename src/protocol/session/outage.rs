@@ -29,10 +29,10 @@ pub(crate) struct Outage {
     ended_at: Option<Tick>,
     /// The holders whose process this broker has seen exit.
     pub(crate) witnessed_exits: BTreeSet<SessionToken>,
-    /// The holders that are not merely late: some broker has reported their exit in the log, or no
-    /// outage explains the end of their session.
+    /// The dead sessions whose takeover need not wait for a reconnect: some broker has reported
+    /// their exit in the log, or no outage explains their end.
     gone: BTreeSet<SessionToken>,
-    /// The sessions in the last member list that had this broker's own.
+    /// The sessions in the last member list that contained this broker's own session.
     peers: BTreeSet<SessionToken>,
     /// When this broker was last refused a session, and its peers then, who may have been refused too.
     refused: Option<(Tick, BTreeSet<SessionToken>)>,

@@ -16,7 +16,7 @@ use std::time::Duration;
 #[derive(Debug)]
 pub(crate) struct Windows {
     pub(crate) retry_interval: Duration,
-    /// The version of the streaks that were last copied.
+    /// The table's `broker_attempts_version` when the failures were last copied.
     version: Position,
     brokers: IdMap<BrokerId, BTreeMap<Scope, TimedStreak>>,
 }

@@ -38,7 +38,7 @@ pub(crate) struct Window {
     open_from: Tick,
 }
 
-/// How far a window has opened, the widest first.
+/// The phase of a limit on a broker's new bundles, ordered from least to most restrictive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WindowState {
     Open,

@@ -231,8 +231,8 @@ impl Operations {
         steered.collect()
     }
 
-    /// Updates the steering of an operation. With `None`, the operation follows its row from now
-    /// on.
+    /// Updates the state of an operation that must still append changes. With `None`, the operation
+    /// only waits for its row from now on.
     pub(crate) fn set_steering(&mut self, id: OperationId, steering: Option<Steering>) {
         if let Some(operation) = self.all.get_mut(&id) {
             let last = match steering {
@@ -253,8 +253,8 @@ impl Operations {
         }
     }
 
-    /// Removes a waiting request, and returns what it was about. The operation continues, unless it
-    /// is steered or only waits.
+    /// Removes a waiting request, and returns its subject. Its operation continues, unless that
+    /// must still append changes or only waits for the bundle to be served.
     pub(crate) fn leave(&mut self, ticket: Ticket) -> Option<Subject> {
         let id = self.by_ticket.remove(&ticket)?;
         let operation = self.all.get_mut(&id)?;

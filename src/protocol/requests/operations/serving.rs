@@ -62,7 +62,8 @@ impl Operations {
         }
     }
 
-    /// Ends the operations that depend on this bundle's hooks, as far as possible.
+    /// Completes the operations that wait for this bundle to be served, if it now is. Also fails a
+    /// move to this broker if the bundle has failed here.
     pub(crate) fn check_served(
         &mut self,
         view: &BrokerView,
