@@ -25,7 +25,7 @@ struct Cache {
 }
 
 struct Visits {
-    /// The cached totals. This lock is never held across an `.await`, so no request waits for a query.
+    /// The cache is never locked across an `.await`, so no request waits for a query.
     cache: Mutex<Cache>,
     /// A flush holds this lock until its commit, so that it cannot overwrite a later flush.
     flushing: tokio::sync::Mutex<()>,
