@@ -1,5 +1,5 @@
 //! The events that brokers emit by the crate `tracing`, and their status as metrics of the crate
-//! `metrics`. `tests/docs.rs` compares names and fields in docs/metrics.md with the source;
+//! `metrics`. `tests/docs.rs` compares names and fields in src/channel/METRICS.md with the source;
 //! this test sees them arrive.
 //!
 //! A program of its own, as a process has one subscriber and one recorder.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Draws balancing-trace.svg from the JSON of `deedbook simulate`. docs/comparison.md has the command."""
+"""Draws balancing-trace.svg from the JSON of `deedbook simulate`. docs/simulating.md has the command."""
 
 import json
 import sys

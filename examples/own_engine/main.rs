@@ -1,4 +1,4 @@
-//! An engine on a store of its own, as `docs/engines.md` describes it.
+//! An engine on a store of its own, as `src/log/ENGINES.md` describes it.
 //!
 //! `cargo run --example own_engine` takes its brokers through a transfer, a compaction and a
 //! takeover. `cargo test --example own_engine` runs the conformance suite on it.

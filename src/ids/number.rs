@@ -87,7 +87,8 @@ number! {
     /// 3. The children of a split and a merged bundle have new fences, and claim like any owner.
     ///
     /// Remembering the highest fence that wrote each key, or one fence for each bundle, is not
-    /// enough. [`RangeFences`](super::RangeFences) implements the rule; see `docs/fencing.md`.
+    /// enough. [`RangeFences`](super::RangeFences) implements the rule; see
+    /// [Protecting your data](crate::guide::fencing).
     Fence, "fence"
 }
 

@@ -156,7 +156,8 @@ pub struct Limits {
     pub guards: bool,
     /// Whether the log holds a [`Member`] record for each change of membership. Without these
     /// records ownership stays exclusive, but other guarantees do not hold (see
-    /// `docs/guarantees.md`), and brokers list a [problem](crate::Status::problems).
+    /// [Guarantees](crate::guide::guarantees)), and brokers list a
+    /// [problem](crate::Status::problems).
     pub members_in_order: bool,
 }
 
@@ -205,7 +206,7 @@ impl TailItem {
 /// A totally ordered, append-only log of entries, shared by a cluster.
 ///
 /// Each method states the rules that brokers rely on, and `testing::conformance` checks them. The
-/// manual's page `docs/engines.md` explains how to write an engine.
+/// manual's page [Writing an engine](crate::guide::engines) has the steps.
 ///
 /// Only [`trim`](Self::trim) may remove records, so turn off the store's own retention and eviction.
 /// Give each call to a server a timeout.

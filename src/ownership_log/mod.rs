@@ -51,6 +51,8 @@ pub type StepVerdict = Result<Vec<RowChange>, InvalidStep>;
 /// all or none, also in a crash, unless they exceed 1 MiB. The directory is locked until the handle is
 /// dropped. After that, brokers can start on it with [`Cluster::file`](crate::Cluster::file).
 ///
+/// [The log and the table view](crate::guide::table_view) has complete programs.
+///
 /// # Examples
 ///
 /// ```

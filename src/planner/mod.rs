@@ -19,6 +19,10 @@
 //! | [`Plan`] | the output: each [`Move`], and a [`StopReason`] for each broker that sheds nothing |
 //! | [`Placement`] | chooses a broker for a bundle that has no owner |
 //!
+//! The guide shows how to [turn on balancing](crate::guide::planner) and
+//! [choose a strategy](crate::guide::strategies), and has the
+//! [exact rules](crate::guide::planner_rules).
+//!
 //! # Examples
 //!
 //! ```

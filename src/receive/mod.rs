@@ -11,6 +11,8 @@
 //! `memory_waiters`). The other modules add locks and waiting. Memory usage under a limit is
 //! counted without a lock (`usage`).
 //!
+//! [The receiver queue](crate::guide::receiver_queue) has a complete program, and the limits.
+//!
 //! # Examples
 //!
 //! ```

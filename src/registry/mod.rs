@@ -110,7 +110,8 @@ impl Registration {
 /// worker thread.
 ///
 /// Each method states the rules that brokers rely on, and `testing::conformance` checks them. The
-/// manual's page `docs/engines.md` explains how to write an engine. These rules apply to all methods:
+/// manual's page [Writing an engine](crate::guide::engines) has the steps. These
+/// rules apply to all methods:
 ///
 /// - Each change is atomic, also among several processes.
 /// - Each call ends within a timeout. A broker waits for it, and cannot rejoin while it hangs.

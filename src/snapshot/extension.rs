@@ -2,7 +2,7 @@
 //!
 //! The readers of those releases refuse unknown parts and trailing bytes, but accept names that no
 //! row uses. So the extension is stored in hex, as reserved broker names
-//! (docs/decisions/stored-records.md).
+//! (design/stored-records.md).
 
 use super::attempts::StoredItem;
 use crate::ids::BrokerId;

@@ -16,7 +16,7 @@ use proptest::prelude::*;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A generous limit on the size of a row in a snapshot, from the fields in docs/format.md.
+/// A generous limit on the size of a row in a snapshot, from the fields in src/log/file/FORMAT.md.
 const ROW_BYTES_MAX: u64 = 40;
 const TRANSFER_BYTES_MAX: u64 = 150;
 

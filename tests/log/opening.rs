@@ -10,7 +10,7 @@ use deedbook::log::{AppendError, Doubt, EventLog, ReadError};
 use deedbook::storage::{Access, MemoryStorage, Storage};
 use std::sync::Arc;
 
-/// The size of the header of each file, by docs/format.md.
+/// The size of the header of each file, by src/log/file/FORMAT.md.
 const HEADER_BYTES: usize = 64;
 
 fn builder(storage: &Watched) -> FileLogBuilder {

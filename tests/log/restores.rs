@@ -240,7 +240,7 @@ fn backup_before_the_first_opening_does_not_hide_the_restore() {
     }
 }
 
-/// The marker's name and empty content are part of the stored format; see docs/format.md.
+/// The marker's name and empty content are part of the stored format; see src/log/file/FORMAT.md.
 #[test]
 fn marker_replaces_the_first_segment_and_means_nothing_in_another_log() {
     let marker = ("00000000000001000000.restored".to_owned(), Vec::new());

@@ -1,5 +1,5 @@
 //! The relative traffic of each bundle over time: generated, or from the public traces of
-//! docs/comparison.md.
+//! docs/simulating.md.
 
 use super::rng::Rng;
 use std::collections::BTreeMap;

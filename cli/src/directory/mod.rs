@@ -67,7 +67,8 @@ fn names(directory: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// The names of the files that belong to the log in a directory (docs/format.md), oldest first.
+/// The names of the files that belong to the log in a directory (src/log/file/FORMAT.md), oldest
+/// first.
 pub(crate) fn log_files(directory: &Path) -> Result<Vec<String>, Error> {
     let mut names = names(directory).map_err(Error::reading(directory))?;
     names.retain(|name| is_log_file(name));

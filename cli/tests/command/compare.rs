@@ -1,5 +1,5 @@
 //! `deedbook simulate` with several strategies, `deedbook tune`, and the findings of
-//! docs/comparison.md, which hold with other seeds as well.
+//! docs/simulating.md, which hold with other seeds as well.
 
 use crate::cases::case_count;
 use crate::keys::{documented, keys};

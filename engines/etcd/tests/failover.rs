@@ -1,4 +1,4 @@
-//! Kills and pauses broker processes on etcd (docs/failover.md). Only the ignored soak test needs
+//! Kills and pauses broker processes on etcd (docs/failures.md). Only the ignored soak test needs
 //! PostgreSQL, for its fenced writes.
 #![cfg(test)]
 #![cfg(target_os = "linux")]

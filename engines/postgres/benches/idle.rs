@@ -1,4 +1,4 @@
-//! The traffic of an idle follower among 10 and among 100 brokers (docs/performance.md).
+//! The traffic of an idle follower among 10 and among 100 brokers (benches/README.md).
 //!
 //! Numbers on the command line replace these sizes.
 

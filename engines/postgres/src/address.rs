@@ -32,8 +32,8 @@ const PASSTHROUGH_PARAMETERS: [(&str, &str); 13] = [
 /// `host=db dbname=shop schema=orders`.
 ///
 /// `schema` names the cluster (default `deedbook`). The other parameters, the `PG*` variables,
-/// `.pgpass` and service files work as in libpq; `docs/postgres.md` lists the differences. Of
-/// several hosts, the writable one is chosen.
+/// `.pgpass` and service files work as in libpq; [the guide](../deedbook/guide/postgres/index.html)
+/// lists the differences. Of several hosts, the writable one is chosen.
 ///
 /// An address prints as a URL without its password.
 ///

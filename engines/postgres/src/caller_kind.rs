@@ -1,4 +1,4 @@
-//! How a store's pool treats each kind of caller. docs/postgres.md has the same table.
+//! How a store's pool treats each kind of caller. engines/postgres/REFERENCE.md has the same table.
 
 use crate::queue::Priority;
 use std::time::Duration;

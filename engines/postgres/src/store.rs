@@ -26,7 +26,8 @@ use tokio::runtime::Handle;
 /// Start a [`broker`](Self::broker), which claims its bundles by itself, and write through
 /// [`begin`](Self::begin). If the cluster is on another engine, [`claim`](Self::claim) each bundle
 /// in `acquire` before reading it. To use another pool or language, call the SQL functions `claim`
-/// and `guard` directly (`docs/fencing-recipes.md`).
+/// and `guard` directly
+/// ([Fencing other stores](../deedbook/guide/fencing/index.html#fencing-other-stores)).
 ///
 /// # Examples
 ///

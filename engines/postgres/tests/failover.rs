@@ -1,4 +1,4 @@
-//! Kills and pauses broker processes on PostgreSQL (docs/failover.md).
+//! Kills and pauses broker processes on PostgreSQL (docs/failures.md).
 #![cfg(test)]
 #![cfg(target_os = "linux")]
 

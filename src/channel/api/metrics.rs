@@ -24,7 +24,8 @@ impl fmt::Display for MetricKind {
     }
 }
 
-/// A metric: its name and what it measures. docs/metrics.md lists them all.
+/// A metric: its name and what it measures. [Metrics and events](crate::guide::metrics) lists them
+/// all.
 #[derive(Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Metric {

@@ -68,7 +68,7 @@ pub enum CommandError {
     /// owner's `release` timed out, or a forced command cut it short. Writes that it had not flushed
     /// may be lost.
     /// Forced commands do not report this, nor does a channel of
-    /// [`Channel::builder`](crate::Channel::builder).
+    /// `Channel::builder`.
     #[error("it took effect, but `release` timed out, so unflushed writes may be lost")]
     ReleaseTimedOut {
         /// The bundles that were given up before their `release` had ended, in order.

@@ -1,7 +1,7 @@
 //! Every number that the files of a log store: magics, versions, sizes and offsets.
 //!
-//! docs/format.md shows them as tables. Stored; keep stable: a change needs a new version, and a
-//! reader for this one.
+//! [Storage format](crate::guide::format) shows them as tables. Stored; keep stable: a change needs
+//! a new version, and a reader for this one.
 
 use crate::log::ENTRY_BYTES_MAX;
 

@@ -1,6 +1,7 @@
 //! The file log: one directory, one writing process, and any number of following processes.
 //!
-//! docs/format.md specifies every byte, and what a crash leaves at each step.
+//! [Storage format](crate::guide::format) specifies every byte, and what a crash leaves at each
+//! step.
 
 // The modules, from the bottom up: `format` holds the format's constants. `header`, `frame` and
 // `block` encode and decode values without I/O. `directory`, `segment`, `reader` and `snapshot`

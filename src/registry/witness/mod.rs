@@ -1,4 +1,5 @@
-//! Ends a session early if the kernel proves that its process has exited (docs/failover.md).
+//! Ends a session early if the kernel proves that its process has exited
+//! ([Failover](crate::guide::failures#failover)).
 //!
 //! Every failure in this module has the same result: the session ends with its lease.
 //!

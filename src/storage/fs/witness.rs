@@ -1,4 +1,5 @@
-//! Witnesses: empty files that a process keeps locked until it exits (docs/failover.md).
+//! Witnesses: empty files that a process keeps locked until it exits
+//! ([Failover](crate::guide::failures#failover)).
 //!
 //! A witness is identified by the text `NAME BOOT_ID DEVICE INODE`. The kernel reuses neither
 //! number while the file is open, so no copy of a live process's witness has the same id.

@@ -11,7 +11,8 @@
 //! than it writes on, and repeats a call for 30 s while the store is unavailable or the answer is lost.
 //!
 //! Three tests check little or nothing if an engine lacks guards, wakers or membership records. The
-//! manual's page `docs/engines.md` explains how to write an engine, and what the suite cannot check.
+//! manual's page [Writing an engine](crate::guide::engines) has the steps, and
+//! what the suite cannot check.
 //!
 //! To test that the storage of your own data fences stale owners, use [`check_storage`].
 //!

@@ -57,7 +57,7 @@ pub trait FencedStorage: Sync {
 
 /// Tests that an empty storage fences stale owners: at a transfer, a split and a merge, during a
 /// slow commit, and in a race. It also tests that an owner can settle its own slow commit. It takes
-/// a few seconds. `docs/fencing.md` explains the rule.
+/// a few seconds. [Protecting your data](crate::guide::fencing) explains the rule.
 ///
 /// # Panics
 ///

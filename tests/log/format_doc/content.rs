@@ -1,4 +1,4 @@
-//! Decodes a snapshot's blocks as docs/format.md describes them.
+//! Decodes a snapshot's blocks as src/log/file/FORMAT.md describes them.
 
 use super::page::{Structures, structures};
 use super::parser::{Parser, crc};
@@ -160,7 +160,7 @@ fn version_2_golden_blocks_round_trip() {
     assert_eq!(*blocks.0.lock(), golden);
 }
 
-/// The blocks were encoded from docs/format.md, not by the library.
+/// The blocks were encoded from src/log/file/FORMAT.md, not by the library.
 #[test]
 fn extended_golden_blocks_round_trip() {
     use deedbook::planner::AvoidReason::{AcquireFails, PrepareFails};

@@ -1,4 +1,5 @@
-//! docs/format.md describes every byte. These tests read the golden files by its tables alone.
+//! src/log/file/FORMAT.md describes every byte. These tests read the golden files by its tables
+//! alone.
 
 mod content;
 mod page;

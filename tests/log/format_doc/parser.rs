@@ -1,4 +1,4 @@
-//! Parses bytes with the structures of docs/format.md, and describes them in one line.
+//! Parses bytes with the structures of src/log/file/FORMAT.md, and describes them in one line.
 
 use super::page::{Structures, Type};
 use std::collections::BTreeSet;

@@ -185,7 +185,7 @@ fn simulate_connections(strategy: Strategy, workload: &str, seed: u64) -> [f64; 
 }
 
 #[test]
-#[ignore = "prints the table of docs/comparison.md"]
+#[ignore = "prints the table of benches/README.md"]
 fn strategies_for_balance_by_are_compared() {
     for workload in ["all on one", "added broker", "drift", "bursts"] {
         print!("| {workload} |");

@@ -7,7 +7,7 @@ use deedbook::planner::{ClusterLoad, DryRunResult, Mode, Strategy, Traffic};
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 
-/// The output of `plan --compare`. docs/json.md describes its keys.
+/// The output of `plan --compare`. cli/JSON.md describes its keys.
 #[derive(Debug, Serialize)]
 pub(super) struct Compared {
     /// Which strategy does best, in a sentence or two.

@@ -12,7 +12,7 @@ use deedbook::planner::{
 use serde::Serialize;
 use std::fmt::{self, Display, Formatter};
 
-/// The output of `plan --explain`. docs/json.md describes its keys.
+/// The output of `plan --explain`. cli/JSON.md describes its keys.
 #[derive(Debug, Serialize)]
 pub(super) struct Explained {
     explained: Vec<Explanation>,

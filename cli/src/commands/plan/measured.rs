@@ -40,7 +40,7 @@ impl FromStr for Size {
 /// The maximum number of bundles in a generated cluster.
 const BUNDLES_MAX: u32 = 10_000_000;
 
-/// The output of `plan --generate`. docs/json.md describes its keys.
+/// The output of `plan --generate`. cli/JSON.md describes its keys.
 #[derive(Debug, Serialize)]
 pub(super) struct Measured {
     brokers: u32,

@@ -11,7 +11,7 @@ use deedbook::planner::{
 use deedbook::pulsar::reports::Note;
 use serde::Serialize;
 
-/// The output of `plan`. docs/json.md describes its keys.
+/// The output of `plan`. cli/JSON.md describes its keys.
 #[derive(Debug, Serialize)]
 pub(super) struct Output {
     /// The plan in one or two sentences.

@@ -41,7 +41,7 @@ fn victim() {
 }
 
 #[test]
-#[ignore = "a measurement; see docs/settings.md"]
+#[ignore = "a measurement; see benches/README.md"]
 fn start_with_history() {
     aging::measure_start::<Etcd>();
 }

@@ -150,7 +150,7 @@ fn reader_is_not_confirmed_beyond_an_unread_record() {
 }
 
 #[test]
-#[ignore = "a measurement for docs/performance.md"]
+#[ignore = "a measurement for benches/README.md"]
 fn cost_of_an_idle_reader() {
     const READERS: u32 = 50;
     const SECONDS: u32 = 20;

@@ -1,6 +1,6 @@
 //! Drains and replaces three processes of a write-back service in turn, under load and with
 //! default settings. Prints the lost writes, the pauses, and the waits and refusals of requests
-//! (docs/performance.md).
+//! (benches/README.md).
 //!
 //! With `--overload`, each process gets half again as many slow requests as its pool can serve.
 //! With `--restart`, the database is stopped for 10 seconds in the middle of each drain.
@@ -115,7 +115,7 @@ fn measure() -> Result<(), HookError> {
     Ok(())
 }
 
-/// Runs the `preStop` command of docs/shutdown.md. Returns whether it succeeded.
+/// Runs the `preStop` command of docs/operations.md. Returns whether it succeeded.
 fn drain(server: &Postgres, url: &str, name: &str, journal: &Path) -> bool {
     let restart_at = count(journal, "served") + RELEASES_BEFORE_RESTART;
     let command = ["deedbook", "cluster", url, "drain", name, "--within", "5m"];

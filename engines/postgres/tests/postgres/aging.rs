@@ -23,7 +23,7 @@ fn victim() {
 }
 
 #[test]
-#[ignore = "a measurement; see docs/settings.md"]
+#[ignore = "a measurement; see benches/README.md"]
 fn start_with_history() {
     aging::measure_start::<Postgres>();
 }

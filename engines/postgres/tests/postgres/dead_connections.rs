@@ -521,7 +521,7 @@ fn begin_and_commit_are_one_request_each() {
 }
 
 #[test]
-#[ignore = "a measurement; docs/performance.md has the command"]
+#[ignore = "a measurement; benches/README.md has the command"]
 fn cost_for_a_transaction_that_needs_the_same_row() {
     for route in [Route::Direct, Route::Pooler] {
         let scene = Scene::start(route);

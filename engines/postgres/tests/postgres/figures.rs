@@ -1,4 +1,5 @@
-//! How long takeovers and calls take. docs/performance.md has the commands and their results.
+//! How long takeovers and calls take. docs/performance.md and benches/README.md have the commands
+//! and their results.
 
 use crate::counter::Program;
 use deedbook::clock::{BootClock, Clock};
@@ -121,7 +122,7 @@ fn takeover_compared_with_a_release() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "a measurement; docs/performance.md has the command"]
+#[ignore = "a measurement; benches/README.md has the command"]
 async fn cost_in_round_trips() {
     const ROUND_TRIP: Duration = Duration::from_millis(200);
 

@@ -1,5 +1,5 @@
 //! A service whose `release` cannot flush. The message broker has no cache, so it loses no writes.
-//! This one also exports its metrics as docs/metrics.md describes.
+//! This one also exports its metrics as src/channel/METRICS.md describes.
 
 use super::process::Broker;
 use axum::{Router, routing::get};

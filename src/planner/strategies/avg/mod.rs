@@ -38,7 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// that lasts, and makes only moves that help. In a leader, it also adapts the thresholds to the
 /// cluster's load, and brings brokers to the even level with several partners if necessary. To get
 /// the same in your own loop, set [`Context::observed`]. The manual's page on strategies,
-/// `docs/strategies.md`, has the rules.
+/// [Strategies](crate::guide::strategies), has the rules.
 ///
 /// # Examples
 ///

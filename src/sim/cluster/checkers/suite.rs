@@ -184,7 +184,7 @@ impl Checkers {
     }
 
     /// Checks that an assignment or transfer does not complete while its `acquire` is running.
-    /// The exceptions are those of docs/guarantees.md.
+    /// The exceptions are those of [Guarantees](crate::guide::guarantees).
     fn check_not_early(
         &self,
         world: &World,

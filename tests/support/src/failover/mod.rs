@@ -1,4 +1,4 @@
-//! The tests of fast failover (docs/failover.md), which run on both engines.
+//! The tests of fast failover (docs/failures.md), which run on both engines.
 
 pub mod broker;
 mod fixture;
