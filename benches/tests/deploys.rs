@@ -121,3 +121,42 @@ fn rollback_spreads_the_bundles_that_had_gathered_on_one_broker() {
     let above = runs_above(1.5, "after", Event::BlueGreen, "equal", options);
     assert_only_round_before_deploy(&above, 1.5 + 1.0);
 }
+
+#[test]
+fn deploy_that_grows_the_cluster_leaves_no_broker_empty() {
+    for growth_percent in [30, 100] {
+        let options = Options {
+            growth_percent,
+            ..brokers(3)
+        };
+        let above = runs_above(0.0, "empty", Event::BlueGreen, "equal", options);
+        assert_eq!(above, [], "{growth_percent} %");
+    }
+}
+
+/// The two empty brokers do not outnumber the three loaded ones, so in a deploy one would wait.
+#[test]
+fn takeover_leaves_no_broker_empty() {
+    let options = Options {
+        growth_percent: 60,
+        ..brokers(3)
+    };
+    assert_eq!(runs_above(0.0, "empty", Event::Crash, "equal", options), []);
+}
+
+/// A third broker joins two, which this seed loads with about twice the threshold of `avg`.
+/// Balancing must remove at least half of the busiest broker's excess over the mean.
+#[test]
+fn new_broker_is_filled_beside_short_lived_bundles() {
+    let options = Options {
+        has_short_lived_bundles: true,
+        minutes: 10,
+        ..brokers(2)
+    };
+    let scene = Scene::draw(3, Event::ScaleOut, "equal", options, &Traces::default());
+    for strategy in [Strategy::Avg, Strategy::Payback] {
+        let figures = run(&scene, strategy);
+        let bound = figures["after"].midpoint(1.0);
+        assert!(figures["after10"] < bound, "{strategy}: {figures:.2?}");
+    }
+}

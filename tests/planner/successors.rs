@@ -1,4 +1,4 @@
-//! A leaving broker hands its bundles to one new broker of its size.
+//! A leaving broker hands its bundles to one new broker of its size, unless the cluster is growing.
 
 use crate::placed_cluster::{BY_LOAD, Cluster, Shape, Source, node, placement_of};
 use crate::support::bundle_of;
@@ -185,13 +185,114 @@ fn successor_satisfies_constraints_and_placement_rules() {
 
 #[test]
 fn successor_is_in_the_zone_of_its_predecessor() {
-    let mut cluster = with_new_brokers(with_places(Places::default().spread("zone")), 6);
-    cluster.zones = (0..9).map(node).zip(["a", "b", "c"].repeat(3)).collect();
+    let mut cluster = with_new_brokers(with_places(Places::default().spread("zone")), 3);
+    cluster.zones = (0..6).map(node).zip(["a", "b", "c"].repeat(2)).collect();
     cluster.report();
     for old in 0..3 {
         let bundles = cluster.owned_by(&node(old));
         cluster.remove(old);
-        let in_zone = [old + 3, old + 6].map(|it| cluster.owned_by(&node(it)));
-        assert!(in_zone.contains(&bundles), "{old}: {:?}", cluster.loads());
+        assert_eq!(cluster.owned_by(&node(old + 3)), bundles, "{old}");
+    }
+}
+
+/// Asserts that each load is within a fifth of the mean. The brokers have unequal base loads.
+fn assert_even(loads: &[f64], case: &str) {
+    let mean = loads.iter().sum::<f64>() / loads.len() as f64;
+    let is_even = loads.iter().all(|load| (load - mean).abs() <= mean / 5.0);
+    assert!(is_even, "{case}: {loads:?}");
+}
+
+/// A new broker with a part of the first broker's bundles must not succeed the second one, whether
+/// or not it has reported them.
+#[test]
+fn deploy_that_grows_the_cluster_uses_all_new_brokers() {
+    for strategy in BY_LOAD {
+        for (old, new) in [(3, 6), (3, 5), (3, 4), (2, 3), (6, 8)] {
+            for reports_between in [false, true] {
+                let bundles = (0..30 * old).map(|n| (10.0, n % old));
+                let placement = placement_of(strategy);
+                let mut cluster = Cluster::with_bundles(placement, old + new, 1, bundles);
+                cluster.report();
+                for leaving in 0..old {
+                    cluster.remove(leaving);
+                    if reports_between {
+                        cluster.report();
+                    }
+                }
+                let case = format!("{strategy}, {old} to {new}, {reports_between}");
+                assert_even(&cluster.loads(), &case);
+            }
+        }
+    }
+}
+
+#[test]
+fn deploy_that_grows_each_zone_uses_all_new_brokers() {
+    let mut cluster = with_new_brokers(with_places(Places::default().spread("zone")), 6);
+    cluster.zones = (0..9).map(node).zip(["a", "b", "c"].repeat(3)).collect();
+    cluster.report();
+    (0..3).for_each(|old| cluster.remove(old));
+    assert_even(&cluster.loads(), "two brokers in each zone");
+}
+
+#[test]
+fn empty_brokers_that_placement_rules_keep_empty_are_not_growth() {
+    let wanted = Vec::from_iter((0..6).map(node));
+    let names = || wanted.iter().map(|it| it.as_str());
+    for places in [
+        Places::default().require("name", names()),
+        Places::default().prefer("name", names()),
+    ] {
+        let mut cluster = with_new_brokers(with_places(places), 6);
+        let before = groups(&cluster);
+        (0..3).for_each(|old| cluster.remove(old));
+        assert_eq!(groups(&cluster), before);
+    }
+}
+
+/// The third old broker has most of the load. It gets no successor, but a new broker replaces it.
+#[test]
+fn replacement_of_an_overloaded_broker_is_not_growth() {
+    for strategy in BY_LOAD {
+        let bundles = (0..90).map(|n| (if n % 3 == 2 { 20.0 } else { 5.0 }, n % 3));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 6, 1, bundles);
+        cluster.report();
+        let before = groups(&cluster);
+        (0..2).for_each(|old| cluster.remove(old));
+        assert_eq!(groups(&cluster), before, "{strategy}");
+    }
+}
+
+/// The third old broker has no bundles because other programs keep its machine busy.
+#[test]
+fn replacement_of_a_broker_without_bundles_is_not_growth() {
+    for strategy in BY_LOAD {
+        let bundles = (0..60).map(|n| (10.0, n % 2));
+        let mut cluster = Cluster::with_bundles(placement_of(strategy), 6, 1, bundles);
+        cluster.base_loads.insert(node(2), 300.0);
+        cluster.placement.observe_established(&[0, 1, 2].map(node));
+        cluster.report();
+        let before = groups(&cluster);
+        (0..3).for_each(|old| cluster.remove(old));
+        assert_eq!(groups(&cluster), before, "{strategy}");
+    }
+}
+
+#[test]
+fn takeover_is_shared_by_all_empty_brokers() {
+    for strategy in BY_LOAD {
+        for empty in 1..=4 {
+            let bundles = (0..90).map(|n| (10.0, n % 3));
+            let mut cluster = Cluster::with_bundles(placement_of(strategy), 3 + empty, 1, bundles);
+            cluster.report();
+            cluster.capacities.remove(&node(0));
+            for (bundle, rate) in cluster.owned_by(&node(0)) {
+                cluster.placement.observe_takeover(&bundle);
+                cluster.place(bundle, rate);
+            }
+            let loads = cluster.loads();
+            assert_eq!(loads[..2], [300.0; 2], "{strategy}, {empty}");
+            assert_even(&loads[2..], strategy.name());
+        }
     }
 }

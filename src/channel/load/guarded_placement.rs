@@ -47,6 +47,10 @@ impl Placement for GuardedPlacement {
         catch_panic(&self.failures, || self.inner.observe_established(brokers));
     }
 
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        catch_panic(&self.failures, || self.inner.observe_takeover(bundle));
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         catch_panic(&self.failures, || self.inner.follow(bundle, broker));
     }

@@ -280,6 +280,10 @@ impl Placement for Constrained {
         self.inner.observe_established(brokers);
     }
 
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        self.inner.observe_takeover(bundle);
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.inner.follow(bundle, broker);
         self.follows_table = true;

@@ -66,6 +66,12 @@ pub trait Placement: Debug + Send + Sync {
         let _ = brokers;
     }
 
+    /// Records that the bundle that is placed next is unserved, because its owner has died.
+    #[doc(hidden)]
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        let _ = bundle;
+    }
+
     /// Records which broker has a bundle or is about to get it, according to the table.
     #[doc(hidden)]
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {

@@ -47,6 +47,10 @@ impl Placement for Shared {
         self.0.lock().observe_established(brokers);
     }
 
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        self.0.lock().observe_takeover(bundle);
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.0.lock().follow(bundle, broker);
     }

@@ -62,6 +62,10 @@ impl Placement for SpreadJobs {
         self.inner.observe_established(brokers);
     }
 
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        self.inner.observe_takeover(bundle);
+    }
+
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {
         self.inner.follow(bundle, broker);
         self.jobs.locate(bundle, broker);

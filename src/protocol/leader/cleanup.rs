@@ -210,7 +210,10 @@ impl<'a> Cleanup<'a> {
                 Some(next @ (Destination::Suspended | Destination::Unassigned { .. })) => {
                     assigning(Some(next.name()))
                 }
-                _ => assigning(view.after_departure(bundle, self.choose(bundle, None))),
+                _ => {
+                    self.destinations.observe_takeover(bundle);
+                    assigning(view.after_departure(bundle, self.choose(bundle, None)))
+                }
             },
         }
     }

@@ -98,6 +98,7 @@ impl FastBrokers {
         &mut self,
         bundles: BTreeSet<BundleId>,
         loads: &mut Loads,
+        is_takeover: bool,
         pause: fn(&mut Self, Duration) -> Duration,
     ) -> Result<(), Error> {
         let at_once = Config::default().overrides_max.max(1);
@@ -109,6 +110,9 @@ impl FastBrokers {
             }
             let pause = pause(self, takes);
             self.unavailable += pause + self.reconnect;
+            if is_takeover {
+                self.placement.observe_takeover(bundle);
+            }
             if let Some(to) = self.choose(bundle) {
                 self.table.assign(bundle, &to);
             }
@@ -210,7 +214,8 @@ impl Brokers for FastBrokers {
         let count = u32::try_from(orphans.len()).unwrap_or(u32::MAX);
         self.unavailable += dead * count;
         loads.pass(self, self.now + dead)?;
-        self.place(orphans, loads)
+        self.observe(loads);
+        self.place_all(orphans, loads, true, |_, takes| takes)
     }
 
     fn close(&mut self, broker: &BrokerId, loads: &mut Loads) -> Result<(), Error> {
@@ -218,12 +223,12 @@ impl Brokers for FastBrokers {
         let bundles = self.table.leave(broker);
         let known = earlier.unwrap_or_else(|| loads.known(self));
         self.show(&known, loads);
-        self.place_all(bundles, loads, Self::prepare)
+        self.place_all(bundles, loads, false, Self::prepare)
     }
 
     fn place(&mut self, bundles: BTreeSet<BundleId>, loads: &mut Loads) -> Result<(), Error> {
         self.observe(loads);
-        self.place_all(bundles, loads, |_, takes| takes)
+        self.place_all(bundles, loads, false, |_, takes| takes)
     }
 
     fn transfer(

@@ -47,6 +47,7 @@ impl<'a> Choice<'a> {
     pub(super) fn among(
         &self,
         brokers: &'a [BrokerId],
+        pool: &[BrokerId],
         preference: impl Fn(&BrokerId) -> Option<f64>,
     ) -> Option<&'a BrokerId> {
         let all = Vec::from_iter(brokers.iter().map(|broker| {
@@ -59,7 +60,8 @@ impl<'a> Choice<'a> {
             }
         }));
         let mut best = self.coldest(all.clone())?;
-        if let Some(successor) = self.successor(&all, best) {
+        let pool = pool.iter().filter(|it| preference(it) >= best.preference);
+        if let Some(successor) = self.successor(&all, best, pool) {
             return Some(successor);
         }
         if self.expected.is_new {
@@ -77,8 +79,14 @@ impl<'a> Choice<'a> {
         Some(best.broker)
     }
 
-    /// Returns the candidate that takes the place of the bundle's broker, unless that one can stay.
-    fn successor(&self, all: &[Candidate<'a>], coldest: Candidate<'a>) -> Option<&'a BrokerId> {
+    /// Returns the candidate that takes the place of the bundle's broker. Returns `None` if that
+    /// broker can keep the bundle, or if its [cohort](super::cohorts) must be divided.
+    fn successor<'p>(
+        &self,
+        all: &[Candidate<'a>],
+        coldest: Candidate<'a>,
+        pool: impl Iterator<Item = &'p BrokerId>,
+    ) -> Option<&'a BrokerId> {
         let cohort = self.expected.cohort?;
         if all.iter().any(|it| *it.broker == cohort.broker) {
             return None;
@@ -88,6 +96,11 @@ impl<'a> Choice<'a> {
                 && it.preference >= coldest.preference
                 && it.account.limited_points_with(self.expected.amounts) <= self.limit_points
         }));
+        let is_takeover = self.ledger.takeover.as_ref() == Some(self.bundle);
+        if able.is_empty() || is_takeover && able.len() > 1 || self.ledger.is_growing(cohort, pool)
+        {
+            return None;
+        }
         keep_least(&mut able, |it| -(cohort.bundles_on(it.broker) as f64));
         keep_least(&mut able, |it| it.account.bundles as f64);
         // Neither load nor the order of names decides. Brokers that leave together must predict

@@ -7,9 +7,22 @@
 //! Nothing records who succeeds whom. That follows from the reports and the table, so any broker can
 //! continue or predict a handover that another one has begun.
 //!
+//! A successor must not leave other new brokers unused, so the bundles go by load in two cases:
+//!
+//! - The cluster has more new brokers than old ones. Both counts ignore the handovers since the
+//!   last reports, so that all brokers of a deploy come to the same result. Otherwise a broker with
+//!   a part of the first cohort could become the successor of the second one too.
+//! - The owner has crashed, and several brokers could succeed it. Its bundles are unserved, and
+//!   several brokers open them sooner than one.
+//!
 //! # Limits
 //!
-//! - A deploy keeps a moderate imbalance, and surplus new brokers wait for the balancer.
+//! - A deploy keeps a moderate imbalance.
+//! - Placement does not know which brokers will leave, so all but the new ones count as old. That
+//!   includes successors that have reported their load, the brokers of other services, and departed
+//!   brokers until their reports expire. If the new brokers never outnumber them, the surplus ones
+//!   wait for the balancer.
+//! - If a large cluster grows by one broker, the errors of the estimates can outweigh that broker.
 //! - A round just before the first departure can give a new broker too much load to be a successor.
 //! - A successor that has not reported counts as average, so among mixed sizes it is filled by load.
 //! - If new reports show a handover that is only partly offered, the rest is a cohort of its own.
@@ -30,12 +43,17 @@ use std::ops::Range;
 /// Sizes that differ by less than this share are equal.
 const SIZE_TOLERANCE: f64 = 0.01;
 
-/// A cohort with this many times the points of every other one was not balanced.
+/// A cohort with this many times the load of another broker was not balanced against that broker.
 const OUTLIER_RATIO: f64 = 2.0;
 
-/// The cohorts of the last reports, in the order of their rows of [`Amounts`].
+/// The cohorts of the last reports.
 #[derive(Debug, Default)]
-pub(super) struct Cohorts(Vec<Cohort>);
+pub(super) struct Cohorts {
+    /// The cohorts, in the order of their rows of [`Amounts`].
+    all: Vec<Cohort>,
+    /// For each broker, the sum of the parts that it has received from the cohorts of others.
+    received: IdMap<BrokerId, Part>,
+}
 
 #[derive(Debug)]
 pub(super) struct Cohort {
@@ -81,11 +99,29 @@ impl Cohorts {
         points.sort_by(|a, b| b.total_cmp(a));
         let second = points.get(1).copied().unwrap_or(0.0);
         cohorts.retain(|it| it.points < OUTLIER_RATIO * second && it.is_whole(account(&it.broker)));
-        Self(cohorts)
+        Self {
+            all: cohorts,
+            received: IdMap::default(),
+        }
     }
 
     pub(super) fn of(&self, row: u32) -> Option<&Cohort> {
-        self.0.get(self.index_of(row)?)
+        self.all.get(self.index_of(row)?)
+    }
+
+    /// Returns the brokers whose cohorts have moved to other brokers, wholly or in part.
+    pub(super) fn handing_over(&self) -> impl Iterator<Item = &BrokerId> {
+        let begun = self.all.iter().filter(|it| !it.moved.is_empty());
+        begun.map(|it| &it.broker)
+    }
+
+    /// Returns whether a broker has less than half of the bundles and of the load of `cohort`,
+    /// apart from what it has received since the reports. Such a broker has not been filled yet.
+    pub(super) fn is_new(&self, broker: &BrokerId, account: &Account, cohort: &Cohort) -> bool {
+        let received = self.received.get(broker).copied().unwrap_or_default();
+        let bundles = account.bundles.saturating_sub(received.bundles) as f64;
+        let points = account.own_points() - received.points;
+        OUTLIER_RATIO * bundles < cohort.rows.len() as f64 && OUTLIER_RATIO * points < cohort.points
     }
 
     /// Counts the bundle of a row for a broker with 1, or removes it with -1.
@@ -96,21 +132,24 @@ impl Cohorts {
         points: impl Fn() -> f64,
         sign: i8,
     ) {
-        let cohort = self.index_of(row).and_then(|index| self.0.get_mut(index));
+        let cohort = self.index_of(row).and_then(|index| self.all.get_mut(index));
         if let Some(cohort) = cohort.filter(|it| it.broker != *broker) {
-            let part = cohort.moved.entry(broker.clone()).or_default();
-            part.bundles = part.bundles.saturating_add_signed(sign.into());
-            part.points += f64::from(sign) * points();
-            if part.bundles == 0 {
-                cohort.moved.remove(broker);
+            let points = f64::from(sign) * points();
+            for parts in [&mut cohort.moved, &mut self.received] {
+                let part = parts.entry(broker.clone()).or_default();
+                part.bundles = part.bundles.saturating_add_signed(sign.into());
+                part.points += points;
+                if part.bundles == 0 {
+                    parts.remove(broker);
+                }
             }
         }
     }
 
     fn index_of(&self, row: u32) -> Option<usize> {
         let row = row as usize;
-        let index = self.0.partition_point(|it| it.rows.end <= row);
-        self.0.get(index)?.rows.contains(&row).then_some(index)
+        let index = self.all.partition_point(|it| it.rows.end <= row);
+        self.all.get(index)?.rows.contains(&row).then_some(index)
     }
 }
 

@@ -40,6 +40,8 @@ pub(in crate::planner) struct Ledger {
     pub(super) follows_table: bool,
     /// The brokers that are past their startup. `None` stands for all.
     pub(super) established: Option<BTreeSet<BrokerId>>,
+    /// The bundle of a dead broker that is being placed, until it is counted for a broker again.
+    pub(super) takeover: Option<BundleId>,
 }
 
 #[derive(Debug)]
@@ -96,6 +98,7 @@ impl Ledger {
             is_mostly_idle: false,
             follows_table: false,
             established: Some(BTreeSet::new()),
+            takeover: None,
         }
     }
 
@@ -117,6 +120,25 @@ impl Ledger {
         }
     }
 
+    /// Returns whether `pool` has more new brokers than the cluster has old ones to replace. Some
+    /// new brokers would then succeed nobody, whichever brokers leave after that of `cohort`.
+    pub(super) fn is_growing<'a>(
+        &self,
+        cohort: &Cohort,
+        pool: impl Iterator<Item = &'a BrokerId>,
+    ) -> bool {
+        let cohorts = &self.cohorts;
+        let new = pool.filter(|broker| cohorts.is_new(broker, self.account(broker), cohort));
+        let new = BTreeSet::from_iter(new);
+        if new.len() <= 1 {
+            return false;
+        }
+        // A broker that has handed over its cohort and restarted is both old and new.
+        let others = self.accounts.known.keys().filter(|it| !new.contains(it));
+        let old = BTreeSet::from_iter(others.chain(cohorts.handing_over()));
+        new.len() > old.len()
+    }
+
     /// Returns the amounts of a bundle; those of the average one if no report has listed it.
     pub(in crate::planner) fn reported(&self, bundle: &BundleId) -> &[f64] {
         self.loads
@@ -129,6 +151,7 @@ impl Ledger {
         bundle: &BundleId,
         broker: Option<&BrokerId>,
     ) -> Option<BrokerId> {
+        self.takeover.take_if(|it| broker.is_some() && it == bundle);
         let entry = match self.bundles.get_mut(bundle) {
             Some(entry) => entry,
             None if broker.is_none() => return None,

@@ -48,14 +48,18 @@ impl ByLoad {
 
     /// Returns the broker for a bundle, without counting it there. For a preferred broker,
     /// `preference` gives the points by which it may be hotter than the others.
+    ///
+    /// `pool` has the candidates, and the brokers that only a spread across zones has ruled out for
+    /// this bundle. The new brokers in the pool show whether the cluster is growing.
     pub(in crate::planner) fn choose(
         &self,
         bundle: &BundleId,
         candidates: &[BrokerId],
+        pool: &[BrokerId],
         preference: impl Fn(&BrokerId) -> Option<f64>,
     ) -> Option<BrokerId> {
         let choice = Choice::new(&self.ledger, bundle, self.scoring.limit_points);
-        choice.among(candidates, preference).cloned()
+        choice.among(candidates, pool, preference).cloned()
     }
 }
 
@@ -64,7 +68,7 @@ impl Placement for ByLoad {
         candidates.first()?;
         // The bundle must not count against a broker that was chosen for it before.
         self.ledger.locate(bundle, None);
-        let chosen = self.choose(bundle, candidates, |_| None);
+        let chosen = self.choose(bundle, candidates, candidates, |_| None);
         self.ledger.locate(bundle, chosen.as_ref());
         chosen
     }
@@ -81,6 +85,10 @@ impl Placement for ByLoad {
 
     fn observe_established(&mut self, brokers: &[BrokerId]) {
         self.ledger.established = Some(brokers.iter().cloned().collect());
+    }
+
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        self.ledger.takeover = Some(bundle.clone());
     }
 
     fn follow(&mut self, bundle: &BundleId, broker: Option<&BrokerId>) {

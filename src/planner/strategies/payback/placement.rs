@@ -92,7 +92,13 @@ impl ByPlaces {
         if let Some(inner) = &mut self.inner {
             return inner.place(bundle, candidates);
         }
-        self.by_load.choose(bundle, candidates, |broker| {
+        // A spread narrows the candidates to a few zones, but the cluster grows in all of them.
+        let admitted = places.map(|places| {
+            let is_admitted = |broker: &&BrokerId| places.domain(self.profile(broker)).is_some();
+            Vec::from_iter(all.iter().filter(is_admitted).cloned())
+        });
+        let pool = admitted.as_deref().unwrap_or(all);
+        self.by_load.choose(bundle, candidates, pool, |broker| {
             selects(&places?.prefer, self.profile(broker)).then_some(self.config.preference_points)
         })
     }
@@ -118,6 +124,13 @@ impl Placement for ByPlaces {
         self.by_load.observe_established(brokers);
         if let Some(inner) = &mut self.inner {
             inner.observe_established(brokers);
+        }
+    }
+
+    fn observe_takeover(&mut self, bundle: &BundleId) {
+        self.by_load.observe_takeover(bundle);
+        if let Some(inner) = &mut self.inner {
+            inner.observe_takeover(bundle);
         }
     }
 
