@@ -97,3 +97,52 @@ fn empty_broker_that_gets_short_lived_bundles_is_filled() {
         assert!(has_moves, "{strategy}");
     }
 }
+
+/// Broker `a` has twelve busy bundles. Before every round whose number is a multiple of `period`,
+/// each broker gets 16 idle bundles, which no report lists and which are deleted after the round.
+fn assert_balances_beside_short_lived_bundles(period: usize) {
+    let owners = ["a"; 12];
+    let mut cluster = owned_by(&NAMES, &owners);
+    let mut balancer = LeaderBalancer::from(Strategy::Avg);
+    round(&mut cluster, &mut balancer, Vec::new());
+    let mut moves = 0;
+    let mut left_out = Vec::new();
+    for index in 0..3 {
+        cluster.advance(seconds(60)).unwrap();
+        let namespace = Namespace::new(&format!("rooms/{index}")).unwrap();
+        let cuts = deedbook::Cuts::bundles(48).unwrap();
+        let create = Request::CreateNamespace {
+            namespace: namespace.clone(),
+            cuts: Some(cuts.clone()),
+            expected: None,
+        };
+        answer(&mut cluster, "c", create);
+        if index % period == 0 {
+            for (range, owner) in cuts.parts(KeyRange::FULL).zip(NAMES.iter().cycle()) {
+                let room = BundleId::new(namespace.clone(), range);
+                change(&mut cluster, "c", &room, assign(owner));
+            }
+        }
+        cluster.advance(seconds(1)).unwrap();
+        moves += round(&mut cluster, &mut balancer, reports(&owners, &NAMES));
+        left_out.push(balancer.last().unwrap().stale.len());
+        let delete = Request::DeleteNamespace {
+            namespace,
+            expected: None,
+        };
+        answer(&mut cluster, "c", delete);
+    }
+    // Only the first wave may be lasting load. After it, `avg` needs two consecutive rounds.
+    assert_eq!(left_out[1..], [0, 0]);
+    assert!(moves > 0);
+}
+
+#[test]
+fn short_lived_bundles_do_not_stop_balancing() {
+    assert_balances_beside_short_lived_bundles(1);
+}
+
+#[test]
+fn waves_of_short_lived_bundles_do_not_stop_balancing() {
+    assert_balances_beside_short_lived_bundles(2);
+}
