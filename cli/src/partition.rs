@@ -27,6 +27,13 @@ impl PartitionNumber {
         Some(Self { namespace, number })
     }
 
+    /// Returns whether `text` lists several partitions, as in `shop/orders~fixed/7,8`. A range such as
+    /// `3-5` does not count, because topics often have such names.
+    pub(crate) fn is_list(text: &str) -> bool {
+        text.split_once(',')
+            .is_some_and(|(first, _)| Self::parse(first).is_some())
+    }
+
     /// Returns the bundle of this partition. `known` must include a bundle of its namespace.
     ///
     /// # Errors
@@ -42,8 +49,11 @@ impl PartitionNumber {
             reason,
         };
         let in_namespace = known.into_iter().filter(|it| it.namespace() == namespace);
-        let partitions = partitions_of(&Vec::from_iter(in_namespace))
-            .ok_or_else(|| refuse(format!("no partitions of {namespace} were found")))?;
+        let partitions = partitions_of(&Vec::from_iter(in_namespace)).ok_or_else(|| {
+            refuse(format!(
+                "the log or the load reports show no partitions of {namespace}"
+            ))
+        })?;
         partitions.bundle(self.number.into()).ok_or_else(|| {
             let last = partitions.count() - 1;
             refuse(format!("the partitions are numbered from 0 to {last}"))

@@ -175,6 +175,11 @@ impl FromStr for Subject {
         if let Some(partition) = PartitionNumber::parse(text) {
             return Ok(Self::Partition(partition));
         }
+        if PartitionNumber::is_list(text) {
+            return Err(format!(
+                "give one argument for each partition; for a topic, write persistent://{text}"
+            ));
+        }
         if let Ok(namespace) = text.parse() {
             return Ok(Self::Namespace(namespace));
         }

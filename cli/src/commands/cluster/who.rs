@@ -256,17 +256,17 @@ impl fmt::Display for Answer {
                 row.offer_suffix()
             )
         };
-        let mut table = Grid::new(&self.bundles);
-        if self.bundles.iter().any(|row| row.partition.is_some()) {
-            table = table.number("partition", |row| or_dash(row.partition));
-        }
-        table = table
+        let mut table = Grid::new(&self.bundles)
             .name("bundle", |row| &row.bundle)
             .text("record", record)
             .text("since", |row| row.since(known_from))
             .number("fence", |row| or_dash(row.fence));
         if self.bundles.iter().any(|row| row.load.is_some()) {
             table = table.number("load", |row| or_dash(row.load));
+        }
+        // This column comes last, because scripts read the others by their position.
+        if self.bundles.iter().any(|row| row.partition.is_some()) {
+            table = table.number("partition", |row| or_dash(row.partition));
         }
         write!(f, "{}\n{table}", self.asked)
     }

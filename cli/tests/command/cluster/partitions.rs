@@ -40,12 +40,26 @@ fn small_number_is_a_partition_and_a_large_one_is_a_key() {
 }
 
 #[test]
+fn list_of_numbers_is_not_hashed_as_a_topic() {
+    let directory = log_with_16_partitions();
+    let dir = directory.path().to_str().unwrap();
+    for name in ["7,8", "7, 8", "7,"] {
+        let error = text(dir, &["who", &format!("t/n~fixed/{name}")], 2);
+        assert!(error.contains("one argument for each partition"), "{error}");
+    }
+    for topic in ["persistent://t/n~fixed/7,8", "t/n~fixed/2024-01"] {
+        text(dir, &["who", topic], 0);
+    }
+}
+
+#[test]
 fn who_shows_the_numbers() {
     let directory = log_with_16_partitions();
     let dir = directory.path().to_str().unwrap();
     let all = text(dir, &["who", "t/n~fixed"], 0);
     let row = all.lines().find(|row| row.contains(SEVENTH)).unwrap();
-    assert_eq!(row.split_whitespace().next(), Some("7"), "{all}");
+    assert_eq!(row.split_whitespace().next(), Some(SEVENTH), "{all}");
+    assert_eq!(row.split_whitespace().last(), Some("7"), "{all}");
     assert!(text(dir, &["who", SEVENTH], 0).contains("partition 7"));
 }
 
