@@ -15,7 +15,7 @@ pub(super) const BATCH_INTERVAL: f64 = 20.0;
 /// Returns the requests that create the batch with this number, assign the previous batch, and
 /// delete the one before that. `lasting` is the number of bundles in the scene.
 pub(super) fn requests(batch: i32, lasting: usize, table: &Table) -> Vec<Request> {
-    let namespace = |age| Namespace::new(&format!("rooms/r{}", batch - age)).unwrap();
+    let namespace = |age| Namespace::new(format!("rooms/r{}", batch - age)).unwrap();
     let mut requests = vec![Request::CreateNamespace {
         namespace: namespace(0),
         cuts: Cuts::bundles(2 * lasting as u32),

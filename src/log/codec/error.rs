@@ -48,6 +48,9 @@ pub enum Error {
     },
 }
 
+// The text below states this limit.
+const _: () = assert!(crate::state::PARTS_MAX == 65_536);
+
 /// Restates the limit on cuts for the caller, who has asked for a number of bundles.
 fn limit_in_bundles(what: &str) -> &'static str {
     match what {

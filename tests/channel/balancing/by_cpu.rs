@@ -427,7 +427,8 @@ fn measured_future_stores_its_work_only_once() {
     let work = std::future::ready([0_u8; 4096]);
     let size = size_of_val(&work);
     let added = size_of_val(&here(&a, 0).measure_cpu(work)) - size;
-    assert!(added <= 8 * size_of::<u64>(), "{added} bytes");
+    // A measurement consists of a pointer, two numbers and a few flags.
+    assert!(added <= 64, "{added} bytes");
 }
 
 #[test]
