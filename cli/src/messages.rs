@@ -28,7 +28,7 @@ pub(crate) struct Message {
     pub(crate) content: String,
 }
 
-/// What a line adds to the messages before it.
+/// The result of reading one line of a Pulsar tool's output.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Printed {
     /// A part of a message, of a tool's log, or of the space between them.

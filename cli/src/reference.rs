@@ -11,7 +11,7 @@ use deedbook::sim::scenario::Scenario;
 /// The namespace that deedbook excludes by default, and Pulsar's modular load manager does not.
 const SYSTEM_NAMESPACE: &str = "pulsar/system";
 
-/// What is known about the brokers that reference mode imitates.
+/// The settings of the Pulsar brokers that reference mode imitates.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Reference {
     leader: ModularLeader,

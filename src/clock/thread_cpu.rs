@@ -3,7 +3,7 @@
 use super::{BootClock, Clock, Tick};
 use std::cell::Cell;
 
-/// For how long a reading of a thread's CPU clock is extrapolated, in nanoseconds.
+/// The maximum time for which a reading of a thread's CPU clock is extrapolated, in nanoseconds.
 const EXTRAPOLATION_NANOS_MAX: u64 = 100_000;
 
 /// The CPU clock of one thread. Any thread of the process can read it.

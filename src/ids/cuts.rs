@@ -77,7 +77,7 @@ impl Cuts {
     /// Whether all boundaries lie inside `range`, so that they partition it.
     #[must_use]
     pub fn divide(&self, range: KeyRange) -> bool {
-        // They increase, so it is enough to check the first and the last one.
+        // The boundaries increase, so it is enough to check the first and the last one.
         let inside = |cut: Option<&u32>| cut.is_some_and(|&cut| range.can_be_cut_at(cut));
         inside(self.0.first()) && inside(self.0.last())
     }

@@ -202,7 +202,7 @@ mod tests {
     fn topics_with_the_same_key_are_different() {
         let orders = Namespace::new("acme/orders").unwrap();
         for prefix in [String::new(), "long".repeat(50)] {
-            // These have the same length and CRC-32, and so collide after any prefix.
+            // The two names have the same length and CRC-32, and so collide after any prefix.
             let [one, other] = ["fee72ef6c8dd", "547c1be46ecd"]
                 .map(|name| Topic::in_namespace(&orders, &format!("{prefix}{name}")).unwrap());
             assert_eq!(one.key(), other.key());

@@ -23,9 +23,9 @@ pub(crate) fn poll_while<T>(
     poll_before(guard, &condition, |guard| on.wait_while(guard, &condition));
 }
 
-/// Calls `wait`. A thread whose last wait was short polls first while the condition holds, and
-/// yields between checks. So it sleeps at once if it waits for a disk or a network, or if the CPUs
-/// are busy.
+/// Calls `wait`, after polling briefly if this thread's last wait was short. Polling yields between
+/// checks, and ends once `condition` is false. A thread whose waits are long, because of a disk, a
+/// network or busy CPUs, sleeps at once.
 pub(crate) fn poll_before<'a, T, End>(
     guard: &mut MutexGuard<'a, T>,
     condition: impl Fn(&mut T) -> bool,

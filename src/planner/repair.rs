@@ -6,8 +6,9 @@ use super::{ClusterLoad, Constraints, Context, Move, Placement, Plan, Trigger};
 use crate::ids::{BrokerId, BundleId};
 use std::collections::BTreeSet;
 
-/// Adds a move for each bundle that its broker may not have, if it may move and another broker may
-/// have it. `placement` is the strategy's own, which may exclude further brokers.
+/// Adds a move for each bundle that its broker is not allowed to own, if the bundle can move and
+/// another broker is allowed to own it. `placement` is the strategy's own, which may exclude
+/// further brokers.
 pub(super) fn repair(
     plan: &mut Plan,
     (load, constraints, context): (&ClusterLoad, &Constraints, &Context),

@@ -37,8 +37,8 @@ pub trait Shedder: Debug + Send + Sync + BoxedClone {
         None
     }
 
-    /// Whether the strategy balances by the number of bundles when no broker reports any load. Then
-    /// the leader lists the bundles of each broker from the table. Default: `false`.
+    /// Whether the strategy balances by the number of bundles when no broker reports any load. If
+    /// so, the leader lists the bundles of each broker from the table. Default: `false`.
     fn counts_bundles(&self) -> bool {
         false
     }

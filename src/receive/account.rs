@@ -27,7 +27,7 @@ pub(super) struct QueueAccount {
     /// items.
     reserved: u64,
     charged: u64,
-    /// Whether the queue is closed for new items. It keeps no reserve then.
+    /// Whether the queue is closed for new items. A closed queue keeps no reserve.
     is_closed: bool,
     /// How many of the memory limit's requests to halve all queues this queue has applied.
     halvings: u64,
@@ -69,8 +69,8 @@ impl QueueAccount {
         is_allowed
     }
 
-    /// Whether another queue wants to grow and this one holds more than its share. True once for
-    /// each request.
+    /// Returns whether this queue holds more than its fair share of the memory limit, and another
+    /// queue has asked for memory since the last call.
     pub(super) fn must_shrink(&mut self) -> bool {
         let shrink_requests = self.limit.shrink_requests();
         let is_requested =

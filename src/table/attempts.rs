@@ -535,7 +535,7 @@ impl Streak {
         }
         let was_closed = self.closes_window();
         self.failures = self.failures.saturating_add(1);
-        // It takes minutes to notice a hung `prepare`, which is too long to do three times.
+        // A hung `prepare` takes minutes to notice, so one such failure closes the window.
         if kind == FailureKind::PrepareHung {
             self.failures = self.failures.max(FAILURES_MAX);
         }

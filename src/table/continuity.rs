@@ -26,7 +26,7 @@ pub(super) struct Continuity {
     start: Option<Position>,
 }
 
-/// What the next item of one tail must be.
+/// The position that a tail's next record is expected to have, if any.
 #[derive(Clone, Copy, Debug, Default)]
 enum State {
     /// Positions are not checked, for example because the log may legitimately have gaps.

@@ -23,7 +23,8 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
-/// How many snapshots one read tries to load, if each is replaced before it is complete.
+/// The maximum number of snapshots that one read tries to load, if each is replaced before it is
+/// complete.
 const LOAD_ATTEMPTS_MAX: usize = 4;
 
 impl Table {

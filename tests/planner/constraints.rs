@@ -266,7 +266,7 @@ fn anti_affinity_separates_namespaces_but_not_their_own_bundles() {
         Some(DenyReason::AntiAffinity),
     );
     only_to(&group(&["t/hot", "t/cool"]), Some("cold"), None);
-    // Its own bundles on that broker do not matter.
+    // The namespace's own bundles on that broker do not matter.
     let mut load = cluster_of_three();
     let cold = load.brokers.get_mut(&broker("cold")).unwrap();
     let own = "t/hot/0x00001000_0x00001001".parse().unwrap();

@@ -308,7 +308,7 @@ fn background_load_elsewhere_does_not_keep_idle_bundles_from_being_evened_out() 
         cluster.base_loads = (0..10).map(base_load).collect();
         cluster.balance_for_an_hour(strategy);
         let loads = cluster.loads();
-        // They began 17 points apart, and end within the tolerance of 5.
+        // The first two brokers began 17 points apart, and end within the tolerance of 5.
         let gap = (loads[0] - loads[1]).abs();
         assert!(gap <= 50.0, "{strategy}: {loads:?}");
     }

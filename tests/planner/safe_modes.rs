@@ -79,7 +79,8 @@ fn plans_converge() {
             let mut rounds = 0;
             while quiet < 40 {
                 rounds += 1;
-                // Such a cycle never ends, and the full number of rounds would take minutes.
+                // A cycle of payback's moves never ends, and the full number of rounds would take
+                // minutes.
                 if strategy == Strategy::Payback && rounds == 600 {
                     assert!(may_cycle, "{strategy}: still moving");
                     break;
@@ -507,7 +508,8 @@ fn departed_broker_returns_without_history() {
             fresh.plan(&without, &none);
         }
         let [one, other] = [&mut shedder, &mut fresh].map(|shedder| shedder.plan(&back, &none));
-        // These remember bundles instead, which return with their broker.
+        // Payback and greedy remember bundles instead of brokers, and bundles return with their
+        // broker.
         if matches!(strategy, Strategy::Payback | Strategy::Greedy) {
             assert_eq!(one.moves, other.moves, "{strategy}");
         } else {

@@ -35,7 +35,7 @@ fn check_has_only(directory: &Path, allowed: &[String]) -> Result<(), Error> {
         Ok(names) if !names.iter().all(is_allowed) => Err(Error::FolderInUse {
             path: directory.to_owned(),
         }),
-        // If it cannot be listed, the attempt to write reports why.
+        // If the directory cannot be listed, the attempt to write reports why.
         _ => Ok(()),
     }
 }

@@ -46,7 +46,8 @@ const STALE_MS: u64 = 30_000;
 /// value.
 type Newest = Option<(Option<u64>, f64)>;
 
-/// What the scrapes of a cluster have shown so far.
+/// A summary of the metric scrapes read so far: their cluster names, their load manager, and which
+/// brokers list no bundles.
 #[derive(Debug, Default)]
 pub(super) struct Scrapes {
     clusters: BTreeSet<String>,

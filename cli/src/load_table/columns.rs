@@ -16,7 +16,7 @@ use crate::text::count;
 const ADVICE: &str = "name the columns with --columns TIME,SHARD,LOAD, or with --columns TIME if \
                       each shard has its own";
 
-/// How many columns a message lists.
+/// The maximum number of columns that a message lists.
 const LISTED_MAX: usize = 6;
 
 /// A column that changes this many times less often than another may be a setting.
@@ -102,7 +102,8 @@ impl Columns {
     }
 }
 
-/// What is known of a table before it is read.
+/// The header and preview of a load table, from which its columns are chosen before all rows are
+/// read.
 struct Table<'a> {
     header: &'a Header,
     preview: Preview,

@@ -25,7 +25,7 @@ const NOTABLE_ROUNDING: f64 = 0.1;
 
 const COUNTER_WORDS: &[&str] = &["total", "counter", "cumulative", "offset"];
 
-/// What the values of a table are.
+/// Whether the values of a load table are rates or cumulative counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Values {
     Rates,

@@ -8,7 +8,8 @@ use super::records::{Record, Records};
 
 const DELIMITERS: [u8; 4] = *b",\t;|";
 
-/// The search for the header ends after this many rows, or once enough of them have values.
+/// The maximum number of rows that are searched for the header. The search ends earlier once enough
+/// rows have values.
 const ROWS_MAX: usize = 1_000;
 const DATA_ROWS_MAX: usize = 40;
 

@@ -5,7 +5,7 @@ pub(super) const RATE_WORDS: &[&str] = &[
     "load", "rate", "irate", "per", "qps", "rps", "tps", "percent",
 ];
 
-/// What a column is for.
+/// The role of a column in a load table: it holds times, shard names or loads.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Role {
     Time,

@@ -5,8 +5,9 @@ use super::samples::{Sample, Samples};
 use super::some_shards;
 use crate::text::count;
 
-/// This many values may be missing at either end of a series, or as many as in its longest inner
-/// gap. More mean that the shard did not exist at the time.
+/// The maximum number of missing values at either end of a series that count as a gap. A longer
+/// inner gap raises the limit to its length. If more values are missing, the shard is assumed not
+/// to have existed at the time.
 const END_GAP_MAX: usize = 5;
 
 pub(super) fn fill(table: &mut Samples) {

@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 const ROWS_MAX: usize = 30_000;
 const CELLS_MAX: usize = 200_000;
 
-/// How many different cells decide the kind of a column.
+/// The maximum number of distinct cells that are examined to decide the kind of a column.
 const VOTES_MAX: usize = 15;
 
 /// What a cell holds, or most cells of a column.

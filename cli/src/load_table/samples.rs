@@ -125,7 +125,8 @@ impl<'a> Collector<'a> {
                 let shard = self.shard_index(&name)?;
                 let load = record.cell(*load);
                 match time {
-                    // Such a row says nothing, like a label below the data.
+                    // A row with neither a valid time nor a load is skipped. It may be a label
+                    // below the data.
                     Err(_) if is_missing(&load) => {}
                     time => self.push(shard, time?, &load, record.line)?,
                 }

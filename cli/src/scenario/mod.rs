@@ -97,7 +97,7 @@ impl Loaded {
         if !self.is_trace || days <= 1.0 {
             return MOVE_PRICE;
         }
-        // It is rounded because `tune` prints it.
+        // The price is rounded because `tune` prints it.
         (MOVE_PRICE / days * 1e4).round() / 1e4
     }
 

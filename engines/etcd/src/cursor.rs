@@ -21,7 +21,8 @@ const PAGE_BYTES: usize = 1 << 20;
 /// records are read instead: etcd has to search all keys to find those after a position.
 const RECENT_KEYS_MAX: i64 = 1_024;
 
-/// How many bytes of records to hold in memory. The values of further ones are fetched on demand.
+/// The limit on the bytes of records held in memory. Once it is reached, the values of further
+/// records are fetched on demand.
 const HELD_BYTES_MAX: usize = 32 << 20;
 
 /// The pause before another server is asked, after a response with an older state.

@@ -32,8 +32,8 @@ pub(crate) const LEASED: &str = "leased";
 #[derive(Clone, Debug)]
 pub(crate) struct Keys {
     prefix: String,
-    /// The offset that is added to an etcd revision to get a log position. So a log that was copied
-    /// here continues above all positions that it had.
+    /// The offset that is added to an etcd revision to get a log position. It lets a log that was
+    /// copied to this server continue above all its earlier positions.
     base: u64,
 }
 

@@ -26,8 +26,8 @@ use tokio::sync::Semaphore;
 /// The most appends in progress.
 const PENDING_MAX: usize = 10_000;
 
-/// The most keys to remove in one transaction. More would slow down servers of version 3.4
-/// permanently, and by default etcd accepts no more.
+/// The most keys to remove in one transaction. Larger transactions would slow down servers of
+/// version 3.4 permanently, and by default etcd accepts no more.
 const DELETES_PER_TXN_MAX: usize = 128;
 
 /// The log of a cluster on etcd.
@@ -143,7 +143,7 @@ impl EtcdLog {
             .was_compaction_denied
             .swap(is_denied, Ordering::Relaxed);
         match fault {
-            // It is no problem if another client has compacted further.
+            // Another client may already have compacted further, which is harmless.
             None | Some(Fault::Compacted) => Ok(()),
             // The log is trimmed, and each further failure would cost the leader a snapshot.
             Some(Fault::Denied) if was_denied => Ok(()),

@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
-/// How many blocks to read or write at once.
+/// The maximum number of blocks to read or write at once.
 const BLOCKS_IN_FLIGHT_MAX: usize = 8;
 
 /// The value of the key `snapshot`, which identifies the newest committed snapshot and its blocks.

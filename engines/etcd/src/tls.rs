@@ -165,7 +165,7 @@ impl fmt::Display for Pem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Contents(_) => f.write_str("the given PEM data"),
-            // This may be a private key.
+            // The supposed path may be a private key.
             Self::File(path) if path.to_string_lossy().contains("-----BEGIN") => {
                 f.write_str("PEM data in place of a path")
             }

@@ -8,7 +8,7 @@ use std::time::Duration;
 /// block the pool forever.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Who calls `begin` or `connection`. The first variant that fits applies.
+/// The kind of code that calls `begin` or `connection`. The first variant that fits applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallerKind {
     /// A `release` hook, or `begin` for the bundle that it releases.

@@ -175,7 +175,8 @@ impl Connection {
         };
         let mut is_given_up = false;
         let terminated = async {
-            // It may only be slow, so it is given up early only if it can be replaced.
+            // The connection may only be slow, so it is given up early only once a new login shows
+            // that it can be replaced.
             sleep(limit).await;
             connector.next_login().await;
             is_given_up = true;

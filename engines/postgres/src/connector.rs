@@ -28,8 +28,8 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 /// How long a host may be silent before the next one is tried as well.
 const HEAD_START: Duration = Duration::from_millis(250);
 
-/// How long a connection stays open once there is a new primary. A pooler may have moved it there,
-/// and then its transaction can still finish.
+/// How long an existing connection stays open after a new primary is detected. A pooler may have
+/// redirected the connection to the new primary, in which case its transaction can still finish.
 const GRACE: Duration = Duration::from_millis(250);
 
 /// Connects to one address, on the runtime of the caller.
@@ -67,8 +67,8 @@ pub(crate) struct Open {
     /// does not answer.
     _tasks: JoinSet<()>,
     pub(crate) canceller: Canceller,
-    /// Guards whether the fencing check is a prepared statement on this connection. `None` before
-    /// its first fenced transaction.
+    /// Whether the fencing check is a prepared statement on this connection. `None` before the
+    /// connection's first fenced transaction.
     pub(crate) has_guard: Mutex<Option<bool>>,
 }
 

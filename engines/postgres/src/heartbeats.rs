@@ -77,7 +77,7 @@ pub(crate) struct Heartbeats {
     /// Whether, since the last renewal, a call of the log has timed out waiting for the heartbeats
     /// to leave time for it.
     is_log_starved: AtomicBool,
-    /// Guards when each session was last renewed. Never held during a call.
+    /// Guards the time at which each session was last renewed. Never held during a call.
     renewed_at: Mutex<BTreeMap<i64, Tick>>,
 }
 

@@ -17,8 +17,8 @@ use tokio_postgres::{Client, Config};
 /// Readers of a busier one poll often enough.
 const QUIET: Duration = Duration::from_millis(40);
 
-/// How many notifications all brokers together send after a quiet period: enough for a few
-/// handovers. Each makes every broker poll.
+/// The maximum number of notifications that all brokers together send after a quiet period: enough
+/// for a few handovers. Each makes every broker poll.
 const BURST_MAX: u32 = 16;
 
 /// Counters that show new writes to the log. A reader polls at once when either changes.

@@ -37,7 +37,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-/// Who waits for a connection, the most urgent first.
+/// The priority of a caller that waits for a connection. The most urgent variant is first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Priority {
     /// A call from a `release` hook, which flushes cached writes.
@@ -61,7 +61,7 @@ pub(crate) enum Priority {
 /// place.
 pub(crate) struct Queue {
     size: usize,
-    /// Guards who waits and who is admitted. Never held during a call.
+    /// Guards the waiting and the admitted callers. Never held during a call.
     state: Mutex<State>,
 }
 
@@ -74,7 +74,8 @@ struct State {
     /// The waiting callers, by ticket number, so the oldest is first.
     waiters: BTreeMap<u64, Waiter>,
     shares: BTreeMap<Priority, Share>,
-    /// The ownerships that requests can hold, and whose `release` has not joined the queue yet.
+    /// The ownerships whose flush is still to come: requests can still use them, and their
+    /// `release` hook has not yet queued for a connection.
     expected_flushes: BTreeSet<(Fence, BundleId)>,
     /// The ticket number of the expected flush that joined last, or 0. `None` until an ownership
     /// ends.

@@ -58,7 +58,7 @@ use tokio::time::{sleep, timeout};
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// How many closed connections are remembered.
+/// The maximum number of closed connections that are remembered.
 const CLOSED_MAX: usize = 256;
 
 /// The name under which a sweep lists the statements of its role that have run for over a second.

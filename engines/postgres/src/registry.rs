@@ -247,7 +247,8 @@ impl Registry for PostgresRegistry {
         }
         let predecessor = listing.members.session_of(broker);
         if let Some(guest) = predecessor.filter(|session| listing.is_guest(*session)) {
-            // If it were replaced, it would be listed as expired after its TTL.
+            // If the guest's session were replaced instead of ended, it would be listed as expired
+            // after its TTL.
             self.end(guest, "null")?;
         }
         Ok(SessionToken::at(self.join(

@@ -110,7 +110,8 @@ impl PostgresTail {
         self.link.database.hints.activity.borrow().written > self.covered.written
     }
 
-    /// Waits for a page, no longer than `limit` unless records are known to be there.
+    /// Waits up to `limit` for the next page of records. The limit does not apply while the log's
+    /// end is unknown, or while this process has written records that the reader lacks.
     fn fetch(&mut self, limit: Duration) -> Result<(), ReadError> {
         let database = &self.link.database;
         let interval = self.interval();
@@ -238,8 +239,8 @@ fn poll_interval(
 }
 
 /// Reads a page after `interval`, or as soon as there is activity beyond `known`. `end` is the end
-/// of the log according to the last page. It lies beyond `from` if the server has lost the batch
-/// there.
+/// of the log according to the last page. It lies beyond `from` if the server has lost the batch at
+/// `from`.
 async fn poll(
     database: Arc<Database>,
     (from, end): (Position, Option<Position>),

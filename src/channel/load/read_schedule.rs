@@ -26,7 +26,8 @@ pub(crate) enum Reads {
     InTurns,
 }
 
-/// Decides for each report of a broker whether it also reads those of the others.
+/// Decides whether this broker reads the other brokers' load reports each time it publishes its
+/// own.
 #[derive(Debug)]
 pub(super) struct ReadSchedule {
     reads: Reads,

@@ -247,7 +247,7 @@ impl CpuMeasurement {
         })
     }
 
-    /// Records that the work has succeeded. More of it can follow, such as the body of a response.
+    /// Records that the work has succeeded. More work can follow, such as the body of a response.
     pub fn finish(&mut self) {
         self.is_finished = true;
         if self.is_request && self.is_recent() {

@@ -7,7 +7,7 @@ use crate::sync::Mutex;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How many failed hooks are kept.
+/// The maximum number of hook failures that are kept.
 const FAILURES_MAX: usize = 100;
 
 /// A hook that failed.

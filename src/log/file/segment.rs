@@ -14,7 +14,8 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// How many bytes to read at a time if there is much to read.
+/// The maximum size of a chunk, in bytes. The size doubles with each read until it reaches this
+/// limit.
 const CHUNK_BYTES_MAX: usize = 256 * 1024;
 
 /// How many bytes to read at first, and when looking for new frames. After a compaction, a segment

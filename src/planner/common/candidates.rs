@@ -52,7 +52,7 @@ impl<'a> Candidates<'a> {
     }
 
     /// Returns the biggest bundle not returned yet; ties are broken by name. Permanently skips
-    /// bundles with more traffic than `most`, unless the plan explains single bundles.
+    /// bundles with more traffic than `most`, unless the plan records why each bundle stays.
     pub(crate) fn next(&mut self, most: f64) -> Option<Candidate<'a>> {
         self.sorted.find(|one| self.all || one.traffic <= most)
     }

@@ -146,7 +146,7 @@ impl<'a> Legality<'a> {
     }
 
     /// Checks a bundle against all brokers but its owner, ignoring `proposed.to`. Returns the
-    /// reason for the first broker if none may have the bundle, and otherwise `None`.
+    /// reason for the first broker if none is allowed to own the bundle, and otherwise `None`.
     pub(crate) fn deny_reason_everywhere(
         &mut self,
         proposed: ProposedMove<'a>,

@@ -24,8 +24,8 @@ use std::collections::BTreeSet;
 const DESTINATIONS_TRIED: usize = 8;
 
 /// The maximum number of destinations considered for the bundles of one broker.
-/// [`CHECKS_MAX_OF_ALL`] limits the whole round. The limits are reached only where few brokers may
-/// have a bundle although most would gain by it.
+/// [`CHECKS_MAX_OF_ALL`] limits the whole round. The limits are reached only where few brokers are
+/// allowed to own a bundle although most would gain by it.
 const CHECKS_MAX: u32 = 20_000;
 const CHECKS_MAX_OF_ALL: u32 = 4_000_000;
 
@@ -206,8 +206,8 @@ impl<'a> Rebalancer<'a> {
     }
 
     /// Sheds a broker's bundles, the biggest one that fits first. Each goes to the first
-    /// destination that may have it, if both brokers are better off. Records why the other bundles
-    /// stay. Returns the traffic shed, per second.
+    /// destination that is allowed to own it, if both brokers are better off. Records why the other
+    /// bundles stay. Returns the traffic shed, per second.
     fn shed_bundles(&mut self, participant: &Participant<'a>, demand: Demand) -> f64 {
         let mut kept_bundles =
             KeptBundles::new(self.draft.explained, participant.broker.load.bundles.len());
@@ -261,8 +261,8 @@ impl<'a> Rebalancer<'a> {
         amount.reached
     }
 
-    /// Moves one bundle of a broker to the first destination that may have it, if both are better
-    /// off. Returns whether the bundle moves.
+    /// Moves one bundle of a broker to the first destination that is allowed to own it, if both are
+    /// better off. Returns whether the bundle moves.
     pub(crate) fn move_one(&mut self, from: &BrokerId, movable: &MovableBundle<'a>) -> bool {
         let Some(from) = self.participant(from).map(|participant| participant.index) else {
             return false;
@@ -284,7 +284,8 @@ impl<'a> Rebalancer<'a> {
         self.participants.get(found.ok()?)
     }
 
-    /// Finds the first destination that may have a bundle, so that both brokers are better off.
+    /// Finds the first destination that is allowed to own a bundle, so that both brokers are better
+    /// off.
     fn find_destination(
         &mut self,
         from: usize,

@@ -15,7 +15,8 @@ pub(crate) const ERRORS_DEDUCTED: f64 = 1.5;
 const PRICE: f64 = 0.7;
 
 /// The fixed cost of a move, on top of the bundle's current load, as a multiple of a typical
-/// bundle's load. Less would move many more small bundles on real traces, for the same balance.
+/// bundle's load. A lower cost would move many more small bundles on real traces, for the same
+/// balance.
 const FIXED_COST: f64 = 0.7;
 
 /// The exponent that turns a destination's [`Uncertainty::shortfall`] into a discount on the

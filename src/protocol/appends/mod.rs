@@ -521,7 +521,8 @@ impl Appends {
 
 impl InFlight {
     /// The outcome of each part. If a shared entry was not accepted, each change is checked
-    /// separately against the table. Those that are still valid return to the front of their lane.
+    /// separately against the table. The changes that are still valid return to the front of their
+    /// lane.
     fn into_parts(
         self,
         view: &BrokerView,

@@ -52,7 +52,7 @@ impl Destinations {
                 .contains_key(&view.me)
     }
 
-    /// Whether a healthy broker that has not tried the bundle yet may have it.
+    /// Whether a healthy broker that has not tried the bundle yet is allowed to own it.
     pub(crate) fn has_untried_destination(&self, view: &BrokerView, bundle: &BundleId) -> bool {
         let peers = self.untried_peers(view, bundle);
         self.placement.barred(bundle, &peers).len() < peers.len()

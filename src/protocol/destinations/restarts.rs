@@ -19,8 +19,9 @@ use crate::table::{Destination, Notice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The wait for the next broker, in retry intervals. It covers processes that are started together,
-/// and is short because a broker that stays alone waits too.
+/// How long a restarting cluster waits for another broker after the latest one has joined, in retry
+/// intervals. The wait is long enough for processes that are started together. It is kept short
+/// because it also delays a cluster with only one broker.
 const WAIT_INTERVALS: u32 = 3;
 
 /// The recent arrivals of brokers, from which every member detects a restart of the cluster.

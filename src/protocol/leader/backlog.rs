@@ -79,7 +79,8 @@ impl Backlog {
     }
 
     pub(super) fn begin_round(&mut self, now: Tick) {
-        // These go first, because a client may be waiting. The order of the map is random.
+        // Added bundles and those in flight go first, because a client may be waiting. The order of
+        // the map is random.
         let mut added = Vec::from_iter(std::mem::take(&mut self.added).into_inner().into_keys());
         added.extend(std::mem::take(&mut self.in_flight).into_values().flatten());
         added.sort_unstable();

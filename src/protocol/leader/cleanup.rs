@@ -203,7 +203,7 @@ impl<'a> Cleanup<'a> {
                 assigning(view.after_crash(bundle))
             }
             _ => match Destination::from_row(&view.table, bundle, row) {
-                // It may have prepared the bundle already.
+                // The chosen destination may have prepared the bundle already.
                 Some(Destination::Broker(next)) if view.is_destination(next) => {
                     assigning(Some(next.clone()))
                 }
@@ -289,7 +289,7 @@ impl<'a> Cleanup<'a> {
             Destination::Unassigned { crashes } if is_live && !is_early => {
                 self.crash_backoff(bundle, crashes)
             }
-            // It may have joined since the member list.
+            // The destination may have joined since the member list was read.
             Destination::Broker(_)
                 if !view.members.is_current() && !view.members.is_newer_than(row.version) =>
             {

@@ -46,7 +46,7 @@ impl Election<'_> {
         }
         match leader {
             None => self.output.call(RegistryCall::Campaign(token)),
-            // It was elected, and the answer or its first entry was lost.
+            // This broker was elected, but the registry's answer or its first entry was lost.
             Some(leader) if leader.session == token => self.begin(leader.epoch),
             Some(_) => {}
         }

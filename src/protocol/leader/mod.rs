@@ -187,8 +187,9 @@ impl Leadership {
         sighting.rows += 1;
     }
 
-    /// Schedules a round if the bundle's namespace is being deleted: perhaps the next step is
-    /// possible. Many bundles change together, so one round a little later serves all of them.
+    /// Schedules a cleanup round if the changed bundle's namespace is being deleted, because the
+    /// change may allow the next step of the deletion. The round is delayed by one retry interval,
+    /// so that it covers all bundles that change together.
     fn watch_ending(&mut self, view: &BrokerView, output: &mut Output, bundle: &BundleId) {
         if !view.table.is_being_deleted(bundle.namespace()) {
             return;

@@ -30,8 +30,9 @@ impl Machine {
         let now = view.now;
 
         if let Some(since) = view.leaving.unhealthy_since {
-            // Its releases hang or retry in a loop, or its entries do not reach the log. In the last
-            // case, bundles are still served, and their releases need time.
+            // Without progress, the broker's releases hang or retry in a loop, or its entries do
+            // not reach the log. In the last case, bundles are still served, and their releases
+            // need time.
             if now.since(since.max(self.bundles.release_activity_at)) >= patience {
                 let has_served = self.bundles.serves_any();
                 self.step_aside_until(if has_served { now.after(patience) } else { now });

@@ -6,7 +6,7 @@ use crate::protocol::io::timers::Timer;
 use crate::protocol::session::leaving::LoadState;
 use std::time::Duration;
 
-/// How long handovers wait for a load store that does not answer.
+/// The maximum time that handovers wait for a load store that does not answer.
 pub(super) const LOAD_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Machine {

@@ -393,7 +393,7 @@ impl Machine {
             }
             Purpose::Operation(operation) => self.requests().on_entry(operation, resolution),
             Purpose::Step(bundle) => match resolution {
-                // Its row has changed, which has touched it.
+                // The change of its row has already scheduled the bundle for reconciliation.
                 Resolution::Accepted { .. } => {}
                 Resolution::Skipped => self.bundles.touch(&bundle),
                 // If the row has changed, it is reconciled anyway. If not, an immediate retry would
@@ -415,7 +415,7 @@ impl Machine {
                 if let Some(leadership) = &mut self.leadership {
                     leadership.backlog.add(&bundle);
                 }
-                // If it had no effect, an immediate retry would fail the same way.
+                // If the entry had no effect, an immediate retry would fail the same way.
                 let has_failed = !self.view.is_exempt_from_blame(&bundle);
                 self.schedule_cleanup(self.view.config.retry_interval * u32::from(has_failed));
             }

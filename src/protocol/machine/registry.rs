@@ -61,7 +61,7 @@ impl Machine {
             return;
         }
         if !self.view.reads() {
-            // It would be a member that takes no bundle.
+            // A broker that no longer reads the log would be a member that takes no bundle.
             return self.output.call(RegistryCall::Leave(token));
         }
         // A late answer to a repeated request: the newer session has ended the older one.

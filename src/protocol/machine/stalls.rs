@@ -43,7 +43,8 @@ impl Machine {
             self.output.call(RegistryCall::Resign(leader.epoch));
         }
         if blocks_others && view.log.is_isolated(view.now, &view.config) {
-            // It cannot hand its bundles over, and the leader takes only those of ended sessions.
+            // An isolated broker cannot hand its bundles over, and the leader takes only those of
+            // ended sessions.
             view.log.left_at = Some(view.table.next());
             self.step_aside();
         } else if was_stalled && !view.log.is_stalled() {

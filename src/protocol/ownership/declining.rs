@@ -8,7 +8,8 @@ use crate::state::Row;
 use crate::table::Notice;
 
 impl Ownership<'_> {
-    /// Passes an assignment on to a broker that may have the bundle.
+    /// Declines an assignment because the constraints forbid this broker or prefer another one, and
+    /// passes the bundle to the next broker to try.
     pub(super) fn decline_assignment(&mut self, bundle: &BundleId, row: &Row) {
         let view = self.view;
         if !self.announce_decline(bundle, row) {

@@ -64,8 +64,8 @@ impl DrainProbes {
         Admission::Open
     }
 
-    /// Ends the move of a trial bundle, and admits the others if it is now open here. The bundles
-    /// that waited for it are reconciled either way.
+    /// Ends the move of a trial bundle, and admits the other bundles of `source` if this broker has
+    /// opened the trial bundle. The bundles that waited for it are reconciled either way.
     pub(super) fn end(
         &mut self,
         bundles: &mut Bundles,

@@ -183,7 +183,7 @@ impl Ownership<'_> {
             Want::Serve if leaving.hands_over() && !self.keeps_failed_bundle(bundle) => {
                 self.hand_over(bundle, row)
             }
-            // It is handed over in a moment, so the process does not begin to serve it.
+            // The bundle is about to be handed over, so the process does not begin to serve it.
             Want::Serve if leaving.is_closing() => {}
             // A split whose holders keep dying is cancelled, so that the bundle can back off.
             Want::Split(_)
@@ -252,7 +252,7 @@ impl Ownership<'_> {
             };
             self.run_hook(hook, Stage::Releasing);
             if is_forced {
-                // It is overdue from the start, so it takes no slot.
+                // A forced release is overdue from the start, so it takes no slot.
                 self.bundles.cut_release_short(self.view, bundle);
             }
         } else if stage.fence().is_some() {

@@ -94,7 +94,7 @@ impl Ownership<'_> {
         let session = || view.members.list()?.session_of(destination);
         let has_restarted =
             |session| view.session.is_in_log && session > SessionToken::at(row.version);
-        // Its process may have died in `prepare`, and the next one would too.
+        // The destination's process may have died in `prepare`, and the next one would too.
         let has_died = knows_members && session().is_none_or(has_restarted);
         if has_died && view.leaving.is_standby() && !self.appends.has_step(bundle, row) {
             self.extend_handover_backoff(bundle);

@@ -329,8 +329,9 @@ impl<'a> Requests<'a> {
         }
     }
 
-    /// Plans an assignment; none if the bundle's state does not allow it. One that has already
-    /// happened succeeds, because a wanted bundle is assigned without a request after a restart.
+    /// Plans an assignment, or returns `None` if the bundle's state does not allow one. An
+    /// assignment that has already happened succeeds, because a wanted bundle is assigned without a
+    /// request after a restart.
     fn plan_assignment(
         &mut self,
         bundle: &BundleId,

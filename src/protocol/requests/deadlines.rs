@@ -250,7 +250,7 @@ impl Batch {
         for (_, index) in paused.into_iter().take(RUNNING_HOOKS) {
             if let Some(watched) = self.moves.get_mut(index) {
                 let since = *watched.running_since.get_or_insert(view.now);
-                // It may have started up to one interval before a check found it.
+                // The hook may have started up to one interval before a check found it.
                 let running_for = view.now.since(since) + self.interval;
                 self.longest_hook = self.longest_hook.max(running_for);
             }

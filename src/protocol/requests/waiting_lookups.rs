@@ -5,7 +5,7 @@ use crate::protocol::io::Ticket;
 use crate::protocol::session::view::BrokerView;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a lookup asks.
+/// The subject of a lookup: a bundle, or a key in a namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Lookup {
     Owner(BundleId),

@@ -34,8 +34,8 @@ pub(crate) struct MemberList {
     pub(crate) ask_at: Tick,
     /// The number of periodic requests sent since the last list arrived.
     unanswered_polls: u64,
-    /// The number of requests that have failed since the last list. One that the driver has skipped
-    /// in favour of a later one is no sign of an outage.
+    /// The number of requests that have failed since the last list. A request that the driver has
+    /// skipped in favour of a later one is no sign of an outage.
     failures: u64,
     /// The outstanding request that a membership change has triggered.
     urgent_request: Option<u64>,
@@ -81,8 +81,8 @@ impl MemberList {
         self.closed().any(|closed| closed == broker)
     }
 
-    /// Whether the list was requested after the entry at `position` was read. Then it has every
-    /// live broker that the entry names.
+    /// Whether the list was requested after the entry at `position` was read. If so, the list has
+    /// every live broker that the entry names.
     pub(crate) fn is_newer_than(&self, position: Position) -> bool {
         position < self.answered_at
     }

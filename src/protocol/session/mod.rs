@@ -26,7 +26,7 @@ pub(crate) struct Session {
     /// The number of the member list request that will show whether another process has this
     /// broker's name.
     pub(crate) name_check: Option<u64>,
-    /// Whether the log has a record of any session. Some registries write nothing there.
+    /// Whether the log has a record of any session. Some registries write nothing to the log.
     pub(crate) is_in_log: bool,
     /// The position of the last membership record that was read.
     pub(crate) last_record: Position,

@@ -34,7 +34,8 @@ pub(crate) struct Outage {
     gone: BTreeSet<SessionToken>,
     /// The sessions in the last member list that contained this broker's own session.
     peers: BTreeSet<SessionToken>,
-    /// When this broker was last refused a session, and its peers then, who may have been refused too.
+    /// The time at which this broker was last refused a session, and the sessions of its peers at
+    /// that time. Those peers may also have been refused.
     refused: Option<(Tick, BTreeSet<SessionToken>)>,
 }
 

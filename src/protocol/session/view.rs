@@ -317,7 +317,8 @@ impl BrokerView {
     /// Whether the death of a bundle's owner may have been caused by its `acquire`.
     pub(crate) fn may_have_killed_owner(&self, bundle: &BundleId) -> bool {
         let is_suspect = self.table.attempts().of(bundle).is_some_and(|attempts| {
-            // Such a partition is unproven for minutes, in which its worker may die of anything.
+            // A partition whose failures were all errors stays unproven for minutes, in which its
+            // worker may die for unrelated reasons.
             let awaits_slow_error =
                 bundle.namespace().job().is_some() && attempts.has_only_errors();
             attempts.current == Some(AttemptState::Unproven) && !awaits_slow_error

@@ -87,7 +87,7 @@ fn next_record(previous: Option<&PulsarRecord>, next: &Record) -> PulsarRecord {
     let from = previous.map_or(State::Init, |previous| previous.state);
     let before = |previous: &PulsarRecord| (previous.destination.clone(), previous.source.clone());
     let brokers = match (from, state, previous) {
-        // These repeat the broker that released or split it.
+        // `Free` and `Deleted` records repeat the broker that released or split the bundle.
         (State::Releasing, State::Free, Some(previous)) => before(previous),
         (State::Splitting | State::Owned, State::Deleted, Some(previous)) => before(previous),
         (State::Releasing, State::Assigning, Some(previous)) => {

@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 /// The maximum number of bundles in one report.
 pub const REPORT_BUNDLES_MAX: usize = 100_000;
 
-/// How many unknown fields are kept by name.
+/// The maximum number of unknown fields whose names are kept. Further ones are only counted.
 const UNKNOWN_MAX: usize = 20;
 
 /// Fields that are unrelated to load, or repeat other fields.

@@ -19,7 +19,8 @@ const BUSIEST: usize = 10;
 /// count as complete. The two topics are not published at the same moment.
 const COVERED_SHARE_MIN: f64 = 0.75;
 
-/// The messages per second of a broker without clients: health checks and load data.
+/// The highest rate, in messages per second, that is expected of a broker without clients. Such
+/// traffic consists of health checks and load data.
 const IDLE_RATE_MAX: f64 = 5.0;
 
 /// The load of a cluster whose brokers use Apache Pulsar's extensible load manager.
@@ -78,7 +79,7 @@ pub enum LoadTopic {
     Bundles,
 }
 
-/// What [`LoadTopics`] has read.
+/// The load that Pulsar's brokers have published, as read by [`LoadTopics`].
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PublishedLoad {
     /// The load of each broker, in the form of a load report.

@@ -121,7 +121,7 @@ fn aligned(buffer: &mut [u8], len: usize) -> &mut [u8] {
 fn direct_io_block_size(file: &fs::File) -> Option<usize> {
     let fields = StatxFlags::DIOALIGN | StatxFlags::SIZE;
     let found = statx(file, "", AtFlags::EMPTY_PATH, fields).ok()?;
-    // Both are 0 where there is no direct I/O.
+    // Both alignments are 0 where there is no direct I/O.
     let memory = found.stx_dio_mem_align as usize;
     let block = found.stx_dio_offset_align as usize;
     let fits = PAGE.is_multiple_of(memory) && PAGE.is_multiple_of(block);

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// The file that a writer locks. It stays in the directory, empty.
 pub(super) const LOCK: &str = "LOCK";
 
-/// How long a writer waits for readers that probe the lock.
+/// The maximum time that a writer waits for readers that probe the lock.
 const PROBE_WAIT_MAX: Duration = Duration::from_secs(1);
 
 /// A writer's exclusive lock on a directory. Dropping it releases the lock, and so does the end of

@@ -145,8 +145,8 @@ impl Inode {
         self.size_is_dirty = false;
     }
 
-    /// Handles a failed sync that saved every other sector. From then on the content of the disk is
-    /// visible.
+    /// Simulates a failed sync that persists every second dirty sector. The other dirty sectors
+    /// revert to their durable content.
     fn fail_sync_and_drop(&mut self, sector_bytes: usize) {
         for (index, sector) in std::mem::take(&mut self.dirty).into_keys().enumerate() {
             let current = sector_content(&self.live, sector_bytes, sector).to_vec();

@@ -102,7 +102,9 @@ impl MemoryStorage {
     }
 
     /// Simulates a machine crash. Synced data survives, and `keep` decides the fate of the rest.
-    /// All faults are cleared, the lock is released, and all older handles fail from then on.
+    /// Scheduled failures and halts are cleared, the lock is released, and all older handles fail
+    /// from then on. The settings of [`set_capacity`](Self::set_capacity) and
+    /// [`drop_pages_of_failed_syncs`](Self::drop_pages_of_failed_syncs) remain.
     #[must_use]
     pub fn crash(&self, mut keep: impl FnMut(Unsynced<'_>) -> bool) -> Self {
         let mut shared = self.shared.lock();
@@ -111,8 +113,10 @@ impl MemoryStorage {
     }
 
     /// Simulates a process being killed and restarted while the machine keeps running. Nothing is
-    /// lost, and nothing is synced. All faults are cleared, the lock is released, and all older
-    /// handles fail from then on.
+    /// lost, and nothing is synced. Scheduled failures and halts are cleared, the lock is released,
+    /// and all older handles fail from then on. The settings of
+    /// [`set_capacity`](Self::set_capacity) and
+    /// [`drop_pages_of_failed_syncs`](Self::drop_pages_of_failed_syncs) remain.
     #[must_use]
     pub fn restart(&self) -> Self {
         self.next_generation(&mut self.shared.lock())
@@ -164,7 +168,7 @@ impl MemoryStorage {
         self.shared.lock().faults.failing_syncs += 1;
     }
 
-    /// Sets whether a failed sync persists every other sector and discards the rest, like file
+    /// Sets whether a failed sync persists every second sector and discards the rest, like file
     /// systems that drop pages that they cannot write. Default: `false`, like file systems that
     /// keep such pages and mark them clean.
     pub fn drop_pages_of_failed_syncs(&self, drops: bool) {
@@ -202,7 +206,9 @@ impl MemoryStorage {
         Ok(action(&shared.disk))
     }
 
-    /// Changes the disk, unless a fault is due.
+    /// Counts an operation and runs `action` on the disk. The `Outcome` tells `action` whether to
+    /// simulate a failure. Fails without running it if this handle is outdated or the process has
+    /// halted.
     fn modify_disk<T>(
         &self,
         path: &Path,

@@ -370,7 +370,7 @@ fn full_disk_at_any_byte_loses_nothing() {
                 refused += usize::from(step != Step::Compact && oracle.certain.len() == before);
             }
             storage.set_capacity(None);
-            // The same process continues.
+            // The process continues without a restart.
             let before = oracle.certain.len();
             assert_eq!(
                 process.step(Step::Group, &mut oracle),

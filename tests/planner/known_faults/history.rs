@@ -49,7 +49,7 @@ fn history_causes_shedding_after_balance_in_reference_mode() {
             };
             assert_eq!(rule(&plan, "a"), reason, "{mode:?}, round {round}");
         }
-        // It was 63.95 and keeps falling; the reason names the history.
+        // The smoothed score of `a` was 63.95 and keeps falling; the reason names the history.
         let last = plan(&mut shedder, &even);
         let words = match mode {
             Mode::Reference => verdict_of(&last, "a")

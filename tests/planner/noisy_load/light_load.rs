@@ -42,7 +42,7 @@ fn avg_fills_a_broker_that_lacks_work_for_its_size() {
     let mut cluster = even_cluster(Strategy::Avg, 6, 12.0, 24);
     cluster.add(400.0, &[0.5; 24]);
     cluster.run(20 * MINUTE);
-    // It starts at 3 points, and the even level is 8.4.
+    // The added broker starts at 3 points, and the even level is 8.4.
     assert!(cluster.scores()[6] > 4.2, "{:?}", cluster.scores());
 }
 

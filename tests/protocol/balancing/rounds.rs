@@ -134,7 +134,7 @@ fn leader_plans_immediately_and_then_periodically() {
     assert!(!rounds.is_due(cluster.now().after(seconds(59))));
     assert!(rounds.is_due(next));
 
-    // The same epoch again starts no round.
+    // Leading again in an unchanged epoch starts no round.
     lead(&mut rounds, &cluster, 1);
     assert!(!rounds.is_due(cluster.now()));
     rounds.lead(cluster.now(), None);

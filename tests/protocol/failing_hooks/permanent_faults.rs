@@ -290,7 +290,7 @@ fn requested_bundle_is_opened_before_idle_ones() {
     let ticket = locate(&mut cluster, "a", &last);
     let asked = cluster.now();
     assert_eq!(outcome(&mut cluster, ticket), "served");
-    // It waits for one running hook, and for its own.
+    // The lookup waits for one running hook, and for the hook of its own bundle.
     assert!(cluster.now().since(asked) < seconds(3));
 }
 

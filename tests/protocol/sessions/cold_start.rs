@@ -44,7 +44,8 @@ fn service_that_restarts_beside_a_worker_spreads_its_bundles() {
             worker.run("shop/outbox", 1, runtime, |_, _| std::future::pending())
         });
         let mut cluster = cluster_with(builder, &[]);
-        // Their leases end one after another, so that some bundles go to brokers that are dead.
+        // The brokers' leases end one after another, so that some bundles go to brokers that are
+        // dead.
         for name in NAMES {
             cluster.add_broker(&broker(name));
             cluster.advance(seconds(1)).unwrap();

@@ -117,7 +117,8 @@ struct SwitchOutput {
     balancing: Switched,
 }
 
-/// Sets or clears the signal that all leaders obey.
+/// Turns balancing on or off for the whole cluster, and prints the new setting. The setting is
+/// stored in the log, so later leaders obey it too.
 fn switch(guest: &Guest, to: Switched, printer: &mut Printer<'_>) -> Result<Status, Error> {
     let signal = signals::balancing_off();
     let is_off = guest.channel.read(signals::is_balancing_off);

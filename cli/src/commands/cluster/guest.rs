@@ -20,7 +20,7 @@ use std::{env, fs, process};
 /// are reused.
 const SESSIONS_PER_USER_MAX: u32 = 64;
 
-/// How long to wait for the end of the session.
+/// The maximum time to wait for the guest's session to end.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
 /// The command's session in the cluster, which ends when this value is dropped.

@@ -126,7 +126,7 @@ fn resembles_range_or_key(name: &str) -> bool {
     let words = digits.split(|c: char| !c.is_alphanumeric());
     let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
     let is_key = |word: &&str| (7..=9).contains(&word.len()) && word.chars().all(|c| c == '0');
-    // Such as a range with other punctuation, or a list of ranges.
+    // Several keys suggest a range with other punctuation, or a list of ranges.
     let has_several_keys = words.len() > 1 && words.iter().all(is_key);
     is_abbreviated
         || has_several_keys

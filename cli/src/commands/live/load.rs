@@ -29,7 +29,7 @@ pub(crate) struct PlanInput {
     pub(crate) strategies: Vec<Settings>,
 }
 
-/// What a running cluster has published.
+/// The history, members, load reports and balancer settings of a running cluster.
 pub(crate) struct LiveCluster {
     address: PathBuf,
     pub(crate) history: ClusterHistory,

@@ -56,7 +56,8 @@ struct Output {
     horizon: u64,
     files: usize,
     bytes: u64,
-    /// The last position of the backup. Nothing else shows that its newest segment is missing.
+    /// The last position in the backup. Comparing against it is the only way to notice later that
+    /// the backup has lost its newest segment.
     last_position: u64,
 }
 

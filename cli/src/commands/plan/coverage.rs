@@ -10,7 +10,8 @@ use deedbook::planner::{
 use deedbook::pulsar::reports::{Issue, Note};
 use std::collections::BTreeMap;
 
-/// How many brokers a sentence names.
+/// The maximum number of drained brokers that get a sentence of their own. The rest are only
+/// counted.
 const NAMES_MAX: usize = 3;
 
 /// Where the load comes from.
@@ -44,7 +45,8 @@ pub(super) fn accuracy(result: &DryRunResult, source: Source) -> Option<&'static
     })
 }
 
-/// What the input says about bundles that it does not describe.
+/// The gaps in a plan's input: bundles that brokers own, but whose load the input does not
+/// describe.
 #[derive(Debug)]
 pub(super) struct Coverage<'a> {
     load: &'a ClusterLoad,

@@ -9,7 +9,7 @@ use crate::text::Grid;
 use std::collections::BTreeMap;
 use std::fmt::{self, Formatter};
 
-/// How many brokers are named for a rule.
+/// The maximum number of brokers that are named for a rule.
 const NAMES_MAX: usize = 3;
 
 /// The bundles that one rule keeps in place.

@@ -25,8 +25,8 @@ pub(crate) struct StrategyChoice {
 }
 
 impl StrategyChoice {
-    /// What the strategy would do if the load stayed as it is, and where the bundles of drained
-    /// brokers would go.
+    /// Computes what the strategy would do if the load stayed as it is, and where the bundles of
+    /// drained brokers would go.
     pub(crate) fn plan(
         &self,
         cluster: &LiveCluster,

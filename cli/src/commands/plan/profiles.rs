@@ -30,7 +30,7 @@ pub(super) fn read(path: &Path, load: &ClusterLoad) -> Result<Profiles, Error> {
     }
 }
 
-/// What a plan is made from.
+/// The load, context and constraints from which a plan is made.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Input<'a> {
     pub(super) load: &'a ClusterLoad,

@@ -32,7 +32,8 @@ use std::time::Duration;
 /// The largest value of `--seeds`.
 const SEEDS_MAX: u64 = 1_000_000;
 
-/// Flags of comparisons, which write no log.
+/// The flags that request a comparison. They conflict with `--log` and `--engine`, because a
+/// comparison writes no log.
 const COMPARED: [&str; 5] = ["seeds", "strategy", "placement", "measure", "report"];
 
 /// The size of the log's segments, in bytes. It is small, since a simulation writes little.

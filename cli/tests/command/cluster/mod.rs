@@ -157,7 +157,7 @@ fn release(day: &mut Day, b: &Holder) {
         source: b.clone(),
         destination: None,
     };
-    // It took the bundle with the entry after the assignment, whose position is the fence.
+    // `b:1` took the bundle with the entry after the assignment, whose position is the fence.
     let version = Position::new(13);
     day.change(700, b, None, LOWER, (version, next));
 }

@@ -122,7 +122,7 @@ fn lines(
     if pick(rng, &[false, true]) {
         rows.sort_by_cached_key(|_| rng.next_u32());
     }
-    // These sort in reverse, so taking them for the names would change the table.
+    // The IDs sort in reverse, so taking them for the names would change the table.
     let ids = ["m4", "m3", "m2", "m1"][..names.len()].join("~");
     let header = header
         .replace("{ids}", &ids)

@@ -44,7 +44,7 @@ fn tls_verification_follows_sslmode() {
         assert!(refusal(&url(weak)).contains("verify-full"), "{weak}");
     }
 
-    // The same server under a name that is not in its certificate.
+    // Reach the server under a name that is not in its certificate.
     let renamed = |mode| {
         let url = server.url_with_host_name("other.invalid");
         format!("{url}&sslmode={mode}&{trusted}")

@@ -77,7 +77,7 @@ fn forwarding_brokers_answer_without_redirects() {
     let brokers: [String; 3] = process.urls();
     let consumers = brokers.each_ref().map(|broker| follow(broker));
     for (offset, broker) in brokers.iter().enumerate() {
-        // This is another spelling of `orders`.
+        // `%6frders` is another spelling of `orders`.
         let url = format!("{broker}/topics/%6frders");
         let response = request(&url, &["--max-redirs", "0", "-d", "hello"]);
         assert_eq!(json_lines(&response.body)[0]["offset"], offset);

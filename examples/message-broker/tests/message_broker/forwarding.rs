@@ -150,7 +150,7 @@ fn rolling_restart_behind_haproxy_fails_no_request() {
     let start = |address: &String| {
         Running::example(&[&server.url(), &format!("--listen={address}"), "--forward"])
     };
-    // They start together, on an empty database.
+    // The brokers start together, on an empty database.
     let addresses = [(); 3].map(|()| free_address());
     let mut brokers = addresses.each_ref().map(start);
     for broker in &mut brokers {

@@ -222,7 +222,7 @@ fn huge_length_is_rejected() {
     let mut bytes = vec![253];
     bytes.extend((1_u64 << 60).to_le_bytes());
     assert_eq!(decode(&bytes), Err(Error::Malformed));
-    // The same number as the length of a name.
+    // Use the huge number as the length of a name.
     let name = [&[1, 0][..], &bytes].concat();
     assert_eq!(decode(&name), Err(Error::Malformed));
 }

@@ -16,8 +16,8 @@ const IDLE_SHARE: f64 = 0.2;
 /// equally loaded, none is idle.
 const IDLE_RATIO: f64 = 0.5;
 
-/// With fewer than this many light bundles, none counts as idle. So few do no harm on one broker,
-/// and are placed by their load.
+/// The minimum number of light bundles for any of them to count as idle. A smaller number does no
+/// harm on one broker, so those bundles are placed by their load.
 const IDLE_COUNT_MIN: usize = 10;
 
 /// Whether a bundle is idle or busy. A bundle that is busy in any resource or metric counts as

@@ -9,8 +9,8 @@ use crate::planner::input::context::REPORT_INTERVAL;
 const OUTLIER_DEVIATIONS: f64 = 4.0;
 
 /// How many standard deviations a sample must be from the estimate to count as a step, which
-/// restarts the average. On real traces most smaller outliers are bursts. One that lasts shows in
-/// the drift within a few rounds.
+/// restarts the average. On real traces most smaller outliers are bursts. An outlier that lasts
+/// shows in the drift within a few rounds.
 const STEP_DEVIATIONS: f64 = 8.0;
 
 /// The standard deviation of the drift (the short-term average minus the long-term one), relative

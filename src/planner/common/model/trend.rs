@@ -22,14 +22,14 @@ use super::level::{MEMORY, Smoothing, is_jump};
 use crate::planner::input::score;
 
 /// The part of a sudden change in load that nearly all brokers must show for it to count as
-/// cluster-wide. Some report it late, so the part is small.
+/// cluster-wide. Some brokers report the change late, so the part is small.
 const PARTICIPATION_MIN: f64 = 0.1;
 
 /// The reported load of a broker's bundles, relative to their estimate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Growth {
     pub(super) factor: f64,
-    /// The share by which noise alone may change the factor.
+    /// The relative change of `factor` that measurement noise alone could cause.
     pub(super) tolerance: f64,
     /// Whether the load has changed sharply, but only for some of the broker's bundles. Scaling all
     /// of them would distort their sizes.

@@ -61,7 +61,7 @@ pub enum KeepReason {
         /// The constraint that excludes the first destination that was tried.
         barred: DenyReason,
     },
-    /// Every broker that may have the bundle would become too loaded.
+    /// Every broker that is allowed to own the bundle would become too loaded.
     #[error("no broker has capacity for it")]
     NoRoom,
     /// The search ended before this bundle: an earlier one was too big, the plan was full, or the

@@ -84,7 +84,7 @@ pub(super) fn capacity_for(
     }
 }
 
-/// Returns the score that `hot` and the others would have if they shared their load evenly.
+/// Returns the score that `hot` and `others` would have if they shared their load evenly.
 pub(super) fn even_level<'r, 'a>(
     hot: &'r RankedBroker<'a>,
     others: impl IntoIterator<Item = &'r RankedBroker<'a>>,

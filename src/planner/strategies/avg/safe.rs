@@ -315,8 +315,8 @@ impl<'a> Round<'a> {
     }
 
     /// Moves each bundle that the constraints kept from its owner's partner to the least loaded
-    /// broker that may have it. This comes after all pairs, or it would fill brokers before their
-    /// own partners shed to them.
+    /// broker that is allowed to own it. This comes after all pairs, or it would fill brokers
+    /// before their own partners shed to them.
     fn divert_barred_bundles(mut self, decisions: &mut [Decision<'a>]) -> Self {
         let brokers = self.brokers_after(decisions);
         let mut rebalancer = Rebalancer::continuing(self.draft, brokers.into_iter(), self.weights);

@@ -129,7 +129,7 @@ impl Shedder for GlobalPlanner {
         let mut lasting = self.avg.observe(planned, context);
         // The search ranks plans by the sum of squares.
         lasting.equalizes_scores = false;
-        // Its tolerance is a fixed number of points, so the thresholds must be too.
+        // The search's tolerance is a fixed number of points, so the thresholds must be too.
         lasting.uses_level = false;
         let mut plan = self.avg.decide_safely(&lasting, constraints, basis);
         if plan.pairs.iter().any(PairVerdict::is_due) {

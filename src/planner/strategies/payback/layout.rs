@@ -68,7 +68,7 @@ impl<'a> Layout<'a> {
         most - least > self.places.skew_max
     }
 
-    /// Whether a broker may have the namespace.
+    /// Returns whether a broker has the labels that the namespace requires.
     pub(super) fn admits(&self, node: &Node<'a>) -> bool {
         selects(&self.places.require, node.report.profile)
     }
@@ -118,7 +118,8 @@ impl<'a> Layout<'a> {
         (counts().min().unwrap_or(0), counts().max().unwrap_or(0))
     }
 
-    /// Returns the number of bundles in the domain of a broker, if it may have the namespace.
+    /// Returns the number of bundles in the domain of a broker, if the broker has the labels that
+    /// the namespace requires.
     pub(super) fn count(&self, node: &Node<'a>) -> Option<usize> {
         self.counts
             .get(self.places.domain(node.report.profile)?)

@@ -57,8 +57,8 @@ impl ByPlaces {
         counts
     }
 
-    /// Returns the candidates that may have a bundle. A `spread` rule that is not strict is relaxed
-    /// if it leaves only brokers without room, while others have room.
+    /// Returns the candidates that are allowed to own a bundle. A `spread` rule that is not strict
+    /// is relaxed if it leaves only brokers without room, while others have room.
     fn allowed(&self, bundle: &BundleId, places: &Places, all: &[BrokerId]) -> Vec<BrokerId> {
         let mut counts = self.counts(bundle.namespace(), places, all);
         counts.remove(&None);

@@ -6,7 +6,7 @@
 use crate::ids::{BundleId, IdMap};
 use crate::planner::common::model::{BURST_MEMORY, Item, Model, Node, Smoothing, Step};
 
-/// A burst that lifts no broker by this many points is not remembered.
+/// The minimum rise of a broker's score, in points, for which a burst is remembered.
 const POINTS_MIN: f64 = 6.0;
 
 /// The last large burst in which the load of a group of bundles rose at the same time.

@@ -245,7 +245,8 @@ impl MemberHistory {
         }
     }
 
-    /// Adopts each crash loop of the table once, so that it can expire here before it does there.
+    /// Copies the crash loops that the table records into this broker's history. Each is copied
+    /// only once, so that it can expire in the history while the table still lists it.
     fn adopt_crash_loops(&mut self, now: Tick, table: &Table) {
         let known = std::mem::take(&mut self.recorded);
         for (broker, record) in &table.attempts().brokers {

@@ -69,7 +69,7 @@ impl Sessions {
         if uptime >= STABLE_AFTER {
             *self = Self::absent(now);
         } else if self.early_exits > 0 || is_repeated {
-            // How long it ran before the first exit says nothing about the loop.
+            // How long the broker ran before the first exit says nothing about the loop.
             self.longest = self.longest.max(uptime);
         }
         if exit == Exit::Crash || is_repeated && uptime < STABLE_AFTER {

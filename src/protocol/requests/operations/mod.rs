@@ -182,7 +182,8 @@ impl Operations {
     ) -> Option<OperationId> {
         let mut ids = self.by_bundle.get(bundle)?.iter();
         let found = ids.find(|id| {
-            // One that is finishing has passed its goal, and the bundle may have changed since.
+            // An operation that is finishing has passed its goal, and the bundle may have changed
+            // since.
             self.all.get(id).is_some_and(|operation| {
                 operation.finishing.is_none()
                     && !self.steered.contains_key(id)

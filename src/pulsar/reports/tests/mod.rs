@@ -105,7 +105,7 @@ fn older_form_gives_the_same_report() {
     });
     let reading = read_json(&old);
     assert_eq!(reading.report, read_json(&new).report);
-    // It has no totals of bytes and no list of names: both come from the bundles.
+    // The old report has no totals of bytes and no list of names: both come from the bundles.
     assert_eq!(
         notes(&reading),
         [

@@ -91,7 +91,7 @@ fn limit(scenario: &Scenario, figure: Figure, old: u32) -> Option<u32> {
     use Figure::{Duration, FailedTimerFlushes, Lost, P99, Refused, Unclean, Unfinished, Unserved};
 
     match figure {
-        // It is right to refuse an overload.
+        // An overloaded service is right to refuse requests.
         Refused | FailedTimerFlushes | Unserved if scenario.is_overloaded() => None,
         // How many timers fire during an outage is chance.
         FailedTimerFlushes if scenario.event == Event::Restart => None,

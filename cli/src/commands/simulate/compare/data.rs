@@ -11,7 +11,7 @@ const MOMENTS_MAX: usize = 480;
 /// The greatest number of brokers in a plot.
 const BROKERS_MAX: usize = 60;
 
-/// The maximum number of marks for moves in one plot. Those with the most traffic are drawn.
+/// The maximum number of marks for moves in one plot. The moves with the most traffic are drawn.
 const MARKS_MAX: usize = 400;
 
 #[derive(Debug, Serialize)]
