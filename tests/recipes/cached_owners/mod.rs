@@ -113,6 +113,13 @@ async fn without_the_wait_the_first_broker_gets_every_bundle() {
     assert_eq!([a.owned().len(), b.owned().len()], [BUNDLES, 0]);
 }
 
+#[tokio::test]
+async fn later_start_does_not_wait_for_a_broker_that_is_down() {
+    let [_a, b] = pair(&manual_cluster().0).await;
+    let started = timeout(TIMEOUT, place_all(&b, &namespace(), 3, Duration::MAX)).await;
+    started.unwrap().unwrap();
+}
+
 /// Lets the test finish each `acquire`.
 struct SlowOpen(mpsc::UnboundedSender<Completion>);
 

@@ -1,10 +1,11 @@
 //! From the manual: spreading the bundles of a new cluster before clients ask for the map.
 
+use deedbook::state::{Record, View};
 use deedbook::{Channel, Cuts, HookError, Namespace};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
-/// Waits until `brokers` have joined, but no longer than `wait`, and then places all bundles.
+/// Places all bundles. At the first start, it waits up to `wait` until `brokers` have joined.
 pub(crate) async fn place_all<T>(
     channel: &Channel<T>,
     namespace: &Namespace,
@@ -20,8 +21,15 @@ pub(crate) async fn place_all<T>(
         let sessions = members.sessions().values();
         sessions.filter(|member| !member.draining).count()
     };
+    // A broker that restarts can already own bundles, so it must not keep their clients waiting.
+    let is_first_start = || {
+        channel.read(|table| {
+            let mut rows = table.rows_of(namespace);
+            rows.all(|(_, row)| row.record == Record::Free)
+        })
+    };
     let all_have_joined = async {
-        while joined() < brokers {
+        while joined() < brokers && is_first_start() {
             sleep(Duration::from_millis(50)).await;
         }
     };
