@@ -8,7 +8,7 @@ use crate::planner::{Error, Mode, Weights};
 use std::str::FromStr;
 
 impl PlacementKind {
-    /// Builds the placement with default settings. The seed decides random choices.
+    /// Builds the placement with default settings. `seed` determines its random choices.
     ///
     /// # Errors
     ///

@@ -30,7 +30,7 @@ const PLANS_KEPT_IN_FLIGHT: u32 = 60;
 #[derive(Clone, Debug, Default)]
 pub struct ByPlan {
     planned: BTreeMap<BundleId, PlannedDestination>,
-    /// In points.
+    /// The expected score of each broker, in points.
     expected_loads: ExpectedLoads,
 }
 
@@ -44,8 +44,8 @@ struct PlannedDestination {
 }
 
 impl ByPlan {
-    /// Skips a planned destination above this many points: the load has changed since the plan was
-    /// made. Apache Pulsar calls such a broker overloaded.
+    /// The score, in points, above which a planned destination is skipped, because its load has
+    /// changed since the plan was made. Apache Pulsar calls such a broker overloaded.
     pub const OVERLOADED_POINTS: f64 = 85.0;
 
     /// Creates the placement without a plan: it spreads bundles evenly by their number.

@@ -7,7 +7,7 @@ use crate::planner::{ClusterLoad, Constraints, DenyReason, Plan, Profiles};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// For how many reports a bundle is remembered that no broker reports.
+/// For how many rounds of reports the location of a bundle is remembered while no broker lists it.
 const REPORTS_KEPT: u32 = 2;
 
 /// The assumed number of topics of an unreported bundle: the one that a client asked for.
@@ -49,7 +49,7 @@ pub struct Constrained {
     counted: BTreeMap<BrokerId, BrokerCounts>,
     /// The broker of each bundle that the constraints count.
     locations: BTreeMap<BundleId, BundleLocation>,
-    /// Whether it follows the table, which is more current than any report.
+    /// Whether the locations of bundles come from the table, which is more current than any report.
     follows_table: bool,
 }
 
@@ -57,13 +57,14 @@ pub struct Constrained {
 struct BundleLocation {
     broker: BrokerId,
     topics: u64,
-    /// Whether it was placed there and is not reported yet.
+    /// Whether the location comes from a placement or from the table, and not from a report.
     placed: bool,
     reports_left: u32,
 }
 
 impl Constrained {
-    /// Puts the placement `inner` under constraints. It knows no load yet.
+    /// Wraps `inner`, so that it chooses only among the brokers that `constraints` allow. The
+    /// wrapper knows no load yet.
     #[must_use]
     pub fn new(inner: Box<dyn Placement>, constraints: Constraints) -> Self {
         Self {
@@ -81,8 +82,8 @@ impl Constrained {
         &self.constraints
     }
 
-    /// Replaces the constraints. Counts that only the new ones need start with the next
-    /// [report](Placement::observe).
+    /// Replaces the constraints. If the new ones need counts of topics or namespaces that the old
+    /// ones did not, counting starts with the next [report](Placement::observe).
     pub fn constrain(&mut self, constraints: Constraints) {
         self.constraints = constraints;
         // Changes of the table are not followed for bundles that nothing counts.
@@ -304,7 +305,7 @@ impl Placement for Constrained {
         if self.constraints.allows_every_broker(bundle.namespace()) {
             return self.inner.anticipate(bundle, candidates);
         }
-        // The constraints do not count it, because a guess must not bar a real move.
+        // The constraints do not count the bundle, because a guess must not bar a real move.
         let legal = self.legal(bundle, candidates);
         self.inner.anticipate(bundle, &legal)
     }

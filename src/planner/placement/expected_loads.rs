@@ -13,9 +13,9 @@ pub(super) struct ExpectedLoads {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct ExpectedLoad {
-    /// `None` if unknown.
+    /// The broker's reported load, or `None` if it is unknown.
     load: Option<f64>,
-    /// Bundles placed on it since the last report.
+    /// The number of bundles placed on the broker since its last report.
     placed: u32,
 }
 

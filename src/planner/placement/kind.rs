@@ -11,25 +11,29 @@ use std::fmt;
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum PlacementKind {
-    /// The planned destination; otherwise the least loaded broker ([`ByPlan`](super::ByPlan)) or
-    /// any ([`Sticky`](super::Sticky)).
+    /// Chooses the planned destination. Without one, safe mode chooses the least loaded broker
+    /// ([`ByPlan`](super::ByPlan)), and reference mode a random one ([`Sticky`](super::Sticky)).
     #[default]
     #[serde(alias = "AvgShedder")]
     Avg,
-    /// Evenly by a hash: [`AtRandom`](super::AtRandom) in both modes.
+    /// Spreads bundles evenly by a hash, with [`AtRandom`](super::AtRandom) in both modes.
     Random,
-    /// The fewest messages in the long term: [`LeastLoaded`](super::LeastLoaded) or
+    /// Chooses the broker with the lowest long-term message rate. Safe mode uses
+    /// [`LeastLoaded`](super::LeastLoaded), and reference mode
     /// [`LeastLongTermMessageRate`](super::LeastLongTermMessageRate).
     #[serde(alias = "LeastLongTermMessageRate")]
     LeastLongTermMessageRate,
-    /// By the fullest resource: [`LeastLoaded`](super::LeastLoaded) or
+    /// Compares brokers by their most used resource. Safe mode uses
+    /// [`LeastLoaded`](super::LeastLoaded), and reference mode
     /// [`LeastResourceUsage`](super::LeastResourceUsage).
     #[serde(alias = "LeastResourceUsageWithWeight")]
     LeastResourceUsage,
-    /// By the load that brokers smooth themselves: [`LeastLoaded`](super::LeastLoaded) or
+    /// Compares brokers by the smoothed usage that they report. Safe mode uses
+    /// [`LeastLoaded`](super::LeastLoaded), and reference mode
     /// [`LeastReportedUsage`](super::LeastReportedUsage).
     LeastResourceUsageReported,
-    /// One after the other: [`InTurn`](super::InTurn) or [`RoundRobin`](super::RoundRobin).
+    /// Chooses each broker in turn. Safe mode uses [`InTurn`](super::InTurn), and reference mode
+    /// [`RoundRobin`](super::RoundRobin).
     #[serde(alias = "RoundRobinBrokerSelector")]
     RoundRobin,
 }

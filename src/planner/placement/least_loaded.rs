@@ -25,14 +25,14 @@ pub struct LeastLoaded {
 enum Measure {
     /// The weighted points of the fullest resource, smoothed by this placement.
     Usage(UsageConfig),
-    /// The same, smoothed by the brokers.
+    /// The usage that each broker has smoothed itself, in points.
     Reported(UsageConfig),
     /// Messages per second in the long term; overloaded brokers come last.
     Messages { limit_points: f64, weights: Weights },
 }
 
 impl LeastLoaded {
-    /// Places by the fullest resource of each broker.
+    /// Creates a placement that compares brokers by their most used resource.
     ///
     /// # Errors
     ///
@@ -42,7 +42,7 @@ impl LeastLoaded {
         Ok(Self::by(Measure::Usage(config)))
     }
 
-    /// Places by the load that brokers smooth themselves.
+    /// Creates a placement that compares brokers by the smoothed usage in their reports.
     ///
     /// # Errors
     ///
@@ -52,7 +52,8 @@ impl LeastLoaded {
         Ok(Self::by(Measure::Reported(config)))
     }
 
-    /// Places by messages per second in the long term. Brokers above this many points come last.
+    /// Creates a placement that compares brokers by their long-term message rate. Brokers whose
+    /// score exceeds `limit_points` come last.
     #[must_use]
     pub fn by_messages(limit_points: f64, weights: Weights) -> Self {
         Self::by(Measure::Messages {
@@ -70,8 +71,8 @@ impl LeastLoaded {
     }
 
     /// Returns the candidates whose reported load is well below the average, or all if there are
-    /// none. Apache Pulsar chooses at random among these; here the arithmetic is exact. Contains
-    /// the least loaded one.
+    /// none. The result includes the least loaded candidate. Apache Pulsar chooses at random among
+    /// these; here the arithmetic is exact.
     #[must_use]
     pub fn pool(&self, candidates: &[BrokerId]) -> Vec<BrokerId> {
         let difference = match &self.measure {

@@ -36,7 +36,8 @@ impl LeastLongTermMessageRate {
         Self::with_limit(seed, Self::OVERLOADED_POINTS, Weights::default())
     }
 
-    /// Creates the placement with another limit, in points.
+    /// Creates a placement for which a broker is overloaded if its score, with these `weights`,
+    /// exceeds `limit_points`.
     #[must_use]
     pub const fn with_limit(seed: u64, limit_points: f64, weights: Weights) -> Self {
         Self {

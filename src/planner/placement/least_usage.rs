@@ -61,9 +61,9 @@ pub struct LeastResourceUsage {
 /// The report of a broker.
 #[derive(Clone, Copy, Debug)]
 struct Reported {
-    /// A ratio.
+    /// The weighted usage of the broker's most used resource, where 1.0 is fully used.
     usage: f64,
-    /// It has no load yet.
+    /// Whether the broker has no bundles or no messages, so that its history is ignored.
     is_new: bool,
 }
 
@@ -89,8 +89,8 @@ impl LeastResourceUsage {
         &self.usage
     }
 
-    /// Smooths the loads of the candidates once more, and returns the good ones, one of which is
-    /// chosen.
+    /// Updates the moving average of each candidate's load, and returns the candidates among which
+    /// the placement chooses: those well below the average, or all if there are none.
     pub fn best(&mut self, candidates: &[BrokerId]) -> Vec<BrokerId> {
         let history = self.config.history_ratio;
         for broker in candidates {
@@ -130,8 +130,9 @@ impl Placement for LeastResourceUsage {
     }
 }
 
-/// The same as [`LeastResourceUsage`], by the load that brokers smooth themselves. Chooses a
-/// candidate without a report only if no other one is good.
+/// Places a bundle on a random candidate whose load is well below the average, or on any candidate
+/// if there is none. Unlike [`LeastResourceUsage`], it uses the load that brokers smooth
+/// themselves. A candidate without a report never counts as below the average.
 ///
 /// Like Apache Pulsar's `LeastResourceUsageWithWeight` of the extensible load manager.
 #[derive(Clone, Debug, Default)]
@@ -157,7 +158,8 @@ impl LeastReportedUsage {
         })
     }
 
-    /// Returns the good candidates, one of which is chosen.
+    /// Returns the candidates among which the placement chooses: those whose load is well below the
+    /// average, or all if there are none.
     #[must_use]
     pub fn best(&self, candidates: &[BrokerId]) -> Vec<BrokerId> {
         self.config.best(candidates, &self.usage)

@@ -24,7 +24,7 @@ impl RoundRobin {
         Self::default()
     }
 
-    /// Starts after this many turns.
+    /// Creates a placement that continues as if it had already placed `turns` bundles.
     #[must_use]
     pub const fn after(turns: u32) -> Self {
         Self {
@@ -33,7 +33,7 @@ impl RoundRobin {
         }
     }
 
-    /// Returns the number of turns; after 2147483647 it starts again.
+    /// Returns the number of placements so far. The count wraps to 0 after `i32::MAX`.
     #[must_use]
     pub const fn turns(&self) -> u32 {
         self.turn

@@ -15,7 +15,7 @@ pub(crate) struct SpreadJobs {
 #[derive(Debug, Default)]
 struct JobCounts {
     locations: IdMap<BundleId, BrokerId>,
-    /// By broker and job. No count is zero, and no map is empty.
+    /// The number of partitions, by broker and job. No count is zero, and no inner map is empty.
     counts: IdMap<BrokerId, IdMap<Namespace, usize>>,
 }
 

@@ -10,68 +10,73 @@
 use crate::ids::{IdMap, Namespace};
 use crate::planner::common::model::{Activity, Dimension, INFERENCE_FACTOR_MAX, Report};
 
-/// The most points that are taken for the base load of a process. It is below the 15 points at which
-/// strategies act, so a wrong guess causes no move by itself.
+/// The most unexplained usage, in points, that is attributed to the base load of a process. It is
+/// below the 15 points at which strategies act, so a wrong guess causes no move by itself.
 const BASE_POINTS_MAX: f64 = 10.0;
 
 /// A broker whose bundles have less than this share of the usual load counts as empty.
 pub(super) const EMPTY_SHARE: f64 = 0.25;
 
-/// A broker, with the bundles that it has or is about to get.
+/// The expected load and bundle counts of one broker, including the bundles that it is about to
+/// get.
 #[derive(Clone, Debug)]
 pub(in crate::planner) struct Account {
-    /// One for each dimension.
+    /// The broker's usage in each [`Dimension`].
     gauges: Vec<Gauge>,
-    /// For each dimension, the usage that its bundles did not explain while it was nearly empty.
+    /// For each dimension, the usage that the broker's bundles did not explain while it was nearly
+    /// empty.
     background: Vec<f64>,
-    /// Its capacity, relative to the average broker.
+    /// The broker's capacity, relative to the average broker.
     pub(super) size: f64,
-    /// Whether its usage comes from a valid report.
+    /// Whether the broker's usage comes from a valid report.
     pub(in crate::planner) is_reported: bool,
     pub(super) bundles: usize,
-    /// Includes the bundles of unknown load, or a broker would seem empty until it has reported.
+    /// The number of idle bundles. It includes those of unknown load, or a broker would seem empty
+    /// until it has reported.
     pub(super) idle: usize,
     pub(super) unknown: usize,
-    /// The number of bundles of each namespace. None is zero.
+    /// The number of bundles of each namespace. Namespaces without bundles have no entry.
     namespaces: IdMap<Namespace, usize>,
 }
 
-/// A broker in one dimension. Amounts are in the unit of the limit.
+/// A broker's usage of one resource or metric, in the unit of its limit.
 #[derive(Clone, Copy, Debug)]
 struct Gauge {
     usage: f64,
-    /// The usage in its report.
+    /// The usage in the broker's last report.
     reported: f64,
     /// The part of the usage that does not count when brokers are compared.
     discount: f64,
-    /// What traffic costs on it, relative to the median broker.
+    /// What traffic costs on this broker, relative to the median broker.
     cost: f64,
-    /// The points per unit.
+    /// The points that one unit of usage adds to the score.
     slope: f64,
-    /// Without a limit, points only compare the brokers.
+    /// Whether the dimension has a limit. Without one, points only compare brokers, and say nothing
+    /// about overload.
     has_limit: bool,
 }
 
 /// How far a broker's reported usage of a resource shows the cost of its bundles.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Phase {
-    /// It is new and nearly empty, and no bundles have been moved to it. The usage that its bundles
-    /// do not explain is probably its startup, so it does not count in comparisons. It may also be
-    /// background load, so it does count against the limit.
+    /// The broker is new and nearly empty, and no bundles have been moved to it. The usage that its
+    /// bundles do not explain is probably its startup, so that usage does not count in comparisons.
+    /// It may also be background load, so it does count against the limit.
     Starting,
-    /// Any other nearly empty broker, which may be so because of its background load. Only a base
-    /// load is discounted, because the amounts of bundles already include that. Under light load, a
-    /// new broker that has waited for its predecessor would otherwise seem full.
+    /// The broker is nearly empty but not `Starting`, perhaps because it has background load. Only
+    /// a base load is discounted, because the amounts of bundles already include that. Under light
+    /// load, a new broker that has waited for its predecessor would otherwise seem full.
     NearlyEmpty,
-    /// Most of its bundles have just arrived. The meter then extrapolates, which also multiplies
-    /// the cost of its startup. So its background load is at most what it was before.
+    /// Most of the broker's bundles have just arrived. The meter then extrapolates, which also
+    /// multiplies the cost of the startup. So the background load is capped at its earlier value.
     JustFilled,
-    /// Its usage counts as reported, and shows whether its machine is slow.
+    /// The broker has had its bundles for a whole measurement. Its usage counts as reported, and
+    /// shows whether its machine is slow.
     Settled,
 }
 
 impl Account {
-    /// A broker without a report, which is empty and of average size.
+    /// Creates the account of a broker without a report, which counts as empty and of average size.
     pub(super) fn unreported(dimensions: &[Dimension]) -> Self {
         let gauge = |dimension: &Dimension| Gauge {
             usage: 0.0,
@@ -93,7 +98,7 @@ impl Account {
         }
     }
 
-    /// Returns its score with these amounts added.
+    /// Returns the broker's score with `amounts` added to its usage.
     pub(in crate::planner) fn points_with(&self, amounts: &[f64]) -> f64 {
         self.highest(amounts, |gauge, more| gauge.usage + more)
     }
@@ -103,7 +108,7 @@ impl Account {
         points.fold(0.0, f64::max)
     }
 
-    /// Returns its score without the usage that is taken for its startup or base load.
+    /// Returns the broker's score without the usage that is attributed to its startup or base load.
     pub(super) fn own_points(&self) -> f64 {
         let points = |gauge: &Gauge| (gauge.usage - gauge.discount) * gauge.slope;
         self.gauges.iter().map(points).fold(0.0, f64::max)
@@ -114,8 +119,8 @@ impl Account {
         self.highest(amounts, |_, more| more)
     }
 
-    /// Returns the points by which it is compared with other brokers, with these amounts added.
-    /// A discount is a guess, so it never takes a broker above the limit.
+    /// Returns the points by which the broker is compared with others, with `amounts` added. A
+    /// discount is a guess, so it does not apply once the usage exceeds `limit_points`.
     pub(super) fn rank_with(&self, amounts: &[f64], limit_points: f64) -> f64 {
         self.highest(amounts, |gauge, more| {
             let usage = gauge.reported + gauge.cost * (gauge.usage - gauge.reported + more);
@@ -127,7 +132,8 @@ impl Account {
         })
     }
 
-    /// Like [`points_with`](Self::points_with), for the dimensions with a limit that they add to.
+    /// Returns the broker's score with `amounts` added, counting only the dimensions that have a
+    /// limit and a positive amount.
     pub(super) fn limited_points_with(&self, amounts: &[f64]) -> f64 {
         self.highest(amounts, |gauge, more| {
             if gauge.has_limit && more > 0.0 {
@@ -138,7 +144,7 @@ impl Account {
         })
     }
 
-    /// Scales a number of its bundles to a broker of average size.
+    /// Scales a number of bundles on this broker to a broker of average size.
     pub(super) fn for_size(&self, count: usize) -> f64 {
         count as f64 / self.size
     }
@@ -168,7 +174,9 @@ impl Account {
         }
     }
 
-    /// Interprets its usage of a resource. `listed` is the sum of the amounts of the bundles in its report.
+    /// Attributes the usage of a resource that the broker's bundles do not explain to startup,
+    /// background load or a slow machine, depending on `phase`. `listed` is the sum of the amounts
+    /// of the bundles in its report.
     pub(super) fn calibrate(
         &mut self,
         index: usize,
@@ -199,7 +207,7 @@ impl Account {
         }
     }
 
-    /// Adds amounts with 1, or removes them with -1.
+    /// Adds `amounts` to the usage if `sign` is 1, or subtracts them if it is -1.
     pub(super) fn add_load(&mut self, amounts: &[f64], sign: i8) {
         for (gauge, amount) in self.gauges.iter_mut().zip(amounts) {
             gauge.usage += f64::from(sign) * amount;

@@ -13,7 +13,7 @@ use crate::planner::common::model::Activity;
 /// Bundles of unknown load may all be busy, so they are spread only up to this share of a limit.
 const UNKNOWN_UTILISATION_MAX: f64 = 0.5;
 
-/// Smaller relative differences are rounding errors, and must not break a tie.
+/// The relative difference up to which two values are equal. Rounding errors must not break a tie.
 const TIE: f64 = 1e-9;
 
 /// One bundle that needs a broker.
@@ -28,9 +28,10 @@ pub(super) struct Choice<'a> {
 struct Candidate<'a> {
     broker: &'a BrokerId,
     account: &'a Account,
-    /// Its load with the bundle.
+    /// The broker's score if it gets the bundle.
     points: f64,
-    /// By how many points it may be hotter than the others, if it is preferred.
+    /// By how many points the broker may be busier than others and still be chosen, or `None` if no
+    /// placement rule prefers it.
     preference: Option<f64>,
 }
 
@@ -68,7 +69,7 @@ impl<'a> Choice<'a> {
             best = self.coldest(self.spread_namespace(all.clone(), best))?;
         }
         let goes_by_count = match self.expected.activity {
-            // It is probably like most.
+            // A bundle of unknown load is probably like most of the others.
             Activity::Unknown => self.ledger.is_mostly_idle,
             Activity::Light => true,
             Activity::Busy => false,
@@ -109,8 +110,8 @@ impl<'a> Choice<'a> {
         brokers.max_by_key(|broker| cohort.affinity(broker))
     }
 
-    /// Among equally loaded brokers, the number of bundles decides, then that of the namespace's
-    /// bundles, and then a hash.
+    /// Returns the least loaded candidate, allowing for preferences. Ties are broken by the number
+    /// of bundles, then by the number of the namespace's bundles, and then by a hash.
     fn coldest(&self, mut all: Vec<Candidate<'a>>) -> Option<Candidate<'a>> {
         keep_least(&mut all, |it| {
             it.points - it.preference.filter(|_| self.has_room(it)).unwrap_or(0.0)
@@ -188,7 +189,7 @@ impl<'a> Choice<'a> {
     }
 }
 
-/// Its numbers of bundles, for its size.
+/// The candidate's bundle counts, scaled to a broker of average size.
 impl Candidate<'_> {
     fn bundles(&self) -> f64 {
         self.account.for_size(self.account.bundles)

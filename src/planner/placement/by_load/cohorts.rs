@@ -57,12 +57,12 @@ pub(super) struct Cohorts {
 
 #[derive(Debug)]
 pub(super) struct Cohort {
-    /// The broker that has reported it.
+    /// The broker whose report lists the cohort's bundles.
     pub(super) broker: BrokerId,
     size: f64,
     rows: Range<usize>,
     points: f64,
-    /// The parts that other brokers have, or are about to get.
+    /// The parts of the cohort that other brokers have, or are about to get.
     moved: IdMap<BrokerId, Part>,
 }
 
@@ -124,7 +124,8 @@ impl Cohorts {
         OUTLIER_RATIO * bundles < cohort.rows.len() as f64 && OUTLIER_RATIO * points < cohort.points
     }
 
-    /// Counts the bundle of a row for a broker with 1, or removes it with -1.
+    /// Records that the bundle in `row` has moved to `broker` if `sign` is 1, or away from it if
+    /// `sign` is -1.
     pub(super) fn count(
         &mut self,
         row: u32,
@@ -154,12 +155,13 @@ impl Cohorts {
 }
 
 impl Cohort {
-    /// How many of its bundles a broker has received.
+    /// Returns how many of the cohort's bundles a broker has received.
     pub(super) fn bundles_on(&self, broker: &BrokerId) -> usize {
         self.part_on(broker).bundles
     }
 
-    /// Whether a broker can be its successor.
+    /// Returns whether a broker can be the cohort's successor: it has the same size as the cohort's
+    /// broker, and hardly any other bundles or load.
     pub(super) fn fits(&self, broker: &BrokerId, account: &Account) -> bool {
         let part = self.part_on(broker);
         let other_bundles = account.bundles.saturating_sub(part.bundles) as f64;
@@ -175,8 +177,9 @@ impl Cohort {
         hasher.finish()
     }
 
-    /// Whether it has nearly all bundles of its broker. The others count as average ones, so if they
-    /// are in fact idle, they would make a second new broker seem as full as the successor.
+    /// Returns whether the cohort has nearly all bundles of its broker. Unreported bundles count as
+    /// average ones, so if they are in fact idle, they would make a second new broker seem as full
+    /// as the successor.
     fn is_whole(&self, account: &Account) -> bool {
         let omitted = account.bundles.saturating_sub(self.rows.len());
         (omitted as f64) < EMPTY_SHARE * self.rows.len() as f64

@@ -17,7 +17,8 @@ use std::collections::BTreeSet;
 /// For how many rounds of reports the load of a bundle without a broker is remembered.
 const REPORTS_KEPT: u8 = 3;
 
-/// In how many reports of its broker a bundle counts as new there. A measurement spans two.
+/// The number of its broker's reports for which a moved bundle counts as having just arrived. A
+/// measurement spans two reports.
 const REPORTS_TO_SETTLE: u8 = 2;
 
 /// The row of a bundle whose load is unknown. An `Option` would enlarge every entry.
@@ -36,7 +37,7 @@ pub(in crate::planner) struct Ledger {
     lacks_traffic: bool,
     /// Whether most bundles of known load are idle.
     pub(super) is_mostly_idle: bool,
-    /// Whether it follows the table, which is more current than any report.
+    /// Whether the locations of bundles come from the table, which is more current than any report.
     pub(super) follows_table: bool,
     /// The brokers that are past their startup. `None` stands for all.
     pub(super) established: Option<BTreeSet<BrokerId>>,
@@ -47,14 +48,16 @@ pub(in crate::planner) struct Ledger {
 #[derive(Debug)]
 struct Entry {
     broker: Option<BrokerId>,
-    /// Its row of [`Loads::amounts`].
+    /// The bundle's row in [`Loads::amounts`], or [`NO_ROW`].
     row: u32,
     activity: Activity,
-    /// [`REPORTS_KEPT`] if its load is from the last reports.
+    /// For how many more rounds of reports the entry is kept if the bundle has no broker. It equals
+    /// [`REPORTS_KEPT`] if the last reports list the bundle.
     reports_left: u8,
-    /// In how many more reports of its broker it counts as having just moved.
+    /// For how many more reports of its broker the bundle counts as having just moved.
     unsettled_for: u8,
-    /// Whether the usage in its broker's report included it when the reports were read.
+    /// Whether the usage that the bundle's broker reported included the bundle when the reports
+    /// were read.
     is_included: bool,
 }
 
@@ -63,7 +66,7 @@ static UNKNOWN: Entry = Entry::new();
 #[derive(Debug)]
 struct Accounts {
     known: IdMap<BrokerId, Account>,
-    /// The account of every other broker.
+    /// The account that stands in for any broker that is not in `known`.
     unreported: Account,
 }
 
@@ -78,7 +81,7 @@ struct Loads {
 pub(in crate::planner) struct Expected<'a> {
     pub(in crate::planner) amounts: &'a [f64],
     pub(super) activity: Activity,
-    /// Whether it has no broker, and is in no recent report.
+    /// Whether the bundle has no broker, and is in no recent report.
     pub(super) is_new: bool,
     pub(super) cohort: Option<&'a Cohort>,
 }
@@ -159,7 +162,7 @@ impl Ledger {
         };
         let before = std::mem::replace(&mut entry.broker, broker.cloned());
         if before != entry.broker {
-            // Before the first reports, it may only be replaying old moves.
+            // Before the first reports, this broker may only be replaying old moves from the log.
             let has_moved = before.is_some() && !self.dimensions.is_empty();
             if self.follows_table && (has_moved || entry.row != NO_ROW) {
                 entry.unsettled_for = REPORTS_TO_SETTLE;
@@ -223,7 +226,8 @@ impl Ledger {
         }
     }
 
-    /// Takes the loads from the reports, and keeps those of the bundles that are between two reports.
+    /// Takes the loads of bundles from the reports. A bundle that no report lists, for example
+    /// because it is moving, keeps its earlier load.
     fn read_bundles(&mut self, reports: &[Report<'_>], dimensions: &[Dimension]) {
         let names = Vec::from_iter(dimensions.iter().map(|it| it.name.clone()));
         let is_comparable = names == self.dimensions;
@@ -357,7 +361,8 @@ impl Ledger {
             Vec::from_iter(arrived.filter_map(|entry| {
                 Some((self.loads.expected(entry), entry.broker.as_ref()?, entry))
             }));
-        // Sums depend on the order of their terms, and that of the map differs between processes.
+        // A floating-point sum depends on the order of its terms, and the map's order differs
+        // between processes.
         let bits = |amount: &f64| amount.to_bits();
         arrived.sort_unstable_by(|a, b| a.0.iter().map(bits).cmp(b.0.iter().map(bits)));
         for (amounts, broker, entry) in arrived {
@@ -423,7 +428,8 @@ impl Loads {
         self.amounts.row(entry.row).unwrap_or(&self.average)
     }
 
-    /// A bundle that is listed without its load counts as an average one.
+    /// Returns the amounts that placement assumes for a bundle. A bundle that is listed without its
+    /// load counts as an average one.
     fn expected(&self, entry: &Entry) -> &[f64] {
         let amounts = self.reported(entry);
         if entry.activity != Activity::Unknown || amounts.iter().any(|amount| *amount > 0.0) {
