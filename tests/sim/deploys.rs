@@ -1,7 +1,6 @@
 //! Deploys and crash loops under every safe strategy.
 //!
-//! `cargo test --test sim deploys -- --nocapture` prints the figures of
-//! src/protocol/destinations/README.md.
+//! `cargo test --test sim deploys -- --nocapture` prints the figures of each strategy.
 
 use crate::cases::selected;
 use deedbook::ids::BrokerId;

@@ -18,7 +18,7 @@ pub struct RoundRobin {
 }
 
 impl RoundRobin {
-    /// Starts with the first candidate.
+    /// Creates a placement that starts with the first candidate.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -69,7 +69,7 @@ pub struct InTurn {
 }
 
 impl InTurn {
-    /// Starts with the first candidate.
+    /// Creates a placement that starts with the first candidate.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
