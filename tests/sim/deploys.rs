@@ -1,6 +1,7 @@
 //! Deploys and crash loops under every safe strategy.
 //!
-//! `cargo test --test sim deploys -- --nocapture` prints the figures of each strategy.
+//! `cargo test --test sim deploys -- --nocapture` prints the figures of
+//! src/protocol/destinations/README.md.
 
 use crate::cases::selected;
 use deedbook::ids::BrokerId;
