@@ -28,7 +28,8 @@ const CHECK_MAX: Duration = Duration::from_secs(3);
 
 /// Drain a broker before a restart: move its bundles away and assign it no new ones
 ///
-/// The drain continues after a timeout or Ctrl-C. Until the broker's process ends or you run
+/// Once the status shows that the broker is leaving, the drain continues after a timeout or
+/// Ctrl-C. If you interrupt it earlier, repeat it. Until the broker's process ends or you run
 /// `undrain`, the status shows the broker as `is leaving`, and it gets only bundles that no other
 /// broker can serve.
 #[derive(Debug, Args)]
