@@ -8,10 +8,11 @@ use crate::planner::count::CountShedder;
 /// Gives all brokers the same number of bundles, as far as the constraints allow. It needs no load
 /// reports, and ignores them. Use it if bundles are about equally busy, or are not measured.
 ///
-/// It evens the counts out with the fewest possible moves, and spreads each namespace among equal
-/// choices. A round begins two seconds after a broker has joined or left, but holds back for a
-/// [deploy or a rolling restart](Schedule::roll_out_pause). Unless you give the broker a placement,
-/// bundles without a destination go to the emptiest broker.
+/// It evens the counts out with the fewest possible moves. If several moves are equally good, it
+/// prefers those that spread each namespace over the brokers. A round begins two seconds after a
+/// broker has joined or left, or later during a [deploy or a rolling
+/// restart](Schedule::roll_out_pause). Unless you give the broker a placement, bundles without a
+/// destination go to the emptiest broker.
 ///
 /// # Examples
 ///

@@ -33,8 +33,8 @@ pub(crate) struct Failures {
     pub(super) avoided: BTreeMap<BrokerId, Avoided>,
     /// The bundles that fail on every broker in turn. Their load counts for no broker.
     pub(super) retried: Arc<BTreeSet<BundleId>>,
-    /// The state of each window that limits the moves to a failing broker. Open windows are
-    /// omitted.
+    /// The state of the limit (window) on moves to each failing broker, by scope. Scopes in which
+    /// the broker is not limited are omitted.
     pub(super) windows: BTreeMap<BrokerId, BTreeMap<Scope, WindowState>>,
     pub(super) retry_interval: Duration,
 }

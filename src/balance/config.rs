@@ -100,8 +100,8 @@ pub enum Switch {
     /// The leader balances.
     #[default]
     On,
-    /// No round starts and no move is requested; planned moves wait. A bundle that changes
-    /// meanwhile is then left alone.
+    /// No round starts and no move is requested. Planned moves wait until balancing is switched on
+    /// again. A bundle whose row has changed by then is not moved.
     Paused,
     /// No round starts, and planned moves are dropped. Requested moves still end.
     Off,

@@ -23,8 +23,8 @@ pub(super) struct InFlight {
     pub(super) stalled: Option<Position>,
 }
 
-/// Returns the bundles that are offered, being released to a broker, or assigned, except the
-/// `retried` ones.
+/// Returns the moves that the table shows: the bundles that are offered, being released or being
+/// assigned to a broker. The `retried` bundles are left out.
 pub(super) fn in_table(
     table: &Table,
     avoided: &BTreeMap<BrokerId, Avoided>,
@@ -78,8 +78,8 @@ struct Tracked {
 }
 
 impl Projection {
-    /// Tracks the bundles that a broker reports and another one holds. A new leader has not seen
-    /// their moves.
+    /// Starts tracking the bundles that appear in one broker's load report although another broker
+    /// holds them. A new leader needs this, because it has not seen those bundles move.
     pub(super) fn adopt(&mut self, table: &Table, load: &ClusterLoad) {
         for (broker, reported) in &load.brokers {
             for bundle in reported.bundles.keys() {
@@ -90,8 +90,9 @@ impl Projection {
         }
     }
 
-    /// Counts each bundle of `moving` for its destination, and each one whose move has ended for
-    /// its holder.
+    /// Rewrites the reports so that the load of each bundle in `moving` is listed at its
+    /// destination. Once a move has ended, the load is listed at the bundle's holder until the
+    /// reports catch up.
     pub(super) fn apply(
         &mut self,
         now: Tick,

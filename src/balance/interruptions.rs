@@ -25,7 +25,8 @@ struct Change<T> {
     value: T,
 }
 
-/// How far a change has progressed. A split has the greatest stage of any of its children.
+/// Whether a move, split or merge still interrupts service, ordered from best to worst. A split has
+/// the worst stage of any of its children.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     /// The keys are served again, or an operator has suspended or deleted them.
@@ -82,7 +83,7 @@ impl<T> Interruptions<T> {
 }
 
 impl Stage {
-    /// Returns the greatest stage among the bundles that now cover the keys of `bundle`.
+    /// Returns the worst stage among the bundles that now cover the keys of `bundle`.
     fn of_keys(table: &Table, bundle: &BundleId) -> Self {
         let range = bundle.range();
         let at_key = |key| table.at_key(bundle.namespace(), key);

@@ -29,7 +29,8 @@ const DESTINATION_POINTS_MAX: f64 = 80.0;
 /// their mean. The strategies tolerate about as much.
 const LEAD_MAX: f64 = 0.3;
 
-/// A bundle below this share of its destination's score does not affect the balance.
+/// The largest share of its destination's score that a bundle can add, and still be moved for a
+/// merge regardless of the balance between the two brokers.
 const NEGLIGIBLE_SHARE: f64 = 0.01;
 
 /// The settings that decide when the leader merges two adjacent bundles.
@@ -202,8 +203,8 @@ impl Merger {
         self.due.clear();
     }
 
-    /// Returns and removes the steps of the last round. A move that is not admitted waits for the
-    /// next one.
+    /// Returns and removes the steps of the last round. A move that `admit` refuses is dropped, and
+    /// the next round can plan it again.
     pub(super) fn due(&mut self, mut admit: impl FnMut(&Transfer) -> bool) -> Vec<MergeStep> {
         let mut due = std::mem::take(&mut self.due);
         due.retain(|step| {

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-/// The report that a server holds for a broker, with a stamp that differs for each report. `None`
-/// keeps the report that was read before.
+/// A broker's name, with the stamp and content of its report on the server. The stamp is a number
+/// that changes with every write. `None` tells the reader to keep its cached copy of the report.
 pub type Fetched = (BrokerId, Option<(u64, LoadReport)>);
 
 /// How an engine writes and reads load reports.

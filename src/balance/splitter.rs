@@ -220,7 +220,8 @@ fn bundle_count(table: &Table, namespace: &Namespace) -> usize {
 ///
 /// # Errors
 ///
-/// [`Refused`] if the bundle has no owner or stays whole.
+/// [`Refused`] if the bundle does not exist or is not `Owned`, or if the strategy declines to split
+/// it.
 ///
 /// # Examples
 ///

@@ -31,8 +31,9 @@ impl Default for Config {
 /// How far a compaction reads the log. Later entries stay in the log after the snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Stop when the log first reports that everything was read, or at the position that it then
-    /// [asks for](EventLog::prepare_snapshot).
+    /// Stop at the end of the log, the first time that it is reached. If the log then [asks
+    /// for](EventLog::prepare_snapshot) a later position for the snapshot, read on to that
+    /// position.
     CaughtUp,
     /// Stop as soon as the next position to read is this one or a later one, or at the end of the
     /// log if that comes earlier.

@@ -27,7 +27,8 @@ const LIST_MAX: usize = 256;
 #[derive(Clone, Debug, Default)]
 pub(super) struct AttemptFold {
     pub(super) attempts: Attempts,
-    /// The position at which the retry state of some broker may last have changed.
+    /// The position of the last entry that updated the retry state of any broker, even if the
+    /// update left that state as it was.
     pub(super) brokers_changed: Position,
 }
 

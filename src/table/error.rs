@@ -37,7 +37,7 @@ pub enum Error {
         /// The bundle that has the invalid offer.
         bundle: BundleId,
     },
-    /// A snapshot has failed attempts for a bundle that does not have to be served.
+    /// A snapshot has failed attempts for a bundle that is free, deleted or absent.
     #[error("the snapshot has failed attempts for {bundle}, which is not in service")]
     StrayAttempts {
         /// The bundle for which failed attempts are recorded.

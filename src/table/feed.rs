@@ -539,7 +539,8 @@ impl Feed {
         }
     }
 
-    /// Fails if a live session has joined before the start of the log.
+    /// Fails with a gap if a live session began before `start`, the first position in the log. The
+    /// record of that session must then have been lost.
     fn check_sessions(&self, start: Position) -> Result<(), ReadError> {
         if self.log.limits().members_in_order
             && let Some(sessions) = &self.sessions

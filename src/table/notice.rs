@@ -101,9 +101,10 @@ impl Notice {
         !entry.changes().is_empty() && entry.changes().iter().all(is_notice)
     }
 
-    /// Encodes the notice. `began` identifies the attempt: it is the fencing token, or the version
-    /// of a stalled offer. For a crash loop it is the longest session in seconds, or zero at its end.
-    /// For an operator's command it is the version of the row.
+    /// Encodes the notice as a change of `bundle`. The meaning of `began` depends on the notice.
+    /// For an attempt to open the bundle, it is the fencing token. For a stalled offer or an
+    /// operator's command, it is the version of the row. For a crash loop, it is the length of the
+    /// broker's longest recent session in seconds, or zero once the loop has ended.
     #[must_use]
     pub fn to_change(self, bundle: &BundleId, broker: &BrokerId, began: Position) -> Change {
         let name =

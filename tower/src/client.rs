@@ -10,8 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tower::{BoxError, ServiceExt};
 
-/// The timeout for connecting to a peer. It is shorter than the watchdog's wait, so that a request
-/// for a lost host is known not to have run.
+/// The timeout for connecting to a peer. It expires before the watchdog gives up on a silent peer.
+/// A request to an unreachable host therefore fails with a connection error, which proves that it
+/// did not run and can be retried.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// How long an idle connection stays in the pool. A hyper server may close one after 30 s, and if

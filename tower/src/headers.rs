@@ -8,7 +8,8 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 // Brokers of different releases exchange these two, so keep them stable.
-/// Marks a request that must not be forwarded again. It grants nothing, so it need not be trusted.
+/// The header that marks a request as already forwarded, so that it is not forwarded again. It
+/// grants no privilege, so a client gains nothing by forging it.
 pub(crate) static FORWARDED: HeaderName = HeaderName::from_static("deedbook-forwarded");
 /// Marks the response to a forwarded request that did not run.
 pub(crate) static NOT_OWNER: HeaderName = HeaderName::from_static("deedbook-not-owner");

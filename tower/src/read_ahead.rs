@@ -74,8 +74,8 @@ struct Buffer {
     /// The trailers or the error that followed the chunks.
     last: Option<Result<Frame<Bytes>, BoxError>>,
     rest: Body,
-    /// How many more bytes the reader takes. A body wakes only one task, so the consumer must not
-    /// poll `rest` until this is zero.
+    /// The number of bytes that remain to be read ahead. A body wakes only the last task that
+    /// polled it, so the consumer must not poll `rest` until this is zero.
     budget: usize,
     consumer: Option<Waker>,
 }

@@ -31,7 +31,8 @@ pub(crate) fn unavailable(reason: impl Display, retry_after: Duration) -> Respon
 }
 
 /// A response extension that proves that a routing layer, and not a handler, has refused the
-/// request. A service with several channels has nested layers, whose refusals must pass.
+/// request. A service with several channels has nested layers, and an outer layer must pass on the
+/// refusal of an inner one unchanged.
 #[derive(Clone)]
 struct Refusal;
 

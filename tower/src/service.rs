@@ -24,8 +24,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tower::{BoxError, Layer, Service, ServiceExt};
 
-/// How long a forwarded request waits for a bundle in flight. The sender may have learned first that
-/// this broker is the new owner. Any longer wait is up to the sender, which has the deadline.
+/// How long a request that a peer has forwarded here waits for a bundle in flight. The peer can
+/// learn that this broker is the new owner before this broker does. After the timeout the request
+/// is refused, and the peer, which knows its deadline, decides whether to retry.
 const FORWARDED_TIMEOUT: Duration = Duration::from_millis(500);
 
 const BACKOFF_MIN: Duration = Duration::from_millis(5);

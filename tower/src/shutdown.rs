@@ -16,11 +16,12 @@ use tokio::time::{Instant, sleep, timeout};
 /// clients that they have just redirected.
 const LINGER: Duration = Duration::from_secs(1);
 
-/// How long the server keeps listening after a loss of writes. It covers a usual scrape interval.
+/// The maximum time for which a shutdown keeps the server listening after a possible loss of
+/// writes, so that monitoring can scrape the broker's metrics once more.
 const LAST_SCRAPE: Duration = Duration::from_secs(30);
 
-/// The last part of the response timeout, in which forwarded gRPC streams send their status. Ending
-/// them sooner would fail calls that can still finish.
+/// The time that is reserved at the end of `response_timeout` for ending forwarded gRPC streams
+/// with a status. Ending them sooner would fail calls that can still finish.
 const LAST_STATUS: Duration = Duration::from_millis(250);
 
 const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -88,12 +89,14 @@ impl Shutdown {
         })
     }
 
-    /// Returns how long the shutdown may drain the broker before `close` moves the remaining
-    /// bundles.
+    /// Returns the timeout of the drain that begins the handover in a shutdown. `close` then moves
+    /// the remaining bundles.
     ///
-    /// A drain moves one bundle as a trial before the others, and each round may wait for the whole
-    /// `request_grace`. `close` starts all moves in a third of its time, so twice the grace is
-    /// enough for it. The lower bound is for a drain that meets no slow request.
+    /// A drain moves one trial bundle before the others, and each of these stages can wait for the
+    /// whole `request_grace`. `close` starts all moves within a third of its timeout, so twice the
+    /// grace is enough for it. The drain gets the rest of `handover_timeout`, clamped to between a
+    /// thirtieth and a third of that timeout. The minimum gives a drain that meets no slow request
+    /// a chance to finish.
     fn drain_timeout(self, grace: Duration) -> Duration {
         let total = self.handover_timeout;
         let spare = total.saturating_sub(grace.saturating_mul(2));

@@ -103,8 +103,9 @@ pub(crate) fn request_from_peer(request: &Parts, headers: &mut HeaderMap) {
     headers.insert(&FORWARDED, HeaderValue::from_static(MARK));
 }
 
-/// At the owner, refuses a handshake that has lost its `Upgrade` header to HTTP/2 or to a proxy. The
-/// sender cannot know that in advance, because a hyper-util client does not tell what it speaks.
+/// Returns a refusal if a forwarded handshake has arrived without its `Upgrade` header, which
+/// HTTP/2 or a proxy can remove. The owner has to detect this, because the forwarding broker's
+/// hyper-util client does not reveal which HTTP version it will use.
 pub(crate) fn refuse_if_stripped(request: &Parts) -> Option<Response<Body>> {
     let is_stripped = request.headers.get(&FORWARDED)? == MARK && !is_requested(request);
     is_stripped.then(|| {

@@ -24,7 +24,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long a former owner may be silent.
+/// The timeout after which a forwarded request fails if its peer has lost the topic and sends
+/// nothing.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
 /// Decides when a forwarded request stops waiting for a peer that has lost the request's topic.

@@ -1,7 +1,7 @@
 //! Keeps moves away from failing brokers and bundles.
 //!
-//! A broker that fails in all namespaces reaches the planner as an avoided one. This adds the
-//! windows of single namespaces, and the backoff of single bundles.
+//! The planner itself avoids a broker that fails in all namespaces. This module also holds back a
+//! broker that fails only in some namespaces, and a bundle whose offers keep being refused.
 
 use crate::balance::Transfer;
 use crate::balance::cluster_view::Failures;
@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct Avoidance {
     pub(super) failures: Failures,
-    /// The [`Windows`] that are derived from the table if a program drives the balancer without a
-    /// protocol.
+    /// The [`Windows`] that limit moves to failing brokers, if a program drives the balancer
+    /// without a protocol. The balancer then derives them from the table itself.
     standalone: Option<Windows>,
     /// The brokers that were still in their backoff for all namespaces in the last round.
     was_waiting: BTreeSet<BrokerId>,
@@ -61,7 +61,8 @@ impl Avoidance {
         self.probed.clear();
     }
 
-    /// Returns, for each namespace, the brokers that must get none of its bundles in this round.
+    /// Returns, for each namespace, the failing brokers that must not receive bundles of that
+    /// namespace in this round.
     pub(super) fn barred(&self, table: &Table) -> BTreeMap<Namespace, BTreeSet<BrokerId>> {
         let mut barred: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for broker in self.failures.windows.keys() {

@@ -12,8 +12,8 @@ use std::time::Duration;
 #[derive(Debug, Default)]
 pub(in crate::balance) struct CoolDown {
     pub(super) duration: Duration,
-    /// Whether neither the user nor the strategy has chosen the duration. Only the default
-    /// cool-down makes exceptions for new brokers.
+    /// Whether the duration is the default: the strategy sets none, and the configured value equals
+    /// the default one. Only then is a bundle allowed to move to a new broker during its cool-down.
     is_default: bool,
     moved: BTreeMap<BundleId, Departure>,
 }

@@ -11,9 +11,9 @@ use crate::table::Table;
 use std::collections::BTreeMap;
 
 impl Balancer {
-    /// Corrects the reported load, which may be older than the table. Counts moving bundles for
-    /// their destinations, removes those that a broker does not hold any more, and marks those that
-    /// must stay.
+    /// Corrects the reported load, which can be older than the table. Adds the load of each moving
+    /// bundle to its destination, removes bundles from the reports of their former owners, and
+    /// marks the bundles that must not move in this round.
     pub(in crate::balance) fn correct(
         &mut self,
         now: Tick,
@@ -64,7 +64,8 @@ impl Balancer {
         }
     }
 
-    /// Brings the context up to date for a round.
+    /// Updates the strategy's context for a new round: the brokers' profiles, the remaining budget
+    /// of moves, and the elapsed time.
     fn update_context(&mut self, now: Tick, table: &Table, load: &ClusterLoad) {
         self.advance(now);
         let each = self.config.moves_per_broker_hour_max;

@@ -115,14 +115,18 @@ impl Balancer {
         self.planning.findings.as_ref()
     }
 
-    /// Returns the context of the last round.
+    /// Returns the strategy's input from the last round other than the load, such as the brokers'
+    /// profiles and the budget of moves.
     pub(super) const fn context(&self) -> &Context {
         &self.context
     }
 
-    /// Records the moves in flight and the avoided brokers. Drops the planned moves to avoided
-    /// brokers, unless a move is a probe or the strategy is in reference mode. The load of the
-    /// `retried` bundles counts for no broker.
+    /// Records the moves in flight, and the brokers to avoid because their hooks fail or hang.
+    /// Drops the planned moves to those brokers, unless a move is a probe (a trial of whether the
+    /// broker works again) or the strategy is in reference mode.
+    ///
+    /// `retried` lists the bundles that have not been served since an attempt to open them failed.
+    /// Their load is not added to any destination.
     #[doc(hidden)]
     pub fn track(
         &mut self,
@@ -162,8 +166,9 @@ impl Balancer {
         }
     }
 
-    /// Returns the end of the pause for departing brokers. Balancing by count takes the whole pause
-    /// only in a rolling restart or a deploy; otherwise it waits until `settled`.
+    /// Returns when balancing resumes after a broker has left, or `None` if it is not paused. A
+    /// strategy that balances by count resumes by `settled` at the latest, unless the departure
+    /// looks like part of a rolling restart or a deploy.
     pub(super) fn paused_until(
         &mut self,
         now: Tick,
@@ -174,8 +179,8 @@ impl Balancer {
         self.rollout.paused_until(now, history, shedder, settled)
     }
 
-    /// Returns whether the balancer must poll the table, because it waits for moves whose end no
-    /// answer will report.
+    /// Returns whether the balancer must poll the table: either planned moves are queued behind
+    /// moves in flight, or a moved bundle is still unserved after its command has ended.
     pub(super) fn waits_for_table(&self) -> bool {
         !self.queue.transfers.is_empty() && !self.moves.in_table.is_empty()
             || self.moves.stranded().next().is_some()
@@ -192,12 +197,13 @@ impl Balancer {
         self.now = self.now.max(now);
     }
 
-    /// Plans one round by the reported load, in which each bundle in flight counts for its
-    /// destination.
+    /// Plans one round from the reported load. The load of each bundle in flight is attributed to
+    /// its destination.
     ///
-    /// The new plan replaces the rest of the previous one. But while slow handovers hold that rest
-    /// up and the brokers are the same, it stays and counts like the moves in flight: the strategy
-    /// then decides as it would if handovers were instant.
+    /// The new plan normally replaces the unstarted moves of the previous plan. Those moves are
+    /// kept if slow handovers are delaying them and the set of brokers has not changed. They are
+    /// then treated like moves in flight, so that the strategy decides as it would if handovers
+    /// were instant.
     pub fn round(
         &mut self,
         now: Tick,
@@ -213,7 +219,8 @@ impl Balancer {
         plan
     }
 
-    /// Counts one more round for the bundles that are being assigned. A dry run must not call this.
+    /// Increments the number of rounds that each bundle has spent waiting for its assignment to be
+    /// confirmed, which shows whether it is stuck. A dry run must not call this.
     pub(super) fn count_round(&mut self, table: &Table) {
         self.moves.count_round(table);
     }
@@ -269,9 +276,9 @@ impl Balancer {
         }
     }
 
-    /// Allows only one move at a time while a broker is presumed hung and no `prepare` has
-    /// succeeded yet. That broker may be no slower than the others, and then a plan without it
-    /// would be wrong.
+    /// Allows only one move at a time while a broker's `prepare` is presumed hung and no broker has
+    /// completed one yet. `prepare` might be equally slow on all brokers, in which case a plan that
+    /// excludes this broker would be wrong.
     fn limit_to_trial(&mut self) {
         let mut avoided = self.context.avoided.values();
         if avoided.any(|broker| broker.stall == Some(Stall::Unmeasured))

@@ -25,7 +25,8 @@ pub(super) struct Moves {
     pub(super) requested: BTreeMap<BundleId, Requested>,
     /// The moves in the table when it was last read.
     pub(super) in_table: BTreeMap<BundleId, InFlight>,
-    /// The balancer's moves until their bundles are served, each with its source.
+    /// The moves that this balancer has started, each with its source broker. A move is tracked
+    /// until its bundle is served again.
     pub(super) interruptions: Interruptions<BrokerId>,
     /// The stalled offers whose withdrawal has no answer yet.
     withdrawing: BTreeSet<BundleId>,
@@ -88,7 +89,8 @@ impl Moves {
         self.requested.values().map(|request| &request.transfer)
     }
 
-    /// Counts one more round for the bundles that are being assigned.
+    /// Increments the number of rounds that each bundle has spent waiting for its assignment to be
+    /// confirmed, and forgets the bundles that no longer wait.
     pub(super) fn count_round(&mut self, table: &Table) {
         let assigned = table
             .in_flight()
@@ -103,7 +105,8 @@ impl Moves {
             .collect();
     }
 
-    /// Starts the queued moves that have free slots, and drops those of them that `admit` refuses.
+    /// Dequeues and returns the moves that fit within the limits on concurrent moves, and records
+    /// them as requested. A dequeued move that `admit` refuses is dropped.
     pub(super) fn start(
         &mut self,
         now: Tick,
@@ -146,7 +149,8 @@ impl Moves {
         self.taken_slots(|_| true)
     }
 
-    /// Whether every move in flight is a stalled offer.
+    /// Returns whether every move in flight is an offer that its destination has stopped answering.
+    /// This is also `true` if no move is in flight.
     pub(super) fn is_blocked(&self) -> bool {
         let mut asked = self.requested.keys();
         self.in_table
@@ -166,8 +170,9 @@ impl Moves {
         })
     }
 
-    /// Counts the selected moves of the table, the requests that it does not show yet, and the
-    /// stranded bundles.
+    /// Counts what uses up the limits on concurrent moves: the moves in the table that `select`
+    /// accepts, the requested moves that are not in the table yet, and the moved bundles that are
+    /// still unserved.
     fn taken_slots(&self, select: impl Fn(&&InFlight) -> bool) -> Slots {
         let mut slots = Slots::default();
         for (bundle, moving) in &self.in_table {
@@ -188,9 +193,9 @@ impl Moves {
         slots
     }
 
-    /// Returns requests that withdraw stalled offers, newest first: one for each queued move that
-    /// only such offers block. A destination may only be slow, so it keeps its oldest offer unless
-    /// nothing else can move.
+    /// Returns requests that withdraw stalled offers, newest first, to make room for queued moves.
+    /// One offer is withdrawn for each move that is blocked by stalled offers alone. A destination
+    /// might be slow rather than hung, so its oldest offer is kept unless nothing else can move.
     pub(super) fn withdraw_stalled(
         &mut self,
         queue: &Routes,
@@ -234,7 +239,8 @@ impl Moves {
         chosen
     }
 
-    /// For each planned move, withdraws the newest of these offers that holds a slot it needs.
+    /// Returns a withdrawal for each `queued` move that only stalled offers keep from starting. It
+    /// withdraws the newest of the `offers` that count against the limit that blocks the move.
     fn make_room<'a>(
         &self,
         queued: impl Iterator<Item = &'a Transfer>,

@@ -1,8 +1,11 @@
 //! Holds balancing back during deploys and crash loops, which would move the same bundles again.
 //!
-//! `ByCount` pauses only from the second restart on, or if the broker closed within a pause after
-//! another had joined. New brokers are no surge if they add more than half to the cluster, or
-//! replace one that left in the last 10 min.
+//! `ByCount` takes the whole pause only from the second restart on, or if a broker closes at most
+//! one pause length after another has joined.
+//!
+//! A deploy can start new brokers, its *surge*, before it stops old ones. New brokers are not
+//! treated as a surge if they enlarge the cluster by more than half, or replace a broker that left
+//! in the last 10 min.
 
 use crate::clock::Tick;
 use crate::ids::BrokerId;
@@ -60,9 +63,10 @@ impl Rollout {
         (now.since(paused_since) < pause.saturating_mul(PAUSES_MAX)).then_some(pause_end)
     }
 
-    /// Limits the moves to each new or crashing broker to the room in its [`Window`]. A broker
-    /// whose window is full is left out of the round, unless it has an average number of bundles or
-    /// more, and so may have to shed.
+    /// Limits the moves to each new or repeatedly crashing broker, so that it gets no more bundles
+    /// than its [`Window`] allows. A broker that has reached that limit is left out of the round.
+    /// Brokers with at least the average number of bundles are exempt, because they might need to
+    /// shed load.
     pub(super) fn limit_destinations(
         &mut self,
         now: Tick,
@@ -93,8 +97,9 @@ impl Rollout {
         }
     }
 
-    /// Returns a [`Window`] that limits each new broker, if the new brokers may be those that a
-    /// deploy starts before it stops old ones.
+    /// Returns a [`Window`] for each new broker, which limits its bundles in case a deploy is about
+    /// to stop old brokers. The result is empty if the new brokers enlarge the cluster by more than
+    /// half, or replace a broker that was lost.
     fn surge_windows(
         &self,
         now: Tick,

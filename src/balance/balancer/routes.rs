@@ -68,7 +68,8 @@ impl Routes {
         Some(transfer)
     }
 
-    /// Shortens each route to the length that `limit` returns for its first move, in order.
+    /// Shortens each route (the moves from one source to one destination). `limit` is called with
+    /// the first move of each route, in the order of the plan, and returns how many moves to keep.
     pub(super) fn truncate_each(&mut self, mut limit: impl FnMut(&Transfer) -> usize) {
         self.routes.retain(|_, route| {
             route.truncate(route.front().map_or(0, |(_, first)| limit(first)));

@@ -1,16 +1,19 @@
 //! Leaves a broker out of a round if its report omits most of its bundles, which have just arrived.
 //!
-//! Such a broker only seems empty, and nobody knows the load of those bundles yet. An application
-//! may also omit bundles for good, such as idle ones. So only those count that have arrived since the
-//! previous round, and a leader's first round takes all reports as they are.
+//! Such a broker looks empty although it is not, and the load of its new bundles is still unknown.
+//! An application can also omit some bundles permanently, such as idle ones. So an omitted bundle
+//! is counted only if it has arrived since the previous round, and a leader's first round accepts
+//! all reports.
 //!
-//! Short-lived bundles keep arriving, and may be gone before any report lists them. So the arrivals
-//! count only as far as the broker has gained bundles, over the most that its session had in an
-//! earlier round. A comparison with only the previous round would exclude it again for each wave of
-//! such bundles, and `avg` acts only on an imbalance that it sees in consecutive rounds.
+//! Short-lived bundles keep arriving, and can be gone before any report lists them. So the count of
+//! omitted bundles is capped at the broker's growth: its current number of bundles minus the
+//! highest number that its session had in any earlier round. Comparing with only the previous round
+//! would exclude the broker again for each wave of such bundles, and `avg` acts only on an
+//! imbalance that it sees in consecutive rounds.
 //!
-//! A broker that really is empty gets every new bundle, and must still be filled. So the arrivals must
-//! also exceed half of the usual number of bundles on a broker.
+//! A broker that really is empty gets every new bundle, and the balancer must still fill it. So a
+//! broker is excluded only if the count also exceeds half of the average number of bundles per
+//! broker.
 //!
 //! # Limits
 //!
@@ -53,7 +56,8 @@ impl EarlierRounds {
     }
 }
 
-/// Moves the brokers that only seem empty from the load of `view` to its stale brokers.
+/// Removes from `view.load` each broker whose report omits most of its bundles because they have
+/// just arrived, and lists that broker in `view.stale`.
 pub(super) fn exclude_outdated_reports(
     view: &mut LoadView,
     table: &Table,

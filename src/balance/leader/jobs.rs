@@ -15,9 +15,9 @@ use crate::protocol::Protocol;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The average message rate of a job's partitions, per second, at which their differences in
-/// traffic get half their weight. The rates of a quieter job are mostly noise, so its partitions
-/// count as nearly equal.
+/// The average message rate of a job's partitions, per second, at which the balancer discounts the
+/// traffic differences between them by half. At lower rates the differences are mostly noise, so
+/// the partitions are treated as nearly equal.
 const QUIET_RATE: f64 = 0.1;
 
 /// What a balancer moves.
@@ -37,8 +37,8 @@ pub(super) struct PartitionTraffic {
     speedup: u32,
 }
 
-/// The unit of a partition's average rate. A job has both units while its workers switch to another
-/// meter.
+/// The unit in which a partition's load is measured. A job's partitions can have different units
+/// while its workers switch between `balance_by_traffic` and `balance_by_cpu`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Unit {
     Messages,
@@ -79,8 +79,9 @@ impl LeaderBalancer {
 }
 
 impl BalancedBundles {
-    /// Identifies the term in which this broker balances. A coordinator has no epoch, so its
-    /// session stands in for one.
+    /// Returns the epoch in which this broker balances these bundles, or `None` if it is not in
+    /// charge of them. The coordinator of a job is not elected, so its session token is used as the
+    /// epoch.
     pub(super) fn term(&self, now: Tick, protocol: &Protocol) -> Option<Epoch> {
         if matches!(self, Self::Cluster) {
             return protocol.acting_epoch();
@@ -115,8 +116,8 @@ impl BalancedBundles {
         plan
     }
 
-    /// Returns the session that coordinates the bundles in this scope, or `None` for the leader's
-    /// scope.
+    /// Returns this broker's session if the balancer spreads jobs, or `None` if it is the leader's
+    /// balancer for the cluster.
     fn coordinator(&self, protocol: &Protocol) -> Option<SessionToken> {
         match self {
             Self::Cluster => None,

@@ -95,8 +95,9 @@ impl LeaderBalancer {
         Box::new(move || planner.plan(&view.load, &constraints).plan)
     }
 
-    /// Queues the moves of a plan, unless this broker has stopped leading or balancing since the
-    /// round began, or the round would not begin now.
+    /// Queues the moves of a plan, and returns the round. Discards the plan and returns `None` if,
+    /// during planning, this broker's term has ended, balancing was switched off, or a change of
+    /// members has outdated the plan or paused balancing.
     pub(crate) fn finish(
         &mut self,
         now: Tick,

@@ -99,7 +99,8 @@ impl LeaderBalancer {
         self.select(now, reports, |broker| members.contains(broker))
     }
 
-    /// Returns the context that goes with the last view.
+    /// Returns the strategy's input other than the load, such as the brokers' profiles and the
+    /// budget of moves, as computed for the most recent `LoadView`.
     #[doc(hidden)]
     #[must_use]
     pub const fn context(&self) -> &Context {

@@ -1,4 +1,5 @@
-//! Repeats a `place` that has lost a race, so that it follows the broker that has won.
+//! Repeats a `place` command that has lost a race with another broker's assignment, so that the
+//! command waits for the winning assignment instead of failing.
 //!
 //! The protocol answers every rejected entry with a conflict, and programs that drive it directly
 //! rely on that. A repeated request finds the winner's row, just as a later call would.

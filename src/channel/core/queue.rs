@@ -205,8 +205,8 @@ impl Queue {
         self.unlock_and_wake(state);
     }
 
-    /// Releases the right to drive, and records when the next timers are due: by the cluster's
-    /// clock, and in real time.
+    /// Ends the calling thread's turn at stepping the protocol, and records when the next timers
+    /// are due. `next_timer` is on the cluster's clock, and `real_timer` is in real time.
     pub(crate) fn end_batch(&self, next_timer: Option<Tick>, real_timer: Option<Tick>) {
         let mut state = self.state.lock();
         let before = mem::replace(&mut state.real_timer, real_timer);

@@ -66,7 +66,8 @@ impl Shutdown {
     }
 
     /// Completes the calls of `close` and `closed`, unless the last `Channel` was dropped while
-    /// closing. They need not wait for the threads, because dropping the remaining handle does.
+    /// closing. As long as a `Channel` remains, those calls need not wait for the broker's threads
+    /// to exit, because dropping that `Channel` waits for them.
     pub(crate) fn finish_unless_detached(&self, report: Option<&CloseReport>) {
         self.finish_if(report, |state| !matches!(state, State::Detached(_)));
     }

@@ -45,7 +45,8 @@ struct Workload {
     /// leader.
     has_only_jobs: bool,
     /// Whether the broker reports a limit for any metric. Without a limit, a metric is scored
-    /// against the average broker. A single connection can then make 100 points.
+    /// relative to the average broker, so in an idle cluster a single connection can score 100
+    /// points.
     has_metric_limit: bool,
     /// The broker's busiest bundle, and that bundle's share of the broker's load, from 0 to 1.
     busiest: Option<(BundleId, f64)>,
@@ -183,9 +184,10 @@ impl ImbalanceCheck {
 }
 
 impl Imbalance {
-    /// Returns the imbalance between `hot` and its coldest peer, if there is one to report. `peers`
-    /// includes `hot`, and is sorted from cold to hot. Without a tolerated spread, there is an
-    /// imbalance if the hot broker should shed.
+    /// Returns the imbalance between `hot` and its least loaded peer, if there is one to report.
+    /// `peers` includes `hot`, and is sorted by increasing score. `spread_tolerated` is the largest
+    /// acceptable difference between their scores. If it is `None`, the strategy must have found
+    /// `hot` overloaded, and the difference must exceed `CHANGE_POINTS`.
     fn among(
         hot: &Scored<'_>,
         peers: &[&Scored<'_>],

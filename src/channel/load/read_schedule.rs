@@ -31,7 +31,8 @@ pub(crate) enum Reads {
 #[derive(Debug)]
 pub(super) struct ReadSchedule {
     reads: Reads,
-    /// The table's next position when a report last caused a read.
+    /// The table's next position when this broker last decided to read all load reports. It shows
+    /// whether the log has changed since.
     read_at: AtomicU64,
     /// How many reports this broker has published.
     published: AtomicU64,

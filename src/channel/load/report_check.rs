@@ -23,7 +23,8 @@ pub(crate) struct ReportCheck {
     without_topics: Vec<BundleId>,
     /// The hot brokers whose last attempt to shed failed for want of traffic to move, and why.
     stuck: BTreeMap<BrokerId, StopReason>,
-    /// The epoch and time of the first of consecutive rounds without any report.
+    /// The leader's epoch, and the time since which its rounds have found no load report at all.
+    /// `None` if the last round had a report.
     no_reports_since: Option<(Epoch, Tick)>,
 }
 

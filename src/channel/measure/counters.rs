@@ -144,7 +144,8 @@ impl TrafficCounters {
         counter
     }
 
-    /// Records the end of `acquire` for a counter that was added when the hook began.
+    /// Records that the `acquire` hook of the counter's bundle has just ended, so that its traffic
+    /// rate is measured from now on.
     pub(crate) fn mark_opened(&self, counter: &TrafficCounter) {
         counter.opened_at.store(self.clock.now().nanos(), Relaxed);
     }

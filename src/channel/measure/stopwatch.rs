@@ -1,10 +1,11 @@
-//! Charges the CPU time of each thread to one account at a time, without a lock.
+//! Charges the CPU time of each thread to one *account*, the work counter of a bundle, at a time.
+//! It takes no lock.
 //!
-//! A thread publishes the account that it works for, and since which reading of its CPU clock.
-//! Whoever replaces that reading gets the time in between: the thread when it stops, or the meter
-//! while it still runs. So a closure that runs for hours is in every report, and no time counts
-//! twice. While a thread works for another bundle inside such a closure, the closure's own time
-//! waits for a later report.
+//! A thread publishes its current account, and the reading of its CPU clock from which the time is
+//! still uncharged. The thread replaces that reading when the work stops, and the meter replaces it
+//! while the work is still running. Whichever does so charges the elapsed time to the account. So a
+//! closure that runs for hours appears in every report, and no time counts twice. If such a closure
+//! is running nested work for another bundle, its own time appears in a later report.
 
 use crate::clock::{FastCpuClock, ThreadCpuClock};
 use std::cell::Cell;
@@ -96,9 +97,11 @@ impl Stopwatch {
     }
 }
 
-/// Starts charging this thread's CPU time to `lap`, and returns the lap that it interrupts. Returns
-/// `None`, and starts nothing, if the thread is exiting, or if it already works for this account
-/// and `is_part_of` holds for the interval in which that work began.
+/// Starts charging this thread's CPU time to `lap`, and returns the lap that it interrupts.
+///
+/// Returns `None`, and starts nothing, if the thread is exiting or the new work is part of the
+/// running work. It is part of that work if both have the same account, and `is_part_of` returns
+/// `true` for the number of the interval in which the running work began.
 pub(super) fn start(lap: Lap, is_part_of: impl FnOnce(u64) -> bool) -> Option<Lap> {
     let start = |watch: &Stopwatch| {
         let is_nested = watch.state.account.load(Relaxed) == lap.account;

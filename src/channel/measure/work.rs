@@ -255,8 +255,9 @@ impl CpuMeasurement {
         }
     }
 
-    /// Sets whether the work that follows [`finish`](Self::finish) has failed or is waiting. If it
-    /// is dropped in that state, the request has failed after all.
+    /// Sets whether the work that follows [`finish`](Self::finish), such as sending a response
+    /// body, has failed or is still waiting. If the measurement is dropped while this is `true`,
+    /// the request counts as failed.
     #[inline]
     pub const fn set_incomplete(&mut self, is_incomplete: bool) {
         self.is_incomplete = is_incomplete;

@@ -12,8 +12,9 @@ use crate::planner::{BrokerLoad, LoadReport, Profile, Profiles};
 use crate::sync::Mutex;
 use std::sync::Arc;
 
-/// How many load reports may be read back without their profile before that is listed as a problem.
-/// The store may still hold an earlier one that had none, and more may be on their way to it.
+/// The maximum number of load reports that can be read back without their profile before that is
+/// listed as a problem. A few are expected, because earlier reports that never had a profile can
+/// still be in the store or on their way to it.
 const BARE_REPORTS_MAX: u32 = 3;
 
 const PROBLEM: &str = "the load store drops the metrics and labels of load reports, such as the \

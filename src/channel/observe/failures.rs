@@ -110,7 +110,8 @@ impl Failures {
         }
     }
 
-    /// Records a failure that is not retried, so that no success could clear it.
+    /// Lists a one-time failure as a problem for `EVENT_RETENTION`. It has to expire, because the
+    /// work is not retried, and so no later success would clear it.
     pub(crate) fn record_event(&self, source: Source, text: String) {
         self.insert(source, text, Some(EVENT_RETENTION));
     }

@@ -36,8 +36,9 @@ pub(crate) struct Compaction {
     requested_at: u64,
     compacted_at: u64,
     /// The number of rows in the table when the last attempt began. `compacted_rows` is that number
-    /// for the last successful attempt. A snapshot that lies behind the end has other rows, but the
-    /// history after it must not make the next compaction due any sooner.
+    /// for the last successful attempt. The policy uses it in place of the snapshot's row count.
+    /// The two differ if recent history is kept after the snapshot, and that history must not make
+    /// the next compaction due any sooner.
     requested_rows: u64,
     compacted_rows: u64,
     /// The number of changes beyond the first in each entry, summed since the last compaction
@@ -57,7 +58,7 @@ pub(crate) struct LogState {
     pub(crate) records: u64,
     /// Rows in the table.
     pub(crate) rows: u64,
-    /// The space that a snapshot of the table may need.
+    /// The number of bytes that a file log should reserve for a snapshot of the table.
     pub(crate) snapshot_bytes: u64,
 }
 

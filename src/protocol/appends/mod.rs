@@ -42,10 +42,10 @@ use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How many entries each of the three lanes for changes may have in flight.
+/// The maximum number of entries in flight in each of the three lanes for changes of bundles.
 const SHARED_MAX: usize = 4;
 
-/// How many entries the lane for namespaces, merges and notices may have in flight.
+/// The maximum number of entries in flight in the lane for namespaces, merges and notices.
 const SINGLE_MAX: usize = 32;
 
 /// The most entries that one broker has in flight.
@@ -92,7 +92,8 @@ enum Kind {
     Finishing,
     /// Changes that start a handover or a split.
     Beginning,
-    /// Namespaces, merges and notices. Only notices share an entry, which is always rejected.
+    /// Entries about namespaces, merges and notices. Of these, only notices are batched into a
+    /// shared entry. The table rejects notices by design, so one cannot make another fail.
     Single,
 }
 
@@ -254,11 +255,12 @@ impl Appends {
         }
     }
 
-    /// Records that a broker is not to blame for an assignment that it never read, because it had
-    /// closed.
+    /// Records in the log that an assignment must not count as a failure of its destination, which
+    /// closed before it could read the assignment.
     ///
-    /// Only the assignee can write the notice `declined`. Any other broker has the same effect by
-    /// asking it to give the bundle up, as an operator does.
+    /// Only the destination itself can write the notice `declined`. So this broker appends a
+    /// request that the destination give the bundle up, as an operator would. Readers excuse the
+    /// destination in both cases.
     ///
     /// Returns whether the caller must delay a reassignment, which could otherwise reach the log
     /// before that request.
@@ -389,8 +391,9 @@ impl Appends {
         self.ended.insert(namespace.clone(), position);
     }
 
-    /// Advances the `applied` position of a creation or deletion, if its namespace has certainly
-    /// not ended since the command was checked. Returns whether it did.
+    /// Prepares the creation or deletion of a namespace for a retry, by setting its `applied` field
+    /// to the last position that was read. Returns `false`, and changes nothing, for any other
+    /// body, or if the namespace could have been removed since the command was validated.
     fn refresh(&self, view: &BrokerView, body: &mut Body) -> bool {
         let (Body::CreateNamespace {
             namespace, applied, ..
@@ -461,8 +464,8 @@ impl Appends {
             .collect()
     }
 
-    /// Ends the wait for an entry. Returns the outcomes of its parts. Parts that failed only
-    /// because of another part are appended again instead.
+    /// Stops tracking an entry in flight, and returns the outcomes of its changes. A change that
+    /// failed only because it shared the entry with an invalid one is queued again instead.
     pub(crate) fn resolve(
         &mut self,
         view: &BrokerView,

@@ -23,9 +23,9 @@ use crate::protocol::appends::Appends;
 use crate::protocol::session::view::BrokerView;
 use std::collections::BTreeMap;
 
-/// The number of batches in which a broker offers its bundles when others are leaving too. A
-/// successor is recognised as taken once it has a quarter of another broker's bundles, so smaller
-/// batches would only add round trips.
+/// The number of batches in which a broker offers its bundles when others are leaving too.
+/// Placement sees that an empty broker is already replacing another leaving broker only once it has
+/// a quarter of that broker's bundles. So smaller batches would only add round trips.
 const BATCHES: usize = 4;
 
 /// After this many retry intervals, the next step offers all remaining bundles. On a log that is slow
@@ -106,9 +106,10 @@ impl Departures {
         last.is_some_and(|(bundle, row)| appends.has_step(bundle, row))
     }
 
-    /// Whether the member list shows another broker leaving, and the log is yet to show which of
-    /// the two was first. If both guessed, they could choose the same successor. Waiting costs
-    /// little, because a broker has to read that far before any of its offers takes effect.
+    /// Returns whether another broker is leaving too, and this broker must read more of the log to
+    /// learn which of them began first. Without that order, both could send their bundles to the
+    /// same broker. Waiting costs little, because a broker has to read that far before any of its
+    /// offers takes effect.
     fn awaits_order(&self, view: &BrokerView) -> bool {
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
             return false;
@@ -155,8 +156,8 @@ impl Departures {
     }
 
     /// Returns the brokers that began to leave before this one, the earliest first. If the order is
-    /// unknown, as on an engine without membership records, this broker takes itself for the last:
-    /// an empty broker then gets too little, which is the smaller harm.
+    /// unknown, as on an engine without membership records, this broker assumes that it was the
+    /// last. An empty broker then receives too few bundles, which is less harmful than too many.
     fn find_earlier(&self, view: &BrokerView) -> Vec<Holder> {
         let (Some(list), Some(own)) = (view.members.list(), view.session.token()) else {
             return Vec::new();

@@ -28,8 +28,8 @@ pub struct Handovers {
     members: IdMap<BrokerId, Member>,
     /// The bundles with failed or pending attempts, and those that go to a broker with failures.
     watched: IdMap<BundleId, Watched>,
-    /// The bundles that are unserved after a failed attempt. The balancer takes this set after
-    /// every move.
+    /// The bundles that are unserved after a failed attempt. The set is shared through an `Arc`,
+    /// because the balancer reads it after every move.
     unserved: Arc<BTreeSet<BundleId>>,
     /// Whether some member opens bundles quickly, so that a slow `acquire` is unusual in this
     /// cluster.
@@ -162,7 +162,8 @@ impl Handovers {
         self.describe(now, broker, timed)
     }
 
-    /// Whether an offer to a stalled broker must make room for offers to working ones.
+    /// Returns whether the bundle's offer must be withdrawn, because its destination hangs in
+    /// `prepare` while offers to working brokers are queued.
     pub(crate) fn must_yield(&self, now: Tick, bundle: &BundleId) -> bool {
         let fault = |broker: &BrokerId| self.verdict(now, broker).map(|avoided| avoided.fault);
         self.offers.must_yield(
@@ -420,8 +421,9 @@ impl Handovers {
     }
 }
 
-/// Returns whether a bundle has failed or pending attempts. Other records only list the brokers
-/// that did not take a bundle, and any bundle may have one after the whole cluster has stopped.
+/// Returns whether a bundle has failed or pending attempts. A record without either only lists the
+/// brokers that did not take the bundle. Such records are not tracked, because every bundle can
+/// have one after the whole cluster has stopped.
 const fn needs_watching(record: &BundleAttempts) -> bool {
     record.failures > 0 || record.is_pending()
 }

@@ -139,8 +139,9 @@ impl Destinations {
         (view.now < end).then_some(end)
     }
 
-    /// The notice that tells the leader of a waiting lookup, if the leader may be holding its bundle
-    /// back.
+    /// Returns a notice that asks the leader to assign a bundle at once, because a lookup is
+    /// waiting for it. Returns `None` unless the leader could be delaying the bundle until more
+    /// brokers have joined, or if the notice was already sent since the last member list.
     pub(crate) fn request_from_leader(
         &mut self,
         view: &BrokerView,

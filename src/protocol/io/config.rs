@@ -222,8 +222,9 @@ impl Config {
         self.request_grace.min(self.hook_limit / 2)
     }
 
-    /// When a broker that was assigned a bundle at `since` confirms it although it does not serve
-    /// it yet, so that the leader does not reassign it.
+    /// Returns the deadline for confirming an assignment that arrived at `since`. At that time the
+    /// broker confirms even if it does not serve the bundle yet, so that the leader does not
+    /// reassign it.
     pub(crate) fn confirm_at(&self, since: Tick) -> Tick {
         since.after(self.in_flight_limit / 2)
     }
@@ -237,8 +238,9 @@ impl Config {
         doubled(retry / 8, attempts, 8).min(longest)
     }
 
-    /// The backoff after this many attempts that took their process down. Each of those interrupts
-    /// the broker's other bundles for about a lease, which is therefore the unit.
+    /// Returns a bundle's backoff after `crashes` brokers have died while opening it. The backoff
+    /// is a multiple of the session TTL, because each crash interrupts the broker's other bundles
+    /// for about that long.
     pub(crate) fn crash_backoff(&self, crashes: u32) -> Duration {
         doubled(self.session_ttl, crashes, 5)
     }

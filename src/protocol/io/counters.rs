@@ -60,8 +60,8 @@ impl Counters {
         *self.conflicts.entry(rejection.name()).or_default() += 1;
     }
 
-    /// Counts the bundles that an entry takes from another session. In a handover, the holder
-    /// writes that entry itself.
+    /// Adds to `unreleased_bundles` the bundles that an entry takes from a session other than its
+    /// `author`. This excludes handovers, in which the holder writes the entry itself.
     pub(crate) fn count_takeovers(&mut self, author: SessionToken, changes: &[RowChange]) {
         let holder = |row: &Option<Row>| Some(row.as_ref()?.record.holder()?.session);
         for change in changes {

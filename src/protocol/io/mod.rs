@@ -155,8 +155,9 @@ pub struct Wait {
     pub bundles: usize,
     /// When this leader first saw that the session was dead, by its own clock.
     pub since: Tick,
-    /// When the leader takes over the session's bundles. Bundles in flight are taken over earlier,
-    /// by the [grace period](crate::protocol::Config::reclaim_grace) for the broker's return.
+    /// When the leader takes over the session's `Owned` bundles. Bundles in flight can be taken
+    /// over earlier, because they skip the [grace period](crate::protocol::Config::reclaim_grace)
+    /// for the broker's return.
     pub until: Tick,
 }
 

@@ -19,8 +19,8 @@ pub(crate) struct Startup {
     pub(crate) is_guest: bool,
     /// Whether the broker has a handler that may flush the writes of requests in `release`.
     pub(crate) caches_writes: bool,
-    /// Whether the protocol's driver may leave a registration unanswered, as one outside the
-    /// library may.
+    /// Whether an unanswered registration is repeated after a timeout. This is needed for drivers
+    /// outside the library, which do not guarantee an answer.
     pub(crate) may_lose_answers: bool,
 }
 

@@ -16,10 +16,12 @@ pub(crate) struct Backlog {
     is_valid: bool,
     /// The bundles for the next round.
     added: IdMap<BundleId, ()>,
-    /// More bundles for the next round, by the version of their row. Most assignments are confirmed
-    /// before it, and those of one entry then leave together.
+    /// The bundles in flight that the next round must check, grouped by row version. Most
+    /// assignments are confirmed before that round, and the grouping lets all bundles of one log
+    /// entry be removed at once.
     in_flight: BTreeMap<Position, Vec<BundleId>>,
-    /// The bundles for the current round, or those for which the last one had no room.
+    /// The bundles to check in the current round, including any that the last round left unchecked
+    /// when it reached its limit on forced changes.
     ready: Shrinking<VecDeque<BundleId>>,
     delayed: BTreeMap<Tick, Vec<BundleId>>,
 }

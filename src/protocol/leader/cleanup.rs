@@ -110,7 +110,9 @@ impl<'a> Cleanup<'a> {
         early
     }
 
-    /// Checks bundles until `room` of them need a change, and schedules the end of the next wait.
+    /// Checks bundles from the backlog, and returns up to `room` forced changes for them. The
+    /// bundles in `early` skip their backoff after crashes. Also schedules a round for when the
+    /// next delayed bundle is due.
     fn check_backlog(&mut self, room: usize, early: &BTreeSet<BundleId>) -> Vec<Override<'a>> {
         let view = self.view;
         let mut orphans = Vec::new();
@@ -148,8 +150,9 @@ impl<'a> Cleanup<'a> {
         orphans.chain(stuck).collect()
     }
 
-    /// Whether the bundle's holder has been dead for long enough. Bundles of system namespaces come
-    /// last. An orphan that has to wait returns to the backlog.
+    /// Returns whether the bundle's holder has been dead for long enough to take the bundle over.
+    /// Bundles of system namespaces wait until the holder's other bundles are taken over. A bundle
+    /// that has to wait is put back into the backlog.
     fn is_due_orphan(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let view = self.view;
         let Some(holder) = row.record.holder() else {
@@ -223,8 +226,8 @@ impl<'a> Cleanup<'a> {
             .choose(self.view, bundle, except, Rank::Standby)
     }
 
-    /// A live session to finish a split; if possible of another broker than the last one, whose
-    /// hook may hang.
+    /// Chooses a live session to finish a split. Prefers a broker other than that of `last`, the
+    /// previous holder, because the `split` hook might still hang there.
     fn new_source(&mut self, bundle: &BundleId, last: Option<&Holder>) -> Option<Holder> {
         // Any holder can cancel the split, without opening the bundle.
         if self.view.has_offers() && self.view.table.is_being_deleted(bundle.namespace()) {

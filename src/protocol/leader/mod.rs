@@ -31,7 +31,8 @@ pub(crate) struct Leadership {
     began_at: Position,
     /// The sessions of the last member list.
     members: Vec<Holder>,
-    /// The dead brokers that have assignments, and how far the log was read when they left the list.
+    /// The dead brokers to which bundles are still assigned, each with the table's read position
+    /// when the broker disappeared from the member list.
     departed: IdMap<BrokerId, Position>,
     /// The newest ended session that the table listed in an earlier round, and the time of that
     /// round. The table is later told to forget the ended sessions up to this one.
@@ -220,8 +221,9 @@ impl Leadership {
         );
     }
 
-    /// Records the holders that a new member list lacks. Only those that the table knew at
-    /// `read_to`, when the list was requested, count.
+    /// Marks the holders that are missing from a new member list as dead, and schedules their
+    /// takeovers. `read_to` is the table's position when the list was requested. A holder that has
+    /// only newer rows is skipped, because it could have joined after the list was made.
     pub(crate) fn watch_members(
         &mut self,
         view: &BrokerView,
@@ -261,8 +263,10 @@ impl Leadership {
         self.first_seen.get(&version).map(|sighting| sighting.since)
     }
 
-    /// Whether a broker that is gone now may have been alive when it was assigned this row. A
-    /// session may end right after its process, so the age of the row says nothing.
+    /// Returns whether `broker`, which is gone now, could have seen the assignment in `row`. That
+    /// is assumed if the assignment predates this leader's term, or was read before the broker was
+    /// found dead. The age of the row is not used, because a session can end immediately after its
+    /// process dies.
     pub(crate) fn may_have_reached(&self, broker: &BrokerId, row: &Row) -> bool {
         let was_listed = self
             .departed
@@ -286,7 +290,8 @@ impl Leadership {
             .retain(|broker, _| view.table.destined_to(broker).next().is_some());
     }
 
-    /// Schedules a round for the end of a wait. An earlier round will do, as it schedules the next.
+    /// Schedules a cleanup round at `due`, unless an earlier one is pending. That earlier round
+    /// will schedule the next one itself.
     fn schedule_round(&mut self, view: &BrokerView, output: &mut Output, due: Tick) {
         if self.next_timeout_check <= view.now || due < self.next_timeout_check {
             self.next_timeout_check = due;

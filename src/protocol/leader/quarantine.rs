@@ -1,6 +1,7 @@
 //! When the leader retries a bundle that keeps killing its brokers.
 //!
-//! Windows cannot answer that: the danger follows the bundle to any broker, however healthy.
+//! Avoiding failing brokers does not help here, because such a bundle can crash any broker, however
+//! healthy.
 
 use super::cleanup::Cleanup;
 use crate::ids::{BundleId, IdMap, Position};
@@ -13,13 +14,15 @@ use std::time::Duration;
 /// The longest pause between two attempts while most bundles wait, in session TTLs.
 const OUTAGE_PAUSE_TTLS: u32 = 9;
 
-/// The number of bundles that must open successfully, after a bad release is rolled back, for each
-/// further concurrent retry.
+/// Controls how quickly crashing bundles are retried after a bad release is rolled back. One more
+/// concurrent retry is allowed each time this many of them have opened successfully.
 const SUCCESSES_PER_RETRY: usize = 8;
 
-/// The bundles that have killed several brokers. After a single crash there is no backoff to shorten.
+/// The bundles that have crashed several brokers, from which the leader picks some to retry before
+/// their backoff ends. A bundle with a single crash is not listed, because it has no backoff.
 ///
-/// After a rollback, each bundle that opens starts a round, so they are kept in order between rounds.
+/// The bundles are kept sorted between cleanup rounds, because rounds are frequent after a bad
+/// release is rolled back: each bundle that opens starts one.
 #[derive(Debug, Default)]
 pub(super) struct Quarantine {
     /// The version of each bundle's row.
@@ -116,8 +119,9 @@ impl Cleanup<'_> {
     }
 }
 
-/// Adds up to half of a backoff. Bundles that were being opened together are then tried apart,
-/// which shows which of them kills its broker. There are few steps, because each needs a round.
+/// Lengthens `backoff` by a pseudo-random amount of less than half. Bundles that were being opened
+/// together are then retried at different times, which shows which of them crashes its broker.
+/// There are only eight possible amounts, because each distinct retry time needs a cleanup round.
 fn with_jitter(backoff: Duration, bundle: &BundleId, crashes: u32) -> Duration {
     if backoff.is_zero() {
         return backoff;

@@ -3,7 +3,8 @@
 use super::cleanup::Cleanup;
 use crate::protocol::signals::SessionSignal;
 
-/// How many names of departed brokers the table may keep.
+/// The number of departed brokers in the table's metadata above which the leader schedules their
+/// removal.
 const DEPARTED_MAX: usize = 32;
 
 /// For how many periodic rounds the table keeps an ended session, to reject its late entries.

@@ -103,7 +103,8 @@ impl Machine {
         }
     }
 
-    /// Moves on to a later phase of closing, in which every bundle may need something else.
+    /// Enters a later phase of closing, and reconciles all of this broker's bundles under the rules
+    /// of that phase.
     pub(super) fn enter_phase(&mut self, phase: Phase) {
         self.view.leaving.enter(phase);
         self.touch_own();

@@ -1,8 +1,10 @@
 //! Tells the leader not to [wait](crate::protocol::session::outage) for an owner that has exited.
 //!
-//! The registry lists a proved exit like any other expiry, and the witness may be on another host than
-//! the leader. So it requests a bundle of the dead session in the log. The request names the session's
-//! token where others name the version of the row; no position of the log is both.
+//! The registry does not distinguish an exit that a witness has proved from any other expiry, and
+//! the leader can be on another host than the witness. So the broker that saw the exit appends a
+//! `Requested` notice for a bundle of the dead session. The notice carries the session's token in
+//! place of a row version. This is unambiguous, because no log position is both a session token and
+//! a row version.
 
 use super::Machine;
 use crate::ids::{Position, SessionToken};

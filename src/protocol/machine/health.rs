@@ -7,8 +7,8 @@ use super::load::LOAD_WAIT_MAX;
 use crate::protocol::io::event::Checkup;
 use crate::protocol::requests::drain;
 
-/// A broker leaves when this many health checks in a row have failed. That many heartbeats fit into a
-/// lease, so a failure that a lease would outlast costs nothing.
+/// The number of consecutive failed health checks after which a broker leaves. It equals the number
+/// of heartbeats per lease, so that a fault much shorter than a lease moves no bundles.
 const FAILED_CHECKS_MAX: u32 = 3;
 
 impl Machine {

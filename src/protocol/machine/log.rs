@@ -15,8 +15,8 @@ use crate::table::{Destination, Error, Notice, Table};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The number of forced changes in flight above which the end of one starts no cleanup round,
-/// unless the leader has a backlog.
+/// When a forced change ends, the leader starts a cleanup round only if at most this many are still
+/// in flight. If the last round left work undone, the threshold is half of `overrides_max` instead.
 const FEW_OVERRIDES: usize = 100;
 
 impl Machine {
@@ -105,8 +105,8 @@ impl Machine {
         }
     }
 
-    /// Repeats the changes of a rejected entry that only this broker may make. Commands request
-    /// them in this way.
+    /// Treats the changes of a rejected entry as requests, and appends those that only this broker
+    /// is allowed to make. This is how a command on another broker asks for such a change.
     fn repeat_requests(&mut self, rejected: &Entry) {
         if rejected.epoch.is_some() {
             return;

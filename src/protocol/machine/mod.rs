@@ -166,7 +166,7 @@ impl Machine {
         self.view.wall_clock = Some((now, time));
     }
 
-    /// Appends as many entries as may be in flight.
+    /// Sends the queued appends, up to the limits on entries in flight, and drops obsolete timers.
     fn flush(&mut self) {
         self.output.timers.purge(|timer| match *timer {
             Timer::Hook(id) | Timer::Confirm(id) => self.bundles.runs.get(id).is_some(),
@@ -206,8 +206,9 @@ impl Machine {
         self.publisher.end_step(session, serving_deadline);
     }
 
-    /// Reconciles what was touched, until nothing is left: hooks and appends first, then the
-    /// requests whose answer is known.
+    /// Processes everything that is scheduled for a check, until nothing is left. Bundles come
+    /// first, and start their hooks and appends. Commands and lookups are then answered where
+    /// possible.
     fn reconcile(&mut self) {
         self.touch_last_bundles();
         let offers = &mut self.destinations.tracker.offers;
@@ -252,7 +253,8 @@ impl Machine {
             .check_served(view, &self.bundles, &mut self.appends, output, bundle);
     }
 
-    /// The next bundle whose hook, move or offer has waited for a slot that is free now.
+    /// Dequeues a bundle whose hook, move or offer was held back by a concurrency limit or by the
+    /// log, and can now start.
     fn next_waiting(&mut self) -> Option<BundleId> {
         let next = self.bundles.runs.next_waiting(&self.view);
         next.or_else(|| self.preparations.next_waiting(&self.view))

@@ -253,8 +253,8 @@ impl Protocol {
         self.machine.bundles.losses.problem(now)
     }
 
-    /// Returns the bundles that may have lost writes, while [`loss_problem`](Self::loss_problem)
-    /// reports that.
+    /// Returns the bundles in which writes were possibly lost. They are listed for as long as
+    /// [`loss_problem`](Self::loss_problem) reports the loss.
     #[cfg(feature = "sim")]
     pub(crate) fn recent_losses(&self) -> impl Iterator<Item = &BundleId> {
         self.machine
@@ -304,7 +304,8 @@ impl Protocol {
         self.machine.view.caught_up
     }
 
-    /// Whether [`unserved`](Self::unserved) may list something. Cheap.
+    /// Returns `false` if [`unserved`](Self::unserved) would certainly be empty. This check is much
+    /// cheaper than building that list.
     pub(crate) fn may_have_unserved(&self) -> bool {
         let candidates =
             unserved::candidates(&self.machine.bundles, &self.machine.destinations.tracker);

@@ -236,7 +236,9 @@ impl Machine {
         }
     }
 
-    /// Publishes to which sessions requests may be sent. There are none without a current table.
+    /// Publishes the live sessions of other brokers to the routing table, so that requests can be
+    /// routed to them. Publishes none unless this broker has caught up with the log and still
+    /// follows it.
     pub(super) fn publish_peers(&mut self) {
         let view = &self.view;
         let list = view.members.list();

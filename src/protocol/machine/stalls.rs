@@ -140,7 +140,8 @@ impl Machine {
         }
     }
 
-    /// Registers again once a broker that left for being isolated has read something.
+    /// Registers again if this broker gave up its session because it could not use the log, and has
+    /// read a new record since.
     pub(super) fn rejoin_if_reading(&mut self) {
         let read_to = self.view.table.next();
         let has_read = self.view.log.left_at.take_if(|at| *at < read_to).is_some();

@@ -26,11 +26,13 @@ pub(crate) struct Bundles {
     pub(crate) backoffs: IdMap<BundleId, Backoff>,
     /// The bundles that have failed on this broker, until some broker serves them.
     pub(crate) failures: IdMap<BundleId, LocalFailure>,
-    /// The reclaimed bundles that an earlier process may have died opening.
+    /// The bundles that this broker has reclaimed from an earlier process of its name, and whose
+    /// `acquire` possibly crashed that process.
     pub(crate) suspects: IdMap<BundleId, ()>,
     /// The last attempt to hand each bundle over.
     pub(crate) tried: IdMap<BundleId, HandoverAttempt>,
-    /// The bundles whose offer waits until the log has taken earlier ones, or shows who left first.
+    /// The bundles that this leaving broker cannot offer yet. They wait until its earlier offers
+    /// are in the log, or until the log shows the order in which several brokers began to leave.
     pub(crate) awaiting_log: WaitList,
     pub(crate) losses: Losses,
     /// When a `release` last started or ended.
@@ -192,7 +194,8 @@ impl Bundles {
         }
     }
 
-    /// Whether this broker may have to act on a bundle with this row and offer.
+    /// Returns whether a bundle concerns this broker: its row or offer names the broker, or the
+    /// broker still has local state for it.
     #[inline]
     pub(crate) fn is_involved(
         &self,
@@ -385,7 +388,8 @@ impl Bundles {
         true
     }
 
-    /// Whether a change may take an assignment from this broker. A suspension waits for its hooks.
+    /// Returns whether this broker's assignment of a bundle can be replaced by `next` now. Only a
+    /// suspension has to wait, until the bundle is closed here or its hook is overdue.
     pub(crate) fn may_reassign(&self, bundle: &BundleId, next: &Record) -> bool {
         next.destination().map(Destination::from_name) != Some(Destination::Suspended)
             || self.stage(bundle).is_none()
@@ -397,7 +401,8 @@ impl Bundles {
         self.local.open_count() == self.runs.overdue_count()
     }
 
-    /// Whether the application may still flush writes of a bundle whose hook is not overdue.
+    /// Returns whether a flush is still worth waiting for: some bundle has been acquired, has not
+    /// finished its `release`, and has no overdue hook.
     pub(crate) fn may_flush(&self) -> bool {
         self.local.stages().any(|(bundle, stage)| {
             !matches!(stage, Stage::Acquiring { .. }) && !self.is_overdue(bundle)

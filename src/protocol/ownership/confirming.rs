@@ -35,8 +35,10 @@ impl Ownership<'_> {
         true
     }
 
-    /// Marks an owned bundle with the offer `opening`, which keeps the balancer away from it, and
-    /// which earlier releases understand. Returns whether that is possible.
+    /// Marks an owned bundle as still being opened, by offering it to the reserved name `opening`.
+    /// The offer keeps the balancer from moving the bundle, and earlier releases understand it.
+    /// Returns `false` if the offer cannot be made, for example because a transfer or merge is
+    /// already offered.
     pub(super) fn mark_opening(&mut self, bundle: &BundleId, row: &Row) -> bool {
         let view = self.view;
         let table = &view.table;
@@ -108,8 +110,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// Returns whether readers would take a confirmation for a success that is not certain yet, and
-    /// so reset the failure count of the bundle or of this broker.
+    /// Returns whether confirming the assignment now would wrongly reset the failure count of the
+    /// bundle or of this broker. Readers of the log treat a confirmation as a success, even if the
+    /// `acquire` hook or the job's task can still fail.
     fn would_erase_failures(&self, bundle: &BundleId, row: &Row) -> bool {
         let attempts = self.view.table.attempts();
         if attempts.is_empty()

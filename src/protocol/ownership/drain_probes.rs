@@ -1,9 +1,10 @@
 //! Tests this broker with one bundle, the *probe*, before it takes the others from a drained
 //! broker.
 //!
-//! A drained broker can wait, and can take a bundle back, so for its bundles the
-//! [windows](crate::protocol::destinations::windows) of this broker start with a probe. They are
-//! applied here and not by the source, so that all bundles are prepared during the probe.
+//! A drained broker is in no hurry, and can take a bundle back if it fails here. So this broker's
+//! [windows](crate::protocol::destinations::windows), its limits on incoming bundles, admit only
+//! the probe at first. The destination enforces this instead of the source, so that all other
+//! bundles can be offered and prepared meanwhile.
 
 use crate::clock::Tick;
 use crate::ids::{BrokerId, BundleId, Holder, IdMap};

@@ -206,9 +206,9 @@ impl Ownership<'_> {
         }
     }
 
-    /// Gives up the session to end a hung split, because protocol version 1 has no other way out.
-    /// That is only for a hook that cannot be cancelled: otherwise the next session would reclaim
-    /// the bundle and hang.
+    /// Ends this broker's session to escape from a hung `split` hook, because protocol version 1
+    /// cannot abort a split. If the driver can cancel the hook, this waits for the cancellation
+    /// first: a new session would only reclaim the bundle and hang again.
     fn escape_split(&mut self, bundle: &BundleId) {
         let view = self.view;
         let runs = &mut self.bundles.runs;

@@ -151,8 +151,8 @@ impl HookRuns {
     }
 
     /// Records that the driver has just called this hook, so that time in its queue does not count
-    /// towards timeouts. The driver reports only some calls: those in between followed the previous
-    /// report closely.
+    /// towards timeouts. The driver reports only some calls. The unreported hooks before this one
+    /// are treated as called at the time of the previous report, which they followed closely.
     pub(crate) fn on_called(&mut self, now: Tick, id: HookId) {
         let HookId(position) = self.get(id).map_or(id, |run| run.position);
         let previous = self.called;

@@ -263,9 +263,10 @@ impl Ownership<'_> {
         }
     }
 
-    /// Takes a bundle that is assigned to this broker: acquires it first and confirms that in the
-    /// log afterwards, so that the log names the broker that serves. Passes the assignment on if
-    /// the broker leaves, or if an earlier process of its name may use the same fence.
+    /// Takes a bundle that is assigned to this broker. Normally it runs `acquire` first and
+    /// confirms afterwards, so that an owner in the log is already serving. Passes the assignment
+    /// on if this broker is leaving, or if it was meant for an earlier session, which could be
+    /// using the same fencing token.
     fn accept_assignment(&mut self, bundle: &BundleId, row: &Row, since: Tick) {
         let view = self.view;
         if view.table.is_being_deleted(bundle.namespace()) {
@@ -368,7 +369,9 @@ impl Ownership<'_> {
             && !self.view.table.is_being_deleted(bundle.namespace())
     }
 
-    /// Whether this broker may keep trying to serve a bundle that it has.
+    /// Returns whether this broker is allowed to keep trying to open a bundle. It must serve the
+    /// bundle's namespace, and either accept new bundles or be a drained broker that serves as a
+    /// last resort.
     fn may_keep(&self, bundle: &BundleId) -> bool {
         let view = self.view;
         (self.may_take(bundle) || view.leaving.is_standby() && view.needs_owner(bundle))
@@ -413,10 +416,10 @@ impl Ownership<'_> {
         self.append_step(bundle, row, assigning(destination));
     }
 
-    /// Takes over a bundle that an older session of this broker holds. The broker waits for nothing
-    /// if that session was of this process, which has released the bundle, or if its process is
-    /// certainly gone or silent. Another process of the same name may serve until its lease has
-    /// expired on every clock.
+    /// Takes over a bundle that an older session of this broker holds. This happens at once if that
+    /// session belonged to this process, which has released the bundle, or if its process has
+    /// certainly exited or stopped serving. Otherwise the broker waits for the takeover delay,
+    /// because the other process can keep serving until its lease expires.
     fn take_over(&mut self, bundle: &BundleId, row: &Row, session: Holder) {
         let view = self.view;
         if view.leaving.is_closing() {

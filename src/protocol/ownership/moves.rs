@@ -15,9 +15,9 @@ use crate::state::{Record, Row, Scope, State};
 use crate::table::Destination;
 use std::time::Duration;
 
-/// How long a destination waits without any move from a closing broker ending, before it starts all
-/// the remaining ones. A closing broker of release 0.4.0 or earlier does not ask for that when its
-/// deadline nears.
+/// If no move from a closing broker has ended for this long, the destination starts all remaining
+/// moves from it. This is for closing brokers of release 0.4.0 or earlier, which do not ask
+/// destinations to hurry when their deadline nears.
 const CLOSING_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A planned move that this broker has started.

@@ -26,16 +26,18 @@ const MOVES_MAX: usize = 500;
 /// The largest factor by which the limit on concurrent moves grows after one batch.
 const GROWTH_MAX: f64 = 8.0;
 
-/// The time in hooks that is always acceptable for a move, even if it is spent in a queue. Twice
-/// the move's time in the log is added to it.
+/// The time that a move can always spend in hooks, including any queueing inside them, without
+/// lowering the limit on concurrent moves. Twice the time that a move waits for the log is added to
+/// this allowance.
 const SHORT_PAUSE: Duration = Duration::from_millis(250);
 
-/// The acceptable time in hooks as a multiple of that in the quickest batch, for hooks that are too
-/// slow for [`SHORT_PAUSE`].
+/// The factor by which hooks can be slower than in the quickest batch without lowering the limit on
+/// concurrent moves. It matters for hooks that take longer than [`SHORT_PAUSE`].
 const SLOWDOWN_MAX: f64 = 1.5;
 
-/// The later entries of a move are assumed to take at most this multiple of its first one. A longer
-/// round trip is probably a stall, which delays only one of its entries.
+/// The cap on the estimated round-trip time of a move's later log entries, as a multiple of the
+/// time measured for its first entry. A longer round trip is probably a brief stall of the log,
+/// which delays only one of the move's entries.
 const LOG_SLOWDOWN_MAX: u32 = 2;
 
 /// Limits the concurrent moves that this broker starts. Each old owner has its own limit, so one

@@ -87,8 +87,8 @@ impl Ownership<'_> {
         }
     }
 
-    /// Gives up a bundle that this broker is assigned or owns. Without a next broker it waits for
-    /// the leader, unless it needs no owner.
+    /// Gives up a bundle that this broker is assigned or owns, and sends it to `next`. If `next` is
+    /// `None`, the bundle waits for the leader to assign it, or becomes free if it needs no owner.
     pub(super) fn pass_on(&mut self, bundle: &BundleId, row: &Row, next: Option<BrokerId>) {
         let next = if self.view.leaving.was_asked_to_leave() {
             self.view.after_departure(bundle, next)

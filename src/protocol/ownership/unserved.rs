@@ -48,7 +48,8 @@ pub(crate) fn all(
     all
 }
 
-/// The bundles that may be unserved, some of them twice.
+/// Returns the bundles to check when listing the unserved ones: those with a running hook, a
+/// delayed `acquire` or a failed attempt. The result can contain duplicates.
 pub(crate) fn candidates<'a>(
     bundles: &'a Bundles,
     tracker: &'a Handovers,

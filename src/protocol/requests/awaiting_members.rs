@@ -1,6 +1,8 @@
-//! Commands that lack a destination: it may have joined a moment ago, so they wait for a new member
-//! list before they are refused. And commands that come while the leader is about to raise the
-//! protocol version: they wait for that, so that they are prepared.
+//! Commands that wait for a new member list or a newer protocol version before they begin.
+//!
+//! A command without a known destination waits for a new member list before it is refused, because
+//! the destination could have joined a moment ago. A command that arrives just before the leader
+//! raises the protocol version waits for the new version, so that it can use the `prepare` hook.
 
 use crate::clock::Tick;
 use crate::ids::BundleId;

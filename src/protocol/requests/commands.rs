@@ -274,7 +274,8 @@ impl<'a> Requests<'a> {
         id
     }
 
-    /// Checks a command against the row: what to append, or that the change is in flight.
+    /// Validates a command against the bundle's row. Returns the record to append, or only the goal
+    /// to wait for if the same change is already in flight.
     fn plan(&mut self, bundle: &BundleId, row: &Row, action: Action) -> Result<Plan, Refused> {
         let wrong_state = || Refused::WrongState {
             bundle: bundle.clone(),

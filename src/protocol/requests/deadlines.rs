@@ -21,16 +21,17 @@ use crate::table::Destination;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The divisor of the timeout that gives the period within which all moves start.
+/// All moves of a batch start within the batch's timeout divided by this number.
 const START_DIVISOR: u32 = 3;
 
-/// The divisor of the timeout that gives the duration from which a hook counts as slow. Quicker
-/// ones easily meet the deadline, so starting them sooner would only make them wait longer for a
+/// A hook counts as slow once it has run for the batch's timeout divided by this number. Quicker
+/// hooks easily meet the deadline, so starting them sooner would only make them wait longer for a
 /// connection.
 const SLOW_DIVISOR: u32 = 20;
 
-/// The period in which moves start shrinks by this multiple of the time for which a hook has been
-/// slow. If the first hooks do not end, all moves start after about a tenth of the timeout.
+/// The number of seconds by which the period for starting all moves shrinks, for each second that a
+/// hook runs after it counts as slow. If the first hooks do not end, all moves start after about a
+/// tenth of the timeout.
 const SHRINK_FACTOR: u32 = 4;
 
 /// This many of the oldest hooks are assumed to run, and not to wait in a queue. Connection pools
@@ -58,7 +59,8 @@ struct Batch {
     interval: Duration,
     /// Whether each move has a command of its own, and ends if that fails.
     has_commands: bool,
-    /// The longest time that a hook has been among the [`RUNNING_HOOKS`].
+    /// The longest estimated run time of a hook in this batch. A hook is timed only while it is one
+    /// of the [`RUNNING_HOOKS`] oldest, because newer ones are presumably queued.
     longest_hook: Duration,
     total: usize,
     /// The moves that had not ended at the last check.

@@ -19,8 +19,8 @@ pub(crate) enum Subject {
 }
 
 impl Subject {
-    /// Returns the bundle under which lookups wait for this command, if any can. For a new
-    /// namespace, that is its full key range.
+    /// Returns the bundle whose waiting lookups depend on this command, or `None` for a deletion or
+    /// a drain. For the creation of a namespace, it is a bundle that covers all keys.
     pub(crate) fn looked_up(&self) -> Option<BundleId> {
         match self {
             Self::Bundle(bundle, _) => Some(bundle.clone()),

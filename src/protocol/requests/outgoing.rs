@@ -25,8 +25,8 @@ impl OutgoingBundles {
             .filter(|bundle| is_in_transit(view, bundle))
     }
 
-    /// Returns whether no outgoing bundle is still being released or assigned. Moves the finished
-    /// ones that it passes to `arrived`.
+    /// Returns whether all outgoing bundles have finished moving. Finished bundles are moved from
+    /// `in_flight` to `arrived`, up to the first one that is still being released or assigned.
     pub(crate) fn has_arrived(&mut self, view: &BrokerView) -> bool {
         while let Some(bundle) = self.in_flight.first() {
             if is_in_transit(view, bundle) {
@@ -50,8 +50,9 @@ fn is_in_transit(view: &BrokerView, bundle: &BundleId) -> bool {
     }
 }
 
-/// Whether a destination has left while all other brokers close. None of those becomes the leader,
-/// so the bundle waits for the next broker to start.
+/// Returns whether `destination` has left the cluster while all remaining brokers, including this
+/// one, are closing. A closing broker does not become the leader, so a bundle that was sent to
+/// `destination` cannot be reassigned until a new broker starts.
 fn has_no_successor(view: &BrokerView, destination: &BrokerId) -> bool {
     let members = view.members.list();
     view.leaving.is_closing()

@@ -1,9 +1,10 @@
-//! Commands that work in any state of their bundle: they append one step after another, until the
-//! row is heading for their goal.
+//! Commands that work in any state of their bundle. Such a command *steers* the bundle: it appends
+//! one change after another, until the ordinary protocol can finish the work.
 //!
-//! Only one party may end a release, an assignment or a split. Another broker appends that step
-//! anyway, and the party takes the rejected entry as a request to repeat it. So a live owner always
-//! stops serving before its bundle moves. If no broker runs, nobody could repeat a request, so
+//! A release, an assignment or a split can be ended only by the broker that is responsible for it.
+//! A command on another broker appends that change anyway. The entry is rejected, but the
+//! responsible broker reads it as a request, and appends the change itself. So a live owner always
+//! stops serving before its bundle moves. If no broker is running, none could act on a request, so
 //! `suspend` and a forced unload leave a [`StopOrder`] in the table instead.
 
 use crate::ids::{BundleId, Position};
@@ -234,7 +235,8 @@ impl Requests<'_> {
         Some(if may_serve { Step::Wait } else { Step::Ordered })
     }
 
-    /// The next step for a bundle that any broker may serve.
+    /// Returns the next step of a command whose goal is that the bundle is served, by whichever
+    /// broker.
     fn step_to_serve(&mut self, bundle: &BundleId, row: &Row, reach: Reach) -> Step {
         let view = self.view;
         match (&row.record, view.table.destination(bundle)) {

@@ -52,7 +52,8 @@ impl WaitingLookups {
         self.touched.pop_first()
     }
 
-    /// Returns the keys of the waiting lookups that assign a free bundle.
+    /// Returns the namespace and key of each waiting `Locate` lookup, the kind that has its bundle
+    /// assigned if it is free.
     pub(crate) fn located(&self) -> impl Iterator<Item = (&Namespace, u32)> {
         self.waiting
             .values()

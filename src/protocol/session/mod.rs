@@ -20,8 +20,8 @@ pub(crate) struct Session {
     pub(crate) register_at: Tick,
     /// Whether a request for a session is unanswered.
     pub(crate) is_registering: bool,
-    /// This process's own earlier sessions. It has released what they held, so it takes that over
-    /// without waiting.
+    /// The earlier sessions of this process. The process has released their bundles itself, so it
+    /// reclaims them without waiting for a lease to expire.
     past: BTreeSet<SessionToken>,
     /// The number of the member list request that will show whether another process has this
     /// broker's name.
@@ -159,9 +159,10 @@ impl Session {
             .is_some()
     }
 
-    /// Returns which session of this broker an assignment at `position` was meant for. The log
-    /// records the start of each session, so an assignment is to the last one before it. Processes
-    /// before `gone_below` are gone: the first session after them has their assignments.
+    /// Returns which session of this broker an assignment at `position` was meant for. That is
+    /// normally the last session that began before `position`. The processes of sessions below
+    /// `gone_below` are known to have exited, so their assignments belong to the first session
+    /// after them.
     pub(crate) fn addressee(&self, position: Position, gone_below: SessionToken) -> Addressee {
         let Some(own) = self.token() else {
             return Addressee::Unknown;

@@ -31,8 +31,9 @@ pub(crate) struct BrokerView {
     pub(crate) stopped: Option<Error>,
     /// Whether reading the log has failed permanently.
     pub(crate) read_failed: bool,
-    /// A bound below which the processes of all sessions have certainly exited: the log has been
-    /// opened for writing since, which only one process can do at a time.
+    /// The session token below which every session's process has certainly exited. The log has been
+    /// reopened for writing since those sessions began, and only one process at a time can have it
+    /// open.
     pub(crate) gone_below: SessionToken,
     pub(crate) startup: Startup,
     pub(crate) session: Session,
@@ -138,9 +139,9 @@ impl BrokerView {
         self.has_offers() && self.startup.rules >= OFFERS_SINCE
     }
 
-    /// The protocol version that the leader should raise the log to: one that all members know.
-    /// None while a dead session holds bundles, as its broker may be an older one that starts
-    /// again.
+    /// Returns the newest protocol version that all members support, if the leader should raise the
+    /// log to it now. Returns `None` while a dead session holds bundles, because its broker could
+    /// restart with an older release.
     pub(crate) fn rules_to_raise(&self) -> Option<u32> {
         let present = self.table.facts().rules_version;
         let list = self
@@ -187,7 +188,9 @@ impl BrokerView {
         })
     }
 
-    /// Whether the member list shows that a session, which the entry at `seen` names, has ended.
+    /// Returns whether the member list proves that `session` has ended. `seen` is the position of
+    /// an entry that names the session. A list that was requested before that entry was read proves
+    /// nothing, because the session could be newer than the list.
     pub(crate) fn has_ended(&self, session: SessionToken, seen: Position) -> bool {
         self.members.is_newer_than(seen)
             && self
@@ -291,12 +294,13 @@ impl BrokerView {
             .then(|| Destination::Unassigned { crashes }.name())
     }
 
-    /// Whether the broker that is assigned a bundle may have called `acquire`.
+    /// Returns whether the destination of a bundle's assignment is presumed to have called
+    /// `acquire`, so that its death would count as a crash caused by the bundle.
     ///
-    /// A broker is listed until its lease ends, so it may have been dead before the assignment. A
-    /// first death therefore only makes the bundle a suspect, which delays nothing. Brokers announce
-    /// their attempts at a suspect, and a further death counts only after such a notice. Announcing
-    /// all attempts would add a round trip to every takeover.
+    /// A broker stays in the member list until its lease ends, so it could have been dead before
+    /// the assignment. The first death is therefore counted, but causes no backoff. From then on,
+    /// brokers write a notice before they try the bundle, and a further death counts only after
+    /// such a notice. Announcing all attempts would add a round trip to every takeover.
     pub(crate) fn may_have_begun(&self, bundle: &BundleId) -> bool {
         let attempts = self.table.attempts().of(bundle);
         attempts.is_none_or(|attempts| attempts.crashes == 0 || attempts.is_pending())
@@ -314,7 +318,8 @@ impl BrokerView {
             || self.table.attempts().current(bundle) == Some(AttemptState::Opening)
     }
 
-    /// Whether the death of a bundle's owner may have been caused by its `acquire`.
+    /// Returns whether a bundle is suspected of having crashed its dead owner, because the log
+    /// shows that the owner's attempt to open it had not succeeded yet.
     pub(crate) fn may_have_killed_owner(&self, bundle: &BundleId) -> bool {
         let is_suspect = self.table.attempts().of(bundle).is_some_and(|attempts| {
             // A partition whose failures were all errors stays unproven for minutes, in which its

@@ -1,11 +1,13 @@
 //! The rows of signals.
 //!
-//! A signal is stored as a namespace, so the rules give it a row. Verdicts and snapshots include
-//! both, because they must agree with those of earlier releases. It is not a bundle, though. The
-//! table keeps the row apart, where no listing, digest, index or listener finds it.
+//! A signal is stored as a namespace, so the rules create a row for it. Validation and snapshots
+//! include both the namespace and the row, because they must agree with earlier releases. But a
+//! signal is not a bundle, so the table stores its row separately, hidden from listings, digests,
+//! indexes and listeners.
 //!
-//! The namespace stays in the facts. Later verdicts depend on it, so a snapshot that a program
-//! writes from the facts and the rows must have it.
+//! The namespace remains visible in the table's metadata (`Facts`). Whether later entries are
+//! accepted depends on it, so it must be part of any snapshot that a program builds from the
+//! metadata and the visible rows.
 
 use super::Table;
 use crate::ids::{BrokerId, BundleId, Epoch, Fence, KeyRange, Namespace, Position, SessionToken};

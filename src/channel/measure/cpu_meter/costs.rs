@@ -22,7 +22,8 @@ pub(crate) struct Costs {
 }
 
 impl Costs {
-    /// The usual costs on the other live brokers of the same service.
+    /// Returns the median request costs of the other live brokers that serve the same namespaces
+    /// and jobs as `broker`.
     pub(crate) fn of_peers(broker: &BrokerId, members: &Members, profiles: &Profiles) -> Self {
         let own = members.metadata_of(broker);
         let is_peer = |other: &&BrokerId| {

@@ -66,7 +66,8 @@ impl Exit {
 }
 
 impl MemberHistory {
-    /// When any broker last left, or still held bundles after it had.
+    /// Returns the last time at which any broker left, or a departing broker was seen still holding
+    /// bundles.
     pub(crate) const fn last_departure(&self) -> Option<Tick> {
         self.last_departure
     }

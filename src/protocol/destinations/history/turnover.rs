@@ -11,12 +11,13 @@ pub(crate) struct Turnover {
     /// The last broker that joined a cluster with bundles.
     arrival: Option<(BrokerId, Tick)>,
     departure: Option<Departure>,
-    /// When a broker last left, or still held bundles after it had.
+    /// The last time at which a broker left, or a departing broker was seen still holding bundles.
     leaving_at: Option<Tick>,
     /// Whether a session has begun since the last departure.
     has_new_session: bool,
-    /// The longest gap between consecutive departures, counted from the last gap in which a session
-    /// began. A restart may stop several brokers in each step.
+    /// The longest time between two consecutive departures in the latest step of a possible rolling
+    /// restart. A step begins with the first departure after a broker has registered, and can stop
+    /// several brokers. The time before that first departure is included.
     restart_gap: Option<Duration>,
     /// Whether the log has shown a session of this broker.
     has_joined: bool,
@@ -36,7 +37,8 @@ struct Departure {
 }
 
 impl Turnover {
-    /// When a broker last left, or still held bundles after it had.
+    /// Returns the last time at which a broker left, or a departing broker was seen still holding
+    /// bundles.
     pub(crate) const fn last_departure(&self) -> Option<Tick> {
         self.leaving_at
     }

@@ -24,8 +24,8 @@ pub(crate) struct Windows {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimedStreak {
     pub(crate) streak: Streak,
-    /// The backoff and expiry of the failures. It limits the broker only once the streak is long
-    /// enough.
+    /// The times at which the broker's backoff ends and its failures expire. They limit the broker
+    /// only once it has failed `FAILURES_MAX` times in a row.
     pub(crate) window: Window,
 }
 

@@ -25,8 +25,9 @@ pub(in crate::protocol) const BACKOFF_MAX: u32 = 160;
 /// [`BACKOFF_MAX`] gives a balancer two rounds to send its probe.
 const FAILURE_EXPIRY: u32 = 300;
 
-/// The divisor for the initial share of the new brokers in a deploy. Together they may get one in
-/// this many spare bundles, and at least this many if there are enough.
+/// Determines the limit on the bundles that all new brokers of a deploy get at first. The limit is
+/// the number of available bundles divided by this constant, but not less than the constant itself
+/// if that many are available.
 const SURGE_PARTS: usize = 10;
 
 /// How many bundles a broker may be given, as a function of time.
@@ -78,9 +79,10 @@ impl Window {
         }
     }
 
-    /// Creates the window for one of `new_brokers` in a deploy. They may be about to inherit the
-    /// bundles of old brokers, so filling them from the `spare` bundles may waste moves. The window
-    /// opens fully at `pause_end`.
+    /// Creates the window for one of `new_brokers` that a deploy has just started. Until
+    /// `pause_end`, they get only a small share of the `spare` bundles that could move to them.
+    /// They are probably about to inherit the bundles of old brokers, so filling them now would
+    /// waste moves.
     pub(crate) fn in_surge(pause_end: Tick, spare: usize, new_brokers: usize) -> Self {
         let together = (spare / SURGE_PARTS).max(SURGE_PARTS).min(spare);
         Self {
@@ -108,8 +110,9 @@ impl Window {
         now >= self.open_from
     }
 
-    /// Returns how many bundles the window admits, for a broker that would otherwise get `full`.
-    /// Returns `None` if there is no limit.
+    /// Returns the maximum number of bundles for the broker at `now`, or `None` if there is no
+    /// limit. The limit grows towards `full`, the number that the broker would get without a
+    /// window.
     pub(crate) fn size(&self, now: Tick, full: usize) -> Option<usize> {
         let growth = match self.state(now) {
             WindowState::Open => return None,

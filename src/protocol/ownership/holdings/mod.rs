@@ -143,7 +143,8 @@ fn find_slot(layout: Option<&RangeList<Slot>>, range: KeyRange) -> Option<&Slot>
 #[derive(Debug, Default)]
 pub(crate) struct Publisher {
     pub(crate) holdings: Arc<Holdings>,
-    /// The bundles that this step has added or, with `None`, removed.
+    /// The key ranges of the bundles that this step has added or removed, by namespace. A removed
+    /// bundle has `None` as its holding.
     reshaped: BTreeMap<Namespace, Vec<(KeyRange, Option<Holding>)>>,
 }
 

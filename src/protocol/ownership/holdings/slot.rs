@@ -32,8 +32,8 @@ impl Slot {
         }
     }
 
-    /// Publishes a new holding. The session is written last and read first, so it never comes with
-    /// an older hold.
+    /// Publishes a new holding. `session` is written last and read first, so a reader that sees the
+    /// new session never sees an earlier value of `hold`.
     pub(super) fn store(&self, holding: Holding) {
         self.hold.store(encode(holding.hold), Release);
         self.session.store(holding.session.get(), Release);

@@ -32,8 +32,8 @@ pub(crate) struct Operations {
     by_ticket: IdMap<Ticket, OperationId>,
     /// The progress of each operation that drains a broker.
     drains: BTreeMap<OperationId, Drain>,
-    /// The state of the operations that must still append changes before their row heads for their
-    /// goal.
+    /// The state of the operations that take several changes, such as a forced transfer, while they
+    /// still have changes to append.
     steered: IdMap<OperationId, Steering>,
     /// For each bundle, the operations that wait until it is served.
     waits: IdMap<BundleId, SmallVec<[Wait; 1]>>,
@@ -44,7 +44,8 @@ pub(crate) struct Operations {
 /// The progress of a command that drains a broker.
 #[derive(Debug, Default)]
 pub(crate) struct Drain {
-    /// Whether a member list has shown that the broker leaves. It gets no more bundles since.
+    /// Whether a member list has shown the broker as draining. From then on, it gets no new
+    /// bundles.
     pub(crate) is_marked: bool,
     /// Whether the broker was already drained, and so may have given bundles away long ago.
     pub(crate) is_repeated: bool,
@@ -193,7 +194,8 @@ impl Operations {
         found.copied()
     }
 
-    /// Adds an operation; `accepted` if it needs no entry of its own.
+    /// Adds an operation, and returns its ID. Pass `true` for `accepted` if the operation need not
+    /// wait for a log entry of its own.
     pub(crate) fn add(&mut self, subject: Subject, accepted: bool) -> OperationId {
         self.count += 1;
         let id = OperationId(self.count);
@@ -320,7 +322,8 @@ impl Operations {
         self.drains.get_mut(&id)
     }
 
-    /// The brokers that are being drained, unless the drain waits for bundles to be served.
+    /// Returns the drains in progress, each with its broker and session. Omits those that have
+    /// emptied their broker, and only wait for other brokers to serve the bundles.
     pub(crate) fn drains(
         &self,
     ) -> impl Iterator<Item = (OperationId, BrokerId, SessionToken)> + use<'_> {

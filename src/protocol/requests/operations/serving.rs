@@ -159,7 +159,10 @@ impl Operations {
 }
 
 impl Wait {
-    /// Whether the bundle may still be unserved. Sends a probe if only its owner knows.
+    /// Returns whether the operation must keep waiting, because the bundle is not known to be
+    /// served. If only the owner can tell, this sends it a probe: an offer that the owner withdraws
+    /// once it serves the bundle. `is_moving_on` ends the wait without a probe, because a later
+    /// change of the bundle is already being prepared.
     fn is_open(
         &mut self,
         view: &BrokerView,
